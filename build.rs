@@ -33,6 +33,7 @@ fn watch_head() -> Option<()> {
         own.join("reftable"),
         common.join("reftable"),
     ];
+
     if let Some(branch) = git(&["symbolic-ref", "--quiet", "HEAD"]) {
         // A packed ref has no file, so watch the directory in which the next commit creates it.
         paths.extend(
@@ -43,9 +44,11 @@ fn watch_head() -> Option<()> {
                 .map(Path::to_owned),
         );
     }
+
     for path in paths.iter().filter(|path| path.exists()) {
         println!("cargo::rerun-if-changed={}", path.display());
     }
+
     Some(())
 }
 

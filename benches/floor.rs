@@ -94,8 +94,10 @@ fn main() -> anyhow::Result<()> {
     let [port, dir, rest @ ..] = &words[..] else {
         anyhow::bail!("floor PORT DIR [PARTITIONS [FOLLOWER_PORT ...]]")
     };
+
     let partitions = rest.first().map_or(Ok(6), |word| word.parse())?;
     std::fs::create_dir_all(dir)?;
+
     let floor = Arc::new(BaselineServer {
         port: port.parse()?,
         dir: dir.into(),
@@ -109,11 +111,13 @@ fn main() -> anyhow::Result<()> {
         appends: Mutex::default(),
         appended: Condvar::new(),
     });
+
     for stream in TcpListener::bind(("127.0.0.1", floor.port))?.incoming() {
         let stream = stream?;
         let floor = Arc::clone(&floor);
         std::thread::spawn(move || floor.serve(stream));
     }
+
     Ok(())
 }
 
@@ -226,14 +230,17 @@ impl BaselineServer {
         let _timeout_ms = request.i32()?;
         let mut response = vec![0; 4];
         response.extend(correlation_id.to_be_bytes());
+
         let topics = request.i32()?;
         response.extend(topics.to_be_bytes());
+
         for _ in 0..topics {
             let topic = request.string()?;
             response.extend((topic.len() as i16).to_be_bytes());
             response.extend(topic.as_bytes());
             let partitions = request.i32()?;
             response.extend(partitions.to_be_bytes());
+
             for _ in 0..partitions {
                 let partition = request.i32()?;
                 let len = request.i32()?;
@@ -248,6 +255,7 @@ impl BaselineServer {
                 }
             }
         }
+
         *self.appends() += 1;
         self.appended.notify_all();
         response.extend(0i32.to_be_bytes());
@@ -257,6 +265,7 @@ impl BaselineServer {
         if acks == 0 {
             return Ok(());
         }
+
         followers.iter_mut().try_for_each(Follower::wait)?;
         send(stream, response)
     }
@@ -273,6 +282,7 @@ impl BaselineServer {
         if version >= 7 {
             request.take(8)?;
         }
+
         let mut wanted = Vec::new();
         for _ in 0..request.i32()? {
             let topic = request.string()?;
@@ -288,6 +298,7 @@ impl BaselineServer {
                 wanted.push((topic, partition, offset, request.i32()?));
             }
         }
+
         let until = Instant::now() + Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
         let found = loop {
             let seen = *self.appends();
@@ -300,21 +311,25 @@ impl BaselineServer {
                 left = left.saturating_sub(len);
                 found.push((partition, position, len, next_offset));
             }
+
             let max_wait = until.saturating_duration_since(Instant::now());
             if found.iter().any(|(_, _, len, _)| *len > 0) || max_wait.is_zero() {
                 break found;
             }
+
             drop(
                 self.appended
                     .wait_timeout_while(self.appends(), max_wait, |appends| *appends == seen),
             );
         };
+
         let mut piece = vec![0; 4];
         piece.extend(correlation_id.to_be_bytes());
         piece.extend(0i32.to_be_bytes());
         if version >= 7 {
             piece.extend([0; 6]);
         }
+
         piece.extend((wanted.len() as i32).to_be_bytes());
         let header = 2 + 4 + 4 + 2 + 8 + 8 + if version >= 5 { 8 } else { 0 } + 4 + 4;
         let body: u64 = wanted
@@ -325,6 +340,7 @@ impl BaselineServer {
         let size = u32::try_from(piece.len() as u64 - 4 + body)
             .map_err(|_| io::ErrorKind::InvalidInput)?;
         piece[..4].copy_from_slice(&size.to_be_bytes());
+
         for ((topic, id, ..), (partition, mut position, len, next_offset)) in
             wanted.iter().zip(found)
         {
@@ -338,8 +354,10 @@ impl BaselineServer {
             if version >= 5 {
                 piece.extend(0i64.to_be_bytes());
             }
+
             piece.extend((-1i32).to_be_bytes());
             piece.extend((len as i32).to_be_bytes());
+
             if len > 0 {
                 stream.write_all(&piece)?;
                 piece.clear();
@@ -352,6 +370,7 @@ impl BaselineServer {
                 }
             }
         }
+
         stream.write_all(&piece)
     }
 
@@ -366,6 +385,7 @@ impl BaselineServer {
         let version = header.request_api_version;
         let key = ApiKey::from_code(header.request_api_key).ok_or(io::ErrorKind::InvalidData)?;
         let body = reader.into_rest();
+
         let frame = match key {
             ApiKey::ApiVersions => {
                 let range = |(key, min, max): (ApiKey, i16, i16)| ApiVersion {
@@ -409,6 +429,7 @@ impl BaselineServer {
             ),
             other => return Err(invalid(&format!("{other:?} is not served"))),
         };
+
         stream.write_all(&frame.map_err(|error| invalid(&error))?.to_bytes())
     }
 
@@ -420,6 +441,7 @@ impl BaselineServer {
             isr_nodes: vec![1],
             ..MetadataResponsePartition::default()
         };
+
         let topic = |name: Option<String>| MetadataResponseTopic {
             name,
             partitions: (0..self.partitions).map(partition).collect(),
@@ -431,6 +453,7 @@ impl BaselineServer {
             port: self.port.into(),
             ..Default::default()
         };
+
         MetadataResponse {
             brokers: vec![node],
             controller_id: 1,
@@ -463,12 +486,14 @@ impl BaselineServer {
                     ..Default::default()
                 });
             }
+
             topics.push(ListOffsetsTopicResponse {
                 name: topic.name.clone(),
                 partitions,
                 ..Default::default()
             });
         }
+
         Ok(ListOffsetsResponse {
             topics,
             ..Default::default()
@@ -485,6 +510,7 @@ impl Partition {
     fn append(&self, records: &mut [u8]) -> io::Result<i64> {
         let mut log = self.log();
         let base_offset = log.next_offset;
+
         let mut next_offset = log.next_offset;
         let mut rest = &mut *records;
         while !rest.is_empty() {
@@ -496,6 +522,7 @@ impl Partition {
             let len = int(8);
             let crc = int(17) as u32;
             let last_offset_delta = int(23);
+
             let len = usize::try_from(len).map_err(|_| io::ErrorKind::InvalidData)? + 12;
             let (batch, after) = rest
                 .split_at_mut_checked(len)
@@ -506,11 +533,13 @@ impl Partition {
                     "a batch's CRC differs",
                 ));
             }
+
             batch[..8].copy_from_slice(&next_offset.to_be_bytes());
             batch[12..16].fill(0);
             next_offset += i64::from(last_offset_delta) + 1;
             rest = after;
         }
+
         self.file.write_all_at(records, log.size)?;
         let start = (base_offset, log.size);
         log.index.push(start);

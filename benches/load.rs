@@ -66,6 +66,7 @@ fn main() -> anyhow::Result<()> {
     let [what, address, settings @ ..] = &words[..] else {
         bail!("load WHAT HOST:PORT [NAME=VALUE ...]")
     };
+
     let settings = settings
         .iter()
         .map(|word| word.split_once('=').context("settings are NAME=VALUE"))
@@ -74,6 +75,7 @@ fn main() -> anyhow::Result<()> {
         address: address.clone(),
         settings,
     };
+
     let result = match what.as_str() {
         "produce" => load.produce(),
         "fetch" => load.fetch(),
@@ -103,6 +105,7 @@ impl Connection {
         let stream = TcpStream::connect_timeout(&to, Duration::from_secs(30))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+
         let mut connection = Connection {
             stream,
             versions: HashMap::new(),
@@ -119,6 +122,7 @@ impl Connection {
                 Some((key, served.max_version.min(newest)))
             })
             .collect();
+
         Ok(connection)
     }
 
@@ -265,6 +269,7 @@ fn fetch_request(topic: &str, offsets: &[i64], max_wait_ms: i32) -> FetchRequest
             ..Default::default()
         })
         .collect();
+
     FetchRequest {
         replica_id: -1,
         max_wait_ms,
@@ -290,6 +295,7 @@ fn read_fetch_response(
 ) -> anyhow::Result<usize> {
     let response = connection.receive_as::<FetchRequest>()?;
     check_error_code(response.error_code)?;
+
     let mut total = 0;
     for partition in response
         .responses
@@ -305,6 +311,7 @@ fn read_fetch_response(
         else {
             continue;
         };
+
         total += rest.len();
         let offset = &mut offsets[usize::try_from(partition.partition_index)?];
         while let Ok(header) = BatchHeader::parse(rest) {
@@ -318,6 +325,7 @@ fn read_fetch_response(
             rest = &rest[size..];
         }
     }
+
     Ok(total)
 }
 
@@ -354,6 +362,7 @@ impl Load<'_> {
         if !self.create_topics(connection, &[self.topic()], self.partitions()?)? {
             return Ok(());
         }
+
         let topics = vec![MetadataRequestTopic {
             name: Some(self.topic()),
             ..Default::default()
@@ -363,6 +372,7 @@ impl Load<'_> {
             ..Default::default()
         };
         let end = Instant::now() + Duration::from_secs(30);
+
         loop {
             let response = connection.call(&request)?;
             let led =
@@ -376,6 +386,7 @@ impl Load<'_> {
             if response.topics.iter().all(led) && self.can_be_read(connection)? {
                 return Ok(());
             }
+
             ensure!(Instant::now() < end, "the topic has no leaders");
             thread::sleep(Duration::from_millis(5));
         }
@@ -405,6 +416,7 @@ impl Load<'_> {
             .get("config")
             .into_iter()
             .flat_map(|configs| configs.split(','));
+
         let configs = configs.map(|config| {
             let (name, value) = config.split_once(':').context("config=NAME:VALUE,...")?;
             Ok(CreatableTopicConfig {
@@ -413,6 +425,7 @@ impl Load<'_> {
                 ..Default::default()
             })
         });
+
         let configs = configs.collect::<anyhow::Result<Vec<_>>>()?;
         let replication_factor = self.setting("replicas", 1)?;
         let topics = names
@@ -425,6 +438,7 @@ impl Load<'_> {
                 ..Default::default()
             })
             .collect();
+
         let response = connection.call(&CreateTopicsRequest {
             topics,
             timeout_ms: 60_000,
@@ -451,6 +465,7 @@ impl Load<'_> {
         let depth: u64 = self.setting("depth", 5)?;
         let mut connection = self.connect()?;
         self.make_topic(&mut connection)?;
+
         let partitions = self.partitions()?;
         let request = produce_request(
             &self.topic(),
@@ -460,6 +475,7 @@ impl Load<'_> {
         let wire_bytes = batch.len() as u64 * u64::try_from(partitions)?;
         let requests = ((gigabytes * 1e9) as u64).div_ceil(wire_bytes);
         let start = Instant::now();
+
         let mut answered = 0;
         for sent in 1..=requests {
             connection.stream.write_all(&frame)?;
@@ -475,6 +491,7 @@ impl Load<'_> {
                 answered += 1;
             }
         }
+
         let bytes = requests * wire_bytes;
         let records = requests * records * u64::try_from(partitions)?;
         Ok(
@@ -502,6 +519,7 @@ impl Load<'_> {
                 }
             }
         };
+
         let mut bytes = 0;
         let mut requests = 0;
         thread::scope(|scope| -> anyhow::Result<()> {
@@ -515,6 +533,7 @@ impl Load<'_> {
             }
             Ok(())
         })?;
+
         Ok(json!({"bytes": bytes, "requests": requests, "seconds": start.elapsed().as_secs_f64()}))
     }
 
@@ -525,6 +544,7 @@ impl Load<'_> {
         let partitions = self.partitions()?;
         let (batch, _) = batch("none", self.setting("record_bytes", 100)?, 0, 0)?;
         let mut open = Vec::new();
+
         for n in 0..connections {
             let mut connection = self.connect()?;
             if n == 0 {
@@ -537,6 +557,7 @@ impl Load<'_> {
             ))?;
             open.push((connection, frame));
         }
+
         // A single thread first sends to all connections and then reads from all. Each connection
         // has one request in flight, as with a hundred clients.
         let start = Instant::now();
@@ -544,6 +565,7 @@ impl Load<'_> {
         for (connection, frame) in &mut open {
             connection.stream.write_all(frame)?;
         }
+
         while start.elapsed() < length && requests < at_most {
             for (connection, frame) in &mut open {
                 for partition in connection
@@ -558,6 +580,7 @@ impl Load<'_> {
                 connection.stream.write_all(frame)?;
             }
         }
+
         Ok(json!({"requests": requests, "seconds": start.elapsed().as_secs_f64()}))
     }
 
@@ -610,6 +633,7 @@ impl Load<'_> {
             0,
         )?;
         self.create_topics(&mut self.connect()?, &[self.topic()], partitions)?;
+
         let gives_up = Instant::now() + Duration::from_secs(30);
         let mut open = Vec::new();
         for partition in (0..partitions).cycle().take(self.setting("producers", 1)?) {
@@ -622,6 +646,7 @@ impl Load<'_> {
             };
             open.push((connection.frame(&request)?, connection));
         }
+
         writeln!(io::stderr(), "ready")?;
         let start = Instant::now();
         let mut latencies = thread::scope(|scope| -> anyhow::Result<Vec<u64>> {
@@ -638,6 +663,7 @@ impl Load<'_> {
             }
             Ok(latencies)
         })?;
+
         let seconds = start.elapsed().as_secs_f64();
         latencies.sort_unstable();
         Ok(json!({
@@ -665,11 +691,13 @@ impl Load<'_> {
         let record_bytes: usize = self.setting("record_bytes", 100)?;
         let depth: usize = self.setting("depth", 5)?;
         ensure!(depth > 0, "depth must be at least 1");
+
         let partitions = usize::try_from(self.partitions()?)?;
         let topic = self.topic();
         let mut producer = self.connect()?;
         self.make_topic(&mut producer)?;
         let mut consumer = self.connect()?;
+
         // This skips the records of an earlier run.
         let mut offsets = vec![0; partitions];
         loop {
@@ -678,7 +706,9 @@ impl Load<'_> {
                 break;
             }
         }
+
         let total = (rate * (seconds + warm_up)) as u64;
+
         // Cap the burst after a stall, so that batches stay far below the broker's limit.
         let most_at_once = (partitions * (100_000 / (record_bytes + 20)).max(1)) as u64;
         let unmeasured = (rate * warm_up) as u64;
@@ -692,6 +722,7 @@ impl Load<'_> {
         let mut lateness = Vec::new();
         let mut held_back = 0u64;
         let start = Instant::now() + Duration::from_millis(20);
+
         let mut latencies = thread::scope(|scope| -> anyhow::Result<Vec<u64>> {
             let was_refused = &was_refused;
             let heard = scope.spawn(move || -> anyhow::Result<()> {
@@ -709,8 +740,10 @@ impl Load<'_> {
                             .inspect_err(|_| was_refused.store(true, Ordering::Relaxed))?;
                     }
                 }
+
                 Ok(())
             });
+
             let received = scope.spawn(|| -> anyhow::Result<Vec<u64>> {
                 let mut latencies = Vec::with_capacity(total as usize);
                 let mut count = 0;
@@ -720,6 +753,7 @@ impl Load<'_> {
                     read_fetch_response(&mut consumer, &mut offsets, |_, batch| {
                         batches.push(batch.to_vec())
                     })?;
+
                     let now = u64::try_from(start.elapsed().as_micros())?;
                     for batch in batches {
                         for due in due_times(&batch)? {
@@ -730,11 +764,14 @@ impl Load<'_> {
                         }
                     }
                 }
+
                 Ok(latencies)
             });
+
             // The default 50 us timer slack would count as broker latency.
             #[cfg(target_os = "linux")]
             rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1))?;
+
             let mut sent = 0u64;
             let mut sent_at = start;
             let mut value = text(record_bytes.max(16), 3);
@@ -748,6 +785,7 @@ impl Load<'_> {
                     was_refused.store(true, Ordering::Relaxed);
                     break;
                 }
+
                 sent_at = Instant::now();
                 let due_now = ((start.elapsed().as_secs_f64() * rate) as u64 + 1)
                     .min(total)
@@ -755,6 +793,7 @@ impl Load<'_> {
                 let mut builders: Vec<_> = (0..partitions)
                     .map(|_| BatchBuilder::new(Compression::None))
                     .collect();
+
                 for n in sent..due_now {
                     let due = (n as f64 / rate * 1e6) as u64;
                     value[..8].copy_from_slice(&due.to_be_bytes());
@@ -768,6 +807,7 @@ impl Load<'_> {
                     // Distribute the records round-robin over the partitions.
                     builders[n as usize % partitions].append(now_ms(), None, Some(&value), &[])?;
                 }
+
                 sent = due_now;
                 let mut batches = Vec::new();
                 for (partition, builder) in (0..).zip(builders) {
@@ -777,6 +817,7 @@ impl Load<'_> {
                 }
                 producer.send(&produce_request(&topic, batches))?;
             }
+
             let latencies = received
                 .join()
                 .unwrap_or_else(|_| bail!("the consumer panicked"));
@@ -786,6 +827,7 @@ impl Load<'_> {
                 .unwrap_or_else(|_| bail!("the producer's reader panicked"))?;
             latencies
         })?;
+
         ensure!(
             !was_refused.into_inner(),
             "the producer's connection ended before the last record"
@@ -799,6 +841,7 @@ impl Load<'_> {
         });
         latencies.sort_unstable();
         lateness.sort_unstable();
+
         let at = |share| percentile_ms(&latencies, share);
         Ok(json!({
             "records": latencies.len(), "rate": rate, "received rate": received_rate, "held back": held_back,
@@ -822,6 +865,7 @@ impl Load<'_> {
             .context("at least one consumer is required")?
             .frame(&fetch_request(&self.topic(), &offsets, 500))?;
         writeln!(io::stderr(), "ready")?;
+
         let start = Instant::now();
         let mut requests = 0u64;
         while start.elapsed() < length {
@@ -833,6 +877,7 @@ impl Load<'_> {
                 requests += 1;
             }
         }
+
         Ok(json!({"requests": requests, "seconds": start.elapsed().as_secs_f64()}))
     }
 
@@ -898,9 +943,11 @@ fn keep_producing(
             sent.push_back(Instant::now());
             connection.stream.write_all(frame)?;
         }
+
         let Some(oldest) = sent.pop_front() else {
             return Ok(latencies);
         };
+
         for partition in connection
             .receive_as::<ProduceRequest>()?
             .responses

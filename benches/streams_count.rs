@@ -20,6 +20,7 @@ async fn main() -> anyhow::Result<()> {
     let [work, records, properties @ ..] = arguments.as_slice() else {
         anyhow::bail!("usage: count|latest RECORDS PROPERTY=VALUE...")
     };
+
     let records: u64 = records.parse()?;
     let seen = AtomicU64::new(0);
     let mut streams = Streams::new("bench", |app| {
@@ -28,6 +29,7 @@ async fn main() -> anyhow::Result<()> {
                 println!("all records seen");
             }
         });
+
         if work == "count" {
             watched.group_by_key().count("state").to(OUT);
         } else {
@@ -38,11 +40,13 @@ async fn main() -> anyhow::Result<()> {
                 });
         }
     });
+
     for property in properties {
         let (name, value) = property
             .split_once('=')
             .context("a property is NAME=VALUE")?;
         streams = streams.property(name, value);
     }
+
     Ok(streams.run().await?)
 }

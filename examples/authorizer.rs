@@ -58,6 +58,7 @@ fn main() -> anyhow::Result<()> {
                 let operation = AclOperation::parse(operation).context("not an operation")?;
                 let resource_type =
                     ResourceType::parse(resource_type).context("not a resource type")?;
+
                 let decision = authorizer.decide(
                     &principal,
                     &host,
@@ -67,6 +68,7 @@ fn main() -> anyhow::Result<()> {
                         name,
                     },
                 );
+
                 writeln!(
                     out,
                     "{} {} {decision}",
@@ -77,5 +79,6 @@ fn main() -> anyhow::Result<()> {
             _ => bail!("cannot read {line}"),
         }
     }
+
     Ok(out.flush()?)
 }

@@ -31,6 +31,7 @@ async fn main() -> anyhow::Result<()> {
              ...]"
         ));
     };
+
     loop {
         let producer = Producer::connect(
             &ClientConfig::builder(ClientKind::Producer)
@@ -40,8 +41,10 @@ async fn main() -> anyhow::Result<()> {
                 .build()?,
         )
         .await?;
+
         // Initialize before reading offsets, to complete any transaction of an earlier run.
         producer.init_transactions().await?;
+
         let mut config = ClientConfig::builder(ClientKind::Consumer)
             .flag("bootstrap.servers", servers)
             .flag("group.id", group)
@@ -54,13 +57,16 @@ async fn main() -> anyhow::Result<()> {
                 .context("a property is PROPERTY=VALUE")?;
             config = config.property(key, value);
         }
+
         let consumer = Consumer::new(&config.build()?).await?;
         consumer.subscribe([from.as_str()])?;
+
         match copy(&consumer, &producer, to).await {
             // The next attempt starts from the committed offsets.
             Err(error) if may_go_on(&error) => eprintln!("begins again: {error:#}"),
             outcome => return outcome,
         }
+
         drop(consumer);
         producer.close(Duration::from_secs(5)).await;
     }
@@ -82,6 +88,7 @@ async fn copy(consumer: &Consumer, producer: &Producer, to: &str) -> anyhow::Res
         if records.is_empty() {
             continue;
         }
+
         producer.begin_transaction()?;
         let mut offsets: BTreeMap<TopicPartition, OffsetAndMetadata> = BTreeMap::new();
         for record in &records {
@@ -90,6 +97,7 @@ async fn copy(consumer: &Consumer, producer: &Producer, to: &str) -> anyhow::Res
                 .parse()?;
             let value = (2 * number).to_string();
             let key = record.key.as_deref();
+
             producer
                 .send(ProducerRecord {
                     topic: to,
@@ -98,11 +106,13 @@ async fn copy(consumer: &Consumer, producer: &Producer, to: &str) -> anyhow::Res
                     ..Default::default()
                 })
                 .await?;
+
             offsets.insert(
                 TopicPartition::new(&*record.topic, record.partition),
                 OffsetAndMetadata::from(record.offset + 1),
             );
         }
+
         producer
             .send_offsets_to_transaction(&offsets, &consumer.group_metadata()?)
             .await?;

@@ -28,6 +28,7 @@ fn main() -> std::process::ExitCode {
             .between(1, 500),
         ])
     };
+
     let latest = || {
         ConfigDef::new(&[
             ConfigKey::new("directory", ConfigType::String, "Where the files are.").required(),
@@ -133,6 +134,7 @@ impl SinkTask for LatestTask {
                 }),
             }
         }
+
         // A missing directory would affect every record, so fail the task.
         let write = |(path, text): (PathBuf, String)| {
             let written =
@@ -141,6 +143,7 @@ impl SinkTask for LatestTask {
                 ConnectError::failed(format!("cannot write {}: {error}", path.display()))
             })
         };
+
         tokio::task::spawn_blocking(move || files.into_iter().try_for_each(write))
             .await
             .map_err(ConnectError::failed)??;

@@ -220,6 +220,7 @@ fn collect_differences(
                     (by_position(ours), by_position(&paired))
                 }
             };
+
             let keys: BTreeSet<&String> = ours.keys().chain(apache.keys()).collect();
             for key in keys {
                 collect_differences(
@@ -259,6 +260,7 @@ fn align_elements(ours: &[Value], apache: &[Value], pairs: &IdMapping) -> Vec<Va
         });
         *place = same.map(|at| left.remove(at).clone());
     }
+
     let mut rest = left.into_iter().cloned();
     let mut all: Vec<Value> = places
         .into_iter()
@@ -342,6 +344,7 @@ impl AllowedDifferences {
                     number + 1
                 ));
             };
+
             let (api, section) = request.split_once(' ').unwrap_or((request, "*"));
             entries.push(Entry {
                 line: number + 1,
@@ -354,6 +357,7 @@ impl AllowedDifferences {
                 seen: 0,
             });
         }
+
         Ok(entries)
     }
 

@@ -85,6 +85,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     let mut verbose = false;
     let mut arguments = arguments;
     let mut users = Vec::new();
+
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--only" => only = arguments.next(),
@@ -100,9 +101,11 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
             _ => places.push(argument),
         }
     }
+
     let [ours, apache] = &places[..] else {
         return Err("expected two PORT=DIRECTORY arguments: ours, then Apache's".into());
     };
+
     let folder = message::repo_path("tests/interop/differential");
     let is_secured = !users.is_empty();
     let messages = Messages::read()?;
@@ -117,11 +120,13 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
             "4.3"
         },
     );
+
     let folders = if is_secured {
         vec![folder.join("authorizer"), folder, release]
     } else {
         vec![folder, release]
     };
+
     let mut test = Test {
         ours: BrokerUnderTest::new(&messages, ours, is_secured)?,
         apache,
@@ -136,6 +141,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         wrong: 0,
         verbose,
     };
+
     // An unresponsive port, which scenarios use as the address of a dead node.
     let silent = TcpListener::bind("127.0.0.1:0")
         .and_then(|listener| Ok((listener.local_addr()?.port(), listener)));
@@ -144,6 +150,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         side.variables
             .insert("silentPort".to_owned(), silent_port.into());
     }
+
     for file in folders
         .iter()
         .map(|folder| scenario_files(folder))
@@ -162,6 +169,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
             }
         }
     }
+
     Ok(test.report(only.is_some() || is_secured))
 }
 
@@ -235,9 +243,11 @@ impl Test<'_> {
                     );
                     return Ok(());
                 };
+
                 for version in versions(request.versions, common) {
                     self.requests += 1;
                     self.asked.entry(key.code()).or_default().insert(version);
+
                     if let Some(path) = until {
                         self.ask_until(step, request, version, path)?;
                     } else if *only_send {
@@ -254,6 +264,7 @@ impl Test<'_> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -279,10 +290,12 @@ impl Test<'_> {
         let pause = || std::thread::sleep(Duration::from_millis(40));
         self.ours.send(connection, api, version, body)?;
         self.apache.send(connection, api, version, body)?;
+
         // With acks=0 there is no response, but later requests are still ordered after it.
         if has_no_response(request) {
             return Ok(self.without_answer(connection));
         }
+
         let mut answers = (
             self.ours.receive(connection)?,
             self.apache.receive(connection)?,
@@ -298,6 +311,7 @@ impl Test<'_> {
             pause();
             self.again(connection, api, version, body, again, &mut answers)?;
         }
+
         let begin = Instant::now();
         while !now
             && begin.elapsed() < CONVERGENCE_TIMEOUT
@@ -315,6 +329,7 @@ impl Test<'_> {
             pause();
             self.again(connection, api, version, body, again, &mut answers)?;
         }
+
         Ok(answers)
     }
 
@@ -391,6 +406,7 @@ impl Test<'_> {
                 .filter(|key| self.apache.served.contains_key(key))
                 .copied()
                 .collect();
+
             for answer in [&mut ours, &mut apache] {
                 if let Some(apis) = answer.get_mut("apiKeys").and_then(Value::as_array_mut) {
                     apis.retain(|api| {
@@ -401,10 +417,12 @@ impl Test<'_> {
                 }
             }
         }
+
         let found = differences(&ours, &apache, &mut pairs);
         if keep {
             self.pairs = pairs;
         }
+
         found
             .into_iter()
             .filter(|difference| !self.listed.covers(api, &step.section, difference, keep))
@@ -424,6 +442,7 @@ impl Test<'_> {
                 step.place, answers.0, answers.1
             );
         }
+
         let mut first = true;
         for difference in self.unlisted(step, api, answers, true) {
             if first {
@@ -438,12 +457,14 @@ impl Test<'_> {
                 show(difference.apache.as_ref())
             );
         }
+
         for (name, path) in &step.captures {
             for (side, answer) in [(&mut self.ours, &answers.0), (&mut self.apache, &answers.1)] {
                 let value = find(answer, path).ok_or_else(|| format!("no {path} in {answer}"))?;
                 side.variables.insert(name.clone(), value.clone());
             }
         }
+
         Ok(())
     }
 
@@ -454,6 +475,7 @@ impl Test<'_> {
             self.listed.unseen()
         };
         unseen.iter().for_each(|line| println!("{line}"));
+
         let name = |key: i16| {
             Api::from_code(key).map_or_else(|| format!("API {key}"), |key| key.name().to_owned())
         };
@@ -469,6 +491,7 @@ impl Test<'_> {
                 (Some(_), false) => println!("NOT COMPARED: {} {}", name(*key), missing.join(", ")),
             }
         }
+
         for (key, (min, max)) in &self.apache.served {
             match self.ours.served.get(key) {
                 None => println!("served by Apache, not here: {}", name(*key)),
@@ -483,6 +506,7 @@ impl Test<'_> {
                 Some(_) => {}
             }
         }
+
         println!(
             "{} requests, {} not authorized, {} fields differ as listed, {} otherwise, {} listed \
              no longer",
@@ -492,6 +516,7 @@ impl Test<'_> {
             self.wrong,
             unseen.len()
         );
+
         self.wrong == 0 && unseen.is_empty()
     }
 }

@@ -73,6 +73,7 @@ impl Messages {
         {
             return Err(format!("{} has no field {unknown}", message.name));
         }
+
         let flexible = includes_version(message.flexible, version);
         let mut tagged = Vec::new();
         for field in fields
@@ -113,6 +114,7 @@ impl Messages {
                     .map_err(|error| format!("{}: {error}", field.name))?,
             }
         }
+
         if flexible {
             writer.uvarint(tagged.len() as u32);
             for (tag, bytes) in tagged {
@@ -121,6 +123,7 @@ impl Messages {
                 writer.raw(&bytes);
             }
         }
+
         Ok(())
     }
 
@@ -172,6 +175,7 @@ impl Messages {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -226,6 +230,7 @@ impl Messages {
                 }
             }
         }
+
         if flexible {
             for _ in 0..reader.uvarint().map_err(text)? {
                 let tag = reader.uvarint().map_err(text)?;
@@ -249,6 +254,7 @@ impl Messages {
                 }
             }
         }
+
         Ok(Value::Object(map))
     }
 
@@ -353,6 +359,7 @@ fn encode_scalar(kind: &str, value: &Value, writer: &mut Writer) -> Result<()> {
             .or_else(|| value.as_u64().map(|n| n as i64))
             .ok_or_else(|| format!("expected a number, not {value}"))
     };
+
     match kind {
         "bool" => writer.bool(
             value
@@ -376,6 +383,7 @@ fn encode_scalar(kind: &str, value: &Value, writer: &mut Writer) -> Result<()> {
         ),
         other => return Err(format!("no type {other}")),
     }
+
     Ok(())
 }
 
@@ -448,6 +456,7 @@ fn show_records(bytes: &Bytes) -> Value {
             ]),
             Err(error) => json!(format!("{error}")),
         };
+
         json!({
             "offsets": [header.base_offset, header.last_offset()],
             "leaderEpoch": header.partition_leader_epoch,
@@ -458,6 +467,7 @@ fn show_records(bytes: &Bytes) -> Value {
             "records": batch.records().map(show).collect::<Vec<_>>(),
         })
     };
+
     Batches::new(bytes)
         .map(|batch| {
             batch.map_or_else(

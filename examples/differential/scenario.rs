@@ -74,14 +74,17 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Step>, String> {
     let mut defaults: BTreeMap<String, Map<String, Value>> = BTreeMap::new();
     let mut steps = Vec::new();
     let mut lines = text.lines().enumerate().peekable();
+
     while let Some((number, line)) = lines.next() {
         if line.trim().is_empty() || line.starts_with('#') {
             continue;
         }
+
         let mut whole = line.to_owned();
         while let Some((_, more)) = lines.next_if(|(_, next)| next.starts_with(' ')) {
             whole.push_str(more);
         }
+
         let place = format!("{name}:{}", number + 1);
         if let Some(title) = whole.strip_prefix("== ") {
             section = title.trim().to_owned();
@@ -101,6 +104,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Step>, String> {
             );
         }
     }
+
     Ok(steps)
 }
 
@@ -117,6 +121,7 @@ fn step(
     let mut parser = Parser {
         rest: rest.trim_start(),
     };
+
     let action = match parser.word() {
         "receive" => Action::Receive,
         "close" => Action::Close,
@@ -126,6 +131,7 @@ fn step(
             if parser.rest.starts_with('{') {
                 body.extend(parser.value()?.as_object().cloned().unwrap_or_default());
             }
+
             let request = Request {
                 api: api.to_owned(),
                 versions,
@@ -134,6 +140,7 @@ fn step(
             let mut only_send = false;
             let mut now = false;
             let mut until = None;
+
             loop {
                 parser.blanks();
                 if parser.rest.is_empty() || parser.rest.starts_with("=>") {
@@ -146,6 +153,7 @@ fn step(
                     other => return Err(format!("what is {other}?")),
                 }
             }
+
             Action::Ask {
                 request,
                 only_send,
@@ -154,6 +162,7 @@ fn step(
             }
         }
     };
+
     parser.blanks();
     let captures = match parser.rest.strip_prefix("=>") {
         Some(captures) => captures
@@ -167,6 +176,7 @@ fn step(
             .ok_or("a capture is NAME=PATH")?,
         None => Vec::new(),
     };
+
     Ok(Step {
         place: place.to_owned(),
         section: section.to_owned(),
@@ -205,6 +215,7 @@ pub(crate) fn substitute(
             if let Some(value) = text.strip_prefix('$').and_then(|name| variables.get(name)) {
                 return Ok(value.clone());
             }
+
             let mut parts = text.split('$');
             let mut all = parts.next().unwrap_or_default().to_owned();
             for part in parts {
@@ -221,6 +232,7 @@ pub(crate) fn substitute(
                 );
                 all.push_str(&part[end..]);
             }
+
             Value::String(all)
         }
         Value::Array(elements) => elements
@@ -286,6 +298,7 @@ impl<'a> Parser<'a> {
             self.rest = &self.rest[stream.byte_offset()..];
             return Ok((text, true));
         }
+
         let end = self
             .rest
             .find(|c: char| c.is_whitespace() || ",:[]{}\"".contains(c))
@@ -294,6 +307,7 @@ impl<'a> Parser<'a> {
         if word.is_empty() {
             return Err(format!("expected a value at: {rest}"));
         }
+
         self.rest = rest;
         Ok((word.to_owned(), false))
     }
@@ -307,6 +321,7 @@ impl<'a> Parser<'a> {
             }
             return Ok(Value::Array(elements));
         }
+
         if self.take('{') {
             let mut map = Map::new();
             while !self.take('}') {
@@ -319,10 +334,12 @@ impl<'a> Parser<'a> {
             }
             return Ok(Value::Object(map));
         }
+
         let (word, quoted) = self.text()?;
         if !quoted && word.starts_with('@') {
             return Ok(Value::Object(Map::from_iter([(word, self.value()?)])));
         }
+
         Ok(match (quoted, word.as_str()) {
             (false, "null") => Value::Null,
             (false, "true") => Value::Bool(true),

@@ -54,6 +54,7 @@ impl<'a> BrokerUnderTest<'a> {
             names: BrokerNormalizer::new(port, directory),
             served: BTreeMap::new(),
         };
+
         let answer = side.ask("main", "ApiVersions", 0, &json!({}))?;
         for api in answer["apiKeys"].as_array().ok_or("no API versions")? {
             let number = |name: &str| api[name].as_i64().unwrap_or(-1) as i16;
@@ -62,6 +63,7 @@ impl<'a> BrokerUnderTest<'a> {
                 (number("minVersion"), number("maxVersion")),
             );
         }
+
         Ok(side)
     }
 
@@ -85,12 +87,14 @@ impl<'a> BrokerUnderTest<'a> {
             1,
             &json!({"mechanism": "PLAIN"}),
         )?;
+
         let answer = self.ask(
             connection,
             "SaslAuthenticate",
             2,
             &json!({"authBytes": format!("\0{user}\0{user}-secret")}),
         )?;
+
         if answer["errorCode"] == 0 {
             Ok(())
         } else {
@@ -122,11 +126,13 @@ impl<'a> BrokerUnderTest<'a> {
             client_id: Some("differential".to_owned()),
             ..RequestHeader::default()
         };
+
         let mut writer = Writer::new();
         header
             .encode(&mut writer, key.request_header_version(version))
             .map_err(|error| error.to_string())?;
         writer.raw(&body);
+
         let frame = writer.into_bytes();
         if !self.connections.contains_key(connection) {
             let stream = TcpStream::connect(("localhost", self.port))
@@ -142,10 +148,12 @@ impl<'a> BrokerUnderTest<'a> {
                     waiting: None,
                 },
             );
+
             if self.needs_login {
                 self.log_in(connection)?;
             }
         }
+
         let Some(open) = self.connections.get_mut(connection) else {
             return Err(format!("no connection {connection}"));
         };
@@ -154,9 +162,11 @@ impl<'a> BrokerUnderTest<'a> {
                 "a response is still pending on connection {connection}"
             ));
         }
+
         open.waiting = Some((key, version));
         let mut whole = (frame.len() as u32).to_be_bytes().to_vec();
         whole.extend_from_slice(&frame);
+
         // If the broker has closed the connection, reading the response reports it.
         let _ = open.stream.write_all(&whole);
         Ok(())
@@ -172,6 +182,7 @@ impl<'a> BrokerUnderTest<'a> {
             .waiting
             .take()
             .ok_or_else(|| format!("nothing was sent on connection {connection}"))?;
+
         let frame = match read_frame(&mut open.stream) {
             Ok(frame) => frame,
             Err(error) => {
@@ -180,11 +191,13 @@ impl<'a> BrokerUnderTest<'a> {
                 return Ok(json!({"connection": if silence { "silent" } else { "closed" }}));
             }
         };
+
         let mut reader = Reader::new(frame);
         frame::decode_response_header(&mut reader, key.key(), version)
             .map_err(|error| error.to_string())?;
         let name = format!("{}Response", key.name());
         let body = reader.into_rest();
+
         // A broker responds to an unsupported ApiVersions version in version 0.
         let known = self.messages.message(&name)?.versions;
         let version = if key == Api::ApiVersions && version > known.max {

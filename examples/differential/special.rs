@@ -144,18 +144,21 @@ fn batch(given: &Value) -> Result<Bytes, String> {
     let mut builder = BatchBuilder::new(codec)
         .base_offset(batch.base_offset)
         .control(batch.control.is_some());
+
     if let Some(type_) = batch.control {
         let record = ControlRecord::end_transaction(type_ == 1, 0);
         builder
             .append_control(TIMESTAMP, &record)
             .map_err(|error| error.to_string())?;
     }
+
     for record in &batch.records {
         let part = |at: usize| {
             record
                 .get(at)
                 .and_then(|value| text(value).or_else(|| value.as_str().map(str::to_owned)))
         };
+
         let headers = record
             .get(3)
             .and_then(Value::as_array)
@@ -174,6 +177,7 @@ fn batch(given: &Value) -> Result<Bytes, String> {
                     .and_then(Value::as_str)
                     .map(|value| Bytes::from(value.to_owned())),
             });
+
         let timestamp = record.get(2).and_then(Value::as_i64).unwrap_or(TIMESTAMP);
         let key = part(0);
         let value = part(1);
@@ -186,6 +190,7 @@ fn batch(given: &Value) -> Result<Bytes, String> {
             )
             .map_err(|error| error.to_string())?;
     }
+
     let mut bytes = builder.finish_vec().map_err(|error| error.to_string())?;
     for (at, field) in [
         (
@@ -213,6 +218,7 @@ fn batch(given: &Value) -> Result<Bytes, String> {
             bytes[at..at + field.len()].copy_from_slice(&field);
         }
     }
+
     // Sets the producer fields, even inconsistent ones, and recomputes the checksum.
     let mut view = BatchViewMut::parse(&mut bytes).map_err(|error| error.to_string())?;
     let transactional = batch.transactional || view.header().is_transactional();
@@ -222,6 +228,7 @@ fn batch(given: &Value) -> Result<Bytes, String> {
         batch.base_sequence,
         transactional,
     );
+
     for (at, field) in [
         (8, batch.length.map(|value| value.to_be_bytes().to_vec())),
         (16, batch.magic.map(|value| value.to_be_bytes().to_vec())),
@@ -231,6 +238,7 @@ fn batch(given: &Value) -> Result<Bytes, String> {
             bytes[at..at + field.len()].copy_from_slice(&field);
         }
     }
+
     bytes.truncate(
         bytes
             .len()

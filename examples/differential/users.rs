@@ -21,15 +21,18 @@ impl Test<'_> {
         // Apache Kafka never responds when it denies this request.
         let is_lost =
             request.api == "DescribeUserScramCredentials" && request.body["users"].is_null();
+
         // On our broker only the user who began a fetch session can continue it.
         let is_in_session = request.api == "Fetch" && request.body.get("sessionId").is_some();
         if self.users.is_empty() || is_lost || is_in_session || has_no_response(request) {
             return Ok(false);
         }
+
         // Keep the first user first, and rotate the rest.
         if let [_, others @ ..] = &mut self.users[..] {
             others.rotate_left(others.len().min(1));
         }
+
         for user in self.users.clone() {
             let mut step = Step {
                 connection: format!("{user}@{}", step.connection),
@@ -43,6 +46,7 @@ impl Test<'_> {
             if !is_done {
                 step.captures.clear();
             }
+
             self.refused += usize::from(is_refused);
             self.judge(&step, &request.api, version, &answers)?;
             if is_done {
@@ -50,6 +54,7 @@ impl Test<'_> {
             }
             self.requests += 1;
         }
+
         Ok(false)
     }
 }

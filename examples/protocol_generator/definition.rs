@@ -167,6 +167,7 @@ fn parse(text: &str) -> Result<Vec<Message>, String> {
             words: line.split_whitespace().collect(),
         })
         .collect();
+
     let mut rest = lines.as_slice();
     let mut messages = Vec::new();
     while let Some((head, after)) = rest.split_first() {
@@ -177,6 +178,7 @@ fn parse(text: &str) -> Result<Vec<Message>, String> {
         );
         rest = next;
     }
+
     Ok(messages)
 }
 
@@ -187,6 +189,7 @@ fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
     let [kind, name, attributes @ ..] = head.words.as_slice() else {
         return Err(at("expected a kind and a name".into()));
     };
+
     let mut message = Message {
         kind: (*kind).to_owned(),
         name: (*name).to_owned(),
@@ -199,6 +202,7 @@ fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
         fields: Vec::new(),
         structs: BTreeMap::new(),
     };
+
     for attribute in attributes {
         match attribute.split_once('=') {
             Some(("key", key)) => {
@@ -220,6 +224,7 @@ fn message(head: &Line<'_>, body: &[Line<'_>]) -> Result<Message, LineError> {
             _ => return Err(at(format!("unknown attribute {attribute}"))),
         }
     }
+
     let mut body = body;
     message.fields = fields(&mut body, 1, &mut message.structs)?;
     Ok(message)
@@ -242,6 +247,7 @@ fn fields(
             structs.insert((*name).to_owned(), inner);
             continue;
         }
+
         let field = field(line).map_err(|error| (line.number, error))?;
         let inner = fields(lines, indent + 1, structs)?;
         if let Some(name) = field.type_.struct_name()
@@ -251,6 +257,7 @@ fn fields(
         }
         result.push(field);
     }
+
     Ok(result)
 }
 
@@ -271,6 +278,7 @@ fn field(line: &Line<'_>) -> Result<Field, String> {
         ignorable: false,
         never_flexible: false,
     };
+
     for attribute in attributes {
         match attribute.split_once('=') {
             Some(("nullable", versions)) => field.nullable = Versions::parse(versions)?,
@@ -290,5 +298,6 @@ fn field(line: &Line<'_>) -> Result<Field, String> {
             _ => return Err(format!("unknown attribute {attribute}")),
         }
     }
+
     Ok(field)
 }

@@ -68,6 +68,7 @@ fn api_table(messages: &[Message]) -> String {
         .filter(|message| message.kind == "request")
         .collect();
     requests.sort_by_key(|message| message.api_key);
+
     let line = |request: &Message| {
         let response = messages
             .iter()
@@ -87,6 +88,7 @@ fn api_table(messages: &[Message]) -> String {
             listens("controller"),
         )
     };
+
     let lines = |with_key: bool| {
         requests
             .iter()
@@ -95,6 +97,7 @@ fn api_table(messages: &[Message]) -> String {
             .map(line)
             .collect::<String>()
     };
+
     format!(
         "{HEADER}//! One line for each API.\n\nuse super::Facts;\n\n#[rustfmt::skip]\napis! {{\n    with_key {{\n{}    }}\n    later {{\n{}    }}\n}}\n",
         lines(true),
@@ -129,6 +132,7 @@ fn module_list(messages: &[Message]) -> String {
     for message in messages {
         let _ = writeln!(out, "pub mod {};", to_snake_case(&message.name));
     }
+
     out.push('\n');
     for message in messages {
         let _ = writeln!(
@@ -138,6 +142,7 @@ fn module_list(messages: &[Message]) -> String {
             message.name
         );
     }
+
     out
 }
 
@@ -161,11 +166,13 @@ fn message_file(message: &Message) -> String {
         "use crate::common::uuid::Uuid;\nuse crate::protocol::codec::*;\nuse \
          crate::protocol::records::Records;\nuse bytes::Bytes;\nuse serde_json::{Map, Value};\n\n",
     );
+
     let context = Context { message };
     context.structure(&mut out, &message.name, &message.fields, true);
     for (name, fields) in &message.structs {
         context.structure(&mut out, name, fields, false);
     }
+
     if message.kind == "request" {
         let base = message.name.trim_end_matches("Request");
         let constant = |name: &str, type_: &str, value: &str| {
@@ -183,6 +190,7 @@ fn message_file(message: &Message) -> String {
             message.name
         );
     }
+
     // Only imports that are used are written.
     for (word, line) in [
         ("Uuid", "use crate::common::uuid::Uuid;\n"),
@@ -194,6 +202,7 @@ fn message_file(message: &Message) -> String {
             out = rest;
         }
     }
+
     out
 }
 
@@ -238,6 +247,7 @@ impl Context<'_> {
         if field.default.as_deref() == Some("null") || (option && field.type_ == Type::Records) {
             return "None".into();
         }
+
         let value = match (&field.type_, field.default.as_deref()) {
             (Type::Scalar(name), default) => match (name.as_str(), default) {
                 ("uuid", _) => "Uuid::ZERO".into(),
@@ -251,6 +261,7 @@ impl Context<'_> {
                 self.rust_type(type_).replace("Vec<", "Vec::<")
             ),
         };
+
         if option {
             format!("Some({value})")
         } else {
@@ -420,8 +431,10 @@ impl Context<'_> {
         if top {
             out.push_str("        if !Self::VERSIONS.contains(version) {\n            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });\n        }\n");
         }
+
         self.declare_flexible(out, fields);
         out.push_str("        let mut this = Self::default();\n");
+
         for field in fields.iter().filter(|field| self.untagged(field)) {
             let read = self.read(field, "reader", "flexible", true);
             let target = format!("this.{}", to_snake_case(&field.name));
@@ -437,6 +450,7 @@ impl Context<'_> {
                 }
             }
         }
+
         if let Some((open, close)) = self.flexible_block() {
             out.push_str(open);
             let tagged: Vec<&Field> = fields.iter().filter(|field| field.tag.is_some()).collect();
@@ -448,6 +462,7 @@ impl Context<'_> {
                 out.push_str(
                     "            reader.tagged_fields(&mut this.unknown_tagged_fields, |tag, reader| {\n                match tag {\n",
                 );
+
                 for field in tagged {
                     let (tag, versions) = field.tag.expect("filtered by tag");
                     let guard = self
@@ -463,8 +478,10 @@ impl Context<'_> {
                 }
                 out.push_str("                    _ => return Ok(false),\n                }\n                Ok(true)\n            })?;\n");
             }
+
             out.push_str(close);
         }
+
         out.push_str("        Ok(this)\n    }\n\n");
     }
 
@@ -528,6 +545,7 @@ impl Context<'_> {
         if !self.is_option(field) {
             return self.read_value(&field.type_, reader, flexible, &name);
         }
+
         let value = match &field.type_ {
             Type::String => format!("{reader}.nullable_string({flexible})?"),
             Type::Bytes => format!("{reader}.nullable_bytes({flexible})?"),
@@ -549,6 +567,7 @@ impl Context<'_> {
             }
             Type::Scalar(_) => unreachable!("scalars are never null"),
         };
+
         match self.nullable_condition(field) {
             None => value,
             Some(condition) => {
@@ -595,6 +614,7 @@ impl Context<'_> {
         if top {
             out.push_str("        if !Self::VERSIONS.contains(version) {\n            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });\n        }\n");
         }
+
         self.declare_flexible(out, fields);
         for field in fields {
             let name = to_snake_case(&field.name);
@@ -607,6 +627,7 @@ impl Context<'_> {
                     }
                 }
             }
+
             if !field.ignorable
                 && let Some(condition) = self.condition(field.versions, self.message.versions)
             {
@@ -617,11 +638,13 @@ impl Context<'_> {
                 );
             }
         }
+
         if let Some((open, close)) = self.flexible_block() {
             let mut tagged: Vec<&Field> =
                 fields.iter().filter(|field| field.tag.is_some()).collect();
             tagged.sort_by_key(|field| field.tag.map(|(tag, _)| tag));
             out.push_str(open);
+
             if tagged.is_empty() {
                 out.push_str(
                     "            writer.tagged_fields(&[], &self.unknown_tagged_fields);\n",
@@ -641,12 +664,15 @@ impl Context<'_> {
                         self.write(field, "true", false)
                     );
                 }
+
                 out.push_str(
                     "            writer.tagged_fields(&fields, &self.unknown_tagged_fields);\n",
                 );
             }
+
             out.push_str(close);
         }
+
         out.push_str("        Ok(())\n    }\n\n");
     }
 
@@ -662,12 +688,14 @@ impl Context<'_> {
         if !self.is_option(field) {
             return self.write_value(&field.type_, &value, flexible, false);
         }
+
         let guard = self
             .nullable_condition(field)
             .map(|condition| {
                 format!("        if {value}.is_none() && !({condition}) {{\n            return Err(EncodeError::Null(\"{name}\"));\n        }}\n")
             })
             .unwrap_or_default();
+
         let write = match &field.type_ {
             Type::String => {
                 format!("        writer.nullable_string({flexible}, {value}.as_deref())?;\n")
@@ -696,6 +724,7 @@ impl Context<'_> {
             }
             Type::Scalar(_) => unreachable!("scalars are never null"),
         };
+
         guard + &write
     }
 
@@ -737,6 +766,7 @@ impl Context<'_> {
                     .condition(field.versions, self.message.versions)
                     .is_some()
         });
+
         // Inline functions are compiled only where used, and few messages are ever printed.
         out.push_str("    #[inline]\n");
         let _ = writeln!(
@@ -744,6 +774,7 @@ impl Context<'_> {
             "    {visibility}fn to_json(&self, {}: i16) -> Value {{",
             if uses_version { "version" } else { "_version" }
         );
+
         let _ = writeln!(
             out,
             "        {}map = Map::new();",
@@ -753,6 +784,7 @@ impl Context<'_> {
                 "let mut "
             }
         );
+
         for field in fields {
             let value = format!("self.{}", to_snake_case(&field.name));
             let text = if self.is_option(field) {
@@ -772,6 +804,7 @@ impl Context<'_> {
             if field.tag.is_some() {
                 conditions.push(format!("!({})", self.is_default(field)));
             }
+
             if conditions.is_empty() {
                 let _ = writeln!(out, "        {insert}");
             } else {
@@ -782,6 +815,7 @@ impl Context<'_> {
                 );
             }
         }
+
         out.push_str("        Value::Object(map)\n    }\n");
     }
 
@@ -790,10 +824,12 @@ impl Context<'_> {
         if self.message.kind != "response" || !self.has_error_code(fields) {
             return;
         }
+
         let _ = writeln!(
             out,
             "\n    {visibility}fn each_error_code(&self, visit: &mut dyn FnMut(i16)) {{"
         );
+
         for field in fields {
             let name = to_snake_case(&field.name);
             match &field.type_ {
@@ -822,6 +858,7 @@ impl Context<'_> {
                 _ => {}
             }
         }
+
         out.push_str("    }\n");
     }
 

@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if messages.exists() {
         std::fs::remove_dir_all(&messages)?;
     }
+
     std::fs::create_dir_all(&messages)?;
     let mut paths = Vec::new();
     for (name, text) in files {
@@ -22,6 +23,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         std::fs::write(&path, text)?;
         paths.push(path);
     }
+
     let status = Command::new("rustfmt")
         .args(["--edition", "2024", "--config-path"])
         .arg(root)
@@ -30,5 +32,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if !status.success() {
         return Err("rustfmt failed".into());
     }
+
     Ok(())
 }

@@ -92,6 +92,7 @@ fn a_failed_task_frees_its_slot() {
 fn a_sink_waits_for_the_reader_of_a_named_pipe_and_stops_without_one() {
     let broker = Broker::start();
     broker.produce("in", &["a"]);
+
     let mut worker = Worker::standalone(&broker, &["task.shutdown.graceful.timeout.ms=3600000"]);
     for name in ["read", "unread"] {
         assert!(
@@ -108,6 +109,7 @@ fn a_sink_waits_for_the_reader_of_a_named_pipe_and_stops_without_one() {
                 .contains("has no reader")
         });
     }
+
     let mut line = [0; 2];
     std::io::Read::read_exact(
         &mut std::fs::File::open(worker.path("read")).expect("opened"),
@@ -136,16 +138,19 @@ fn chained_router_transforms_cannot_exhaust_memory() {
         ),
         ("topic.format", "${topic}${topic}"),
     ];
+
     for (name, router) in [("regex", &regex[..]), ("timestamp", &timestamp)] {
         let mut config = sink_config(&worker.path(name), 1);
         let aliases = Vec::from_iter((0..20).map(|number| format!("r{number}")));
         config["transforms"] = json!(aliases.join(","));
+
         for (alias, (key, value)) in aliases
             .iter()
             .flat_map(|alias| router.iter().map(move |setting| (alias, setting)))
         {
             config[format!("transforms.{alias}.{key}")] = json!(value);
         }
+
         worker.put(name, &config);
         assert!(
             worker
@@ -208,6 +213,7 @@ impl SourceTask for FaultySource {
                 std::thread::park();
             }
         };
+
         match self.0.as_str() {
             // Keep the healthy task inside `poll`, so that it is also a suspect when the process
             // dies.
@@ -224,6 +230,7 @@ impl SourceTask for FaultySource {
             }
             _ => block(),
         }
+
         Ok(SourceBatch::default())
     }
 }
@@ -280,6 +287,7 @@ impl FaultyWorker {
                 format!("--bootstrap-server {} --port 0{overrides}", broker.address),
             )
             .env("TOKIO_WORKER_THREADS", threads);
+
         let (process, url) = Process::try_start(
             command
                 .current_dir(dir)
@@ -287,6 +295,7 @@ impl FaultyWorker {
                 .stdin(Stdio::null()),
             "connect ready on ",
         );
+
         FaultyWorker {
             process,
             url: url.unwrap_or_default(),
@@ -316,6 +325,7 @@ impl FaultyWorker {
                     .clone(),
             )
         };
+
         let is_here = |task: &Value| {
             task["worker_id"]
                 .as_str()
@@ -336,10 +346,12 @@ fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path
     let mut worker = FaultyWorker::start(&broker, dir.path(), "2");
     ["none", harm].iter().for_each(|harm| worker.create(harm));
     std::fs::write(dir.path().join("armed"), "").expect("written");
+
     for ends in 1..=2 {
         end(&mut worker.process, dir.path(), ends);
         worker = FaultyWorker::start(&broker, dir.path(), "2");
     }
+
     let task = worker.await_task(harm, "FAILED");
     assert!(
         task["trace"]
@@ -347,8 +359,10 @@ fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path
             .is_some_and(|trace| trace.contains("set aside") && trace.contains(reason)),
         "{task}"
     );
+
     worker.await_task("none", "RUNNING");
     std::fs::remove_file(dir.path().join("armed")).expect("removed");
+
     let restart = || {
         http(
             &worker.url,
@@ -358,6 +372,7 @@ fn assert_quarantined(harm: &str, reason: &str, end: impl Fn(&mut Process, &Path
             None,
         )
     };
+
     eventually("the restart", || {
         restart().filter(|(status, _)| *status == 202)
     });
@@ -397,6 +412,7 @@ fn a_connector_that_runs_out_of_memory_twice_is_quarantined() {
                     .flatten()
                     .map(|entry| entry.path())
             };
+
             let is_written =
                 |mark: &std::path::PathBuf| mark.metadata().is_ok_and(|file| file.len() > 0);
             let marks = || {

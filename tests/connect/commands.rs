@@ -45,6 +45,7 @@ fn a_worker_needs_no_config_file_and_persists_its_connectors() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().expect("a directory");
     write_pipeline(dir.path());
+
     let start = |files: &[&str]| {
         let mut command = ottla(&[
             "connect",
@@ -53,6 +54,7 @@ fn a_worker_needs_no_config_file_and_persists_its_connectors() {
             "--bootstrap-server",
             &broker.address,
         ]);
+
         Process::start(
             command
                 .args(files)
@@ -61,6 +63,7 @@ fn a_worker_needs_no_config_file_and_persists_its_connectors() {
             READY,
         )
     };
+
     let (mut first, _) = start(&["source.properties", "sink.json"]);
     assert_eq!(wait_for_lines(&dir.path().join("out"), 2), ["a", "b"]);
     assert_eq!(first.end(Signal::TERM), Some(0));
@@ -80,6 +83,7 @@ fn compatible_scripts_accept_kafkas_arguments() {
         broker.address
     );
     std::fs::write(dir.path().join("worker.properties"), properties).expect("written");
+
     let launcher = |program: &str, files: &[&str]| {
         let mut command = Command::new(program);
         command
@@ -89,6 +93,7 @@ fn compatible_scripts_accept_kafkas_arguments() {
             .env("KAFKA_LOG", "off");
         command
     };
+
     let standalone = env!("CARGO_BIN_EXE_connect-standalone");
     std::fs::write(
         dir.path().join("bad.properties"),
@@ -99,12 +104,14 @@ fn compatible_scripts_accept_kafkas_arguments() {
         &mut launcher(standalone, &["bad.properties"]),
         "bad.properties: Connector configuration is invalid",
     );
+
     let _standalone = Process::start(
         &mut launcher(standalone, &["source.properties", "sink.json"]),
         READY,
     );
     assert_eq!(wait_for_lines(&dir.path().join("out"), 2), ["a", "b"]);
     assert!(!broker.tool(&["topics", "--list"]).contains("configs"));
+
     let _distributed = Process::start(
         &mut launcher(env!("CARGO_BIN_EXE_connect-distributed"), &[]),
         READY,
@@ -120,6 +127,7 @@ fn compatible_scripts_accept_kafkas_arguments() {
 fn the_backlog_is_processed_with_the_startup_config_file() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().expect("a directory");
+
     // Config files are applied in order. A silent server delays this one's validation by a second.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let slow = json!({
@@ -127,6 +135,7 @@ fn the_backlog_is_processed_with_the_startup_config_file() {
         "source.cluster.bootstrap.servers": silent.local_addr().expect("an address").to_string(), "admin.timeout.ms": "1000",
     });
     std::fs::write(dir.path().join("slow.json"), slow.to_string()).expect("written");
+
     for (value, files) in [
         ("a", &["sink.json"][..]),
         ("b", &["slow.json", "sink.json"]),
@@ -141,6 +150,7 @@ fn the_backlog_is_processed_with_the_startup_config_file() {
             "--bootstrap-server",
             &broker.address,
         ]);
+
         let (mut worker, _) = Process::start(
             command
                 .args(files)
@@ -211,6 +221,7 @@ fn a_worker_that_cannot_start_says_why_and_creates_no_topic() {
             expected,
         );
     }
+
     assert_eq!(broker.tool(&["topics", "--list"]).trim(), "");
 }
 
@@ -238,6 +249,7 @@ fn serve_runs_a_worker_beside_several_nodes() {
 fn the_worker_of_a_secure_node_needs_tls_and_a_login_and_its_tasks_have_both() {
     let dir = tempfile::tempdir().expect("a directory");
     write_pipeline(dir.path());
+
     let mut serve = ottla(&[
         "serve",
         "--data",
@@ -248,6 +260,7 @@ fn the_worker_of_a_secure_node_needs_tls_and_a_login_and_its_tasks_have_both() {
         "--with",
         "connect",
     ]);
+
     let (_process, url) = Process::start(serve.current_dir(&dir).env("KAFKA_LOG", "off"), READY);
     let admin = dir.path().join("data-certificates/users/admin");
     assert_eq!(
@@ -256,6 +269,7 @@ fn the_worker_of_a_secure_node_needs_tls_and_a_login_and_its_tasks_have_both() {
             .1["message"],
         "This port needs TLS: use https"
     );
+
     let client =
         std::fs::read_to_string(admin.join("client.properties")).expect("the administrator's file");
     let password = client
@@ -263,6 +277,7 @@ fn the_worker_of_a_secure_node_needs_tls_and_a_login_and_its_tasks_have_both() {
         .and_then(|(_, rest)| rest.split('"').next())
         .expect("a password");
     std::fs::write(dir.path().join("password"), password).expect("written");
+
     let mut create = ottla(&[
         "connect",
         "create",
@@ -278,6 +293,7 @@ fn the_worker_of_a_secure_node_needs_tls_and_a_login_and_its_tasks_have_both() {
             .arg(admin.join("ca.pem")),
         "needs a login",
     );
+
     output_of(create.args(["--user", "admin", "--password-file", "password"]));
     assert_eq!(wait_for_lines(&dir.path().join("out"), 2), ["a", "b"]);
 }
@@ -383,6 +399,7 @@ fn the_status_has_state_lag_and_last_error() {
         &json!({"connector.class": "FileStreamSink", "topics.regex": "i.", "file": "out"}),
     );
     worker.put("bad", &json!({"connector.class": "FileStreamSink", "topics": "in", "file": "out2", "value.converter": "JsonConverter"}));
+
     let status = |broker: &Broker| {
         json_of(&mut connect_command(
             &worker,
@@ -405,6 +422,7 @@ fn the_status_has_state_lag_and_last_error() {
         Value::Null,
         "the offsets of another cluster mean nothing"
     );
+
     output_of(&mut connect_command(&worker, &["pause", "good"]));
     eventually("it pauses", || {
         (status(&broker)[1]["state"] == "PAUSED").then_some(())
@@ -560,6 +578,7 @@ fn unsafe_dead_letter_resends_are_rejected() {
         "in",
         &json!({"topics": "in,retry,compacted"}),
     );
+
     broker.consume("dead", 3);
     let resend = |more: &[&str]| {
         connect_command(
@@ -577,6 +596,7 @@ fn unsafe_dead_letter_resends_are_rejected() {
             .concat(),
         )
     };
+
     broker.tool(&[
         "consumer-groups",
         "--group",
@@ -588,6 +608,7 @@ fn unsafe_dead_letter_resends_are_rejected() {
         "--execute",
     ]);
     assert_refused(&mut resend(&[]), "billing would get these records too");
+
     broker.tool(&[
         "topics",
         "--create",
@@ -595,6 +616,7 @@ fn unsafe_dead_letter_resends_are_rejected() {
         "--topic",
         "compacted",
     ]);
+
     broker.tool(&[
         "configs",
         "--alter",
@@ -603,6 +625,7 @@ fn unsafe_dead_letter_resends_are_rejected() {
         "--add-config",
         "cleanup.policy=compact",
     ]);
+
     for (topic, expected) in [
         ("compacted", "would erase the newer record"),
         ("dead", "the dead letter queue itself"),
@@ -610,6 +633,7 @@ fn unsafe_dead_letter_resends_are_rejected() {
     ] {
         assert_refused(&mut resend(&["--to-topic", topic]), expected);
     }
+
     broker.tool(&["topics", "--create", "--if-not-exists", "--topic", "retry"]);
     assert_eq!(
         output_of(&mut resend(&["--to-topic", "retry"])),

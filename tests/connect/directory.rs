@@ -60,6 +60,7 @@ fn a_worker_that_is_killed_with_an_open_file_loses_and_repeats_nothing() {
             "consumer.heartbeat.interval.ms=100",
         ],
     );
+
     let config = config(root.path(), json!({}));
     broker.produce("t", &["1", "2", "3"]);
     worker.put("files", &config);
@@ -87,6 +88,7 @@ fn a_missing_directory_or_bad_record_fails_the_task_and_paths_cannot_escape() {
     let by_field = json!({"partitioner.class": "FieldPartitioner", "partition.field.name": "f", "topics.dir": ""});
     let mut config = config(&root, by_field);
     broker.produce("t", &[r#"{"f":"/../../../x"}"#, "{}", r#"{"f":".."}"#]);
+
     let fails_with = |words: &str| {
         worker.wait_for_status("files", |status| {
             status["tasks"][0]["trace"].to_string().contains(words)

@@ -118,6 +118,7 @@ fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
     let mut second = Worker::distributed(&broker, &exactly_once);
     let mut sources = FileSources::create(&second);
     wait_for_tasks_on(&[&first, &second]);
+
     // The paused (zombie) worker is the leader. Its task will see these lines when it resumes.
     sources.append(1000);
     first.process.signal(Signal::STOP);
@@ -142,16 +143,19 @@ fn any_worker_serves_any_rest_request() {
     ];
     let sources = FileSources::create(&workers[1]);
     wait_for_tasks_on(&[&workers[0], &workers[1]]);
+
     for (worker, name) in workers.iter().zip(NAMES) {
         let at = |path: &str| format!("/connectors/{name}/{path}");
         for name in NAMES {
             worker.ask("POST", &format!("/connectors/{name}/tasks/0/restart"), None);
             worker.ask("POST", &format!("/connectors/{name}/restart"), None);
         }
+
         assert_eq!(
             worker.ask("POST", &at("restart?includeTasks=true"), None)["tasks"][0]["state"],
             "RESTARTING"
         );
+
         worker.wait_for_state(name, "RUNNING", 1);
         assert_eq!(broker.consume(name, 3), sources.lines);
         eventually("the topic is active", || {
@@ -160,16 +164,19 @@ fn any_worker_serves_any_rest_request() {
         worker.ask("PUT", &at("pause"), None);
         worker.wait_for_state(name, "PAUSED", 1);
         assert_eq!(worker.call("DELETE", &at("offsets"), None).0, 400);
+
         worker.ask("PUT", &at("stop"), None);
         let offsets = json!({"offsets": [{"partition": {"filename": sources.path(name)}, "offset": {"position": 4}}]});
         worker.ask("PATCH", &at("offsets"), Some(&offsets));
         assert_eq!(worker.get(&at("offsets")), offsets);
+
         worker.wait_for_state(name, "STOPPED", 0);
         let copy = format!("{name}-copy");
         worker.ask("PATCH", &at("config"), Some(&json!({"topic": copy})));
         worker.ask("PUT", &at("resume"), None);
         assert_eq!(broker.consume(&copy, 1), ["2"]);
     }
+
     workers[1].ask(
         "PUT",
         "/admin/loggers/ottla::connect?scope=cluster",
@@ -188,6 +195,7 @@ fn any_worker_serves_any_rest_request() {
             .0,
         400
     );
+
     workers[1].ask("DELETE", "/connectors/a", None);
     assert_eq!(workers[0].call("GET", "/connectors/a/status", None).0, 404);
     eventually("the topics are forgotten", || {
@@ -227,6 +235,7 @@ fn a_worker_that_loses_the_brokers_stops_its_tasks_until_they_return() {
             "session.timeout.ms=1500",
         ],
     );
+
     let mut sources = FileSources::create(&worker);
     wait_for_tasks_on(&[&worker]);
     broker.process.signal(Signal::STOP);
@@ -239,6 +248,7 @@ fn a_worker_that_loses_the_brokers_stops_its_tasks_until_they_return() {
             .contains("so it stops its connectors and tasks")
     );
     assert_eq!(worker.get("/connectors"), json!(NAMES));
+
     broker.process.signal(Signal::CONT);
     sources.assert_each_line_arrives_once(&broker);
     eventually("the worker is healthy", || {
@@ -271,6 +281,7 @@ fn a_change_succeeds_after_the_leaders_transactional_id_has_expired() {
 fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
     let broker = Broker::start();
     broker.tool(&["topics", "--create", "--topic", "deleted"]);
+
     broker.tool(&[
         "topics",
         "--create",
@@ -281,6 +292,7 @@ fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
         "--config",
         "cleanup.policy=compact",
     ]);
+
     for (topic, reason) in [
         ("deleted", "has cleanup.policy=delete"),
         ("split", "has 2 partitions"),
@@ -292,6 +304,7 @@ fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
             "--override",
             "listeners=http://127.0.0.1:0",
         ]);
+
         for property in [
             "group.id=g",
             "offset.storage.topic=offsets",
@@ -299,6 +312,7 @@ fn a_config_topic_that_would_lose_or_reorder_configs_is_refused() {
         ] {
             command.args(["--override", property]);
         }
+
         let output = command
             .args(["--override", &format!("config.storage.topic={topic}")])
             .output()
@@ -317,6 +331,7 @@ fn a_task_that_hangs_in_its_stop_holds_up_neither_requests_nor_other_tasks() {
     let worker = Worker::distributed(&broker, &["task.shutdown.graceful.timeout.ms=600000"]);
     let mut sources = FileSources::create(&worker);
     wait_for_tasks_on(&[&worker]);
+
     // Block the sink by making it write to a pipe that is open but never read.
     let pipe = sources.path("pipe");
     output_of(Command::new("mkfifo").arg(&pipe));
@@ -336,6 +351,7 @@ fn a_task_that_hangs_in_its_stop_holds_up_neither_requests_nor_other_tasks() {
         "/connectors/stuck/config",
         Some(&json!({"topics": "a"})),
     );
+
     eventually("the task is replaced", || {
         (worker.get("/connectors/stuck/tasks")[0]["config"]["topics"] == "a").then_some(())
     });
@@ -351,6 +367,7 @@ fn a_task_that_hangs_in_its_stop_holds_up_neither_requests_nor_other_tasks() {
 fn a_worker_takes_over_a_config_topic_that_was_compacted_in_the_middle_of_a_commit() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().expect("a directory");
+
     broker.tool(&[
         "topics",
         "--create",
@@ -361,6 +378,7 @@ fn a_worker_takes_over_a_config_topic_that_was_compacted_in_the_middle_of_a_comm
         "--config",
         "cleanup.policy=compact",
     ]);
+
     let lines = dir.path().join("lines");
     let records = dir.path().join("records");
     let mut config = source("a", &lines);
@@ -373,6 +391,7 @@ fn a_worker_takes_over_a_config_topic_that_was_compacted_in_the_middle_of_a_comm
     std::fs::write(&lines, "one\n")
         .and(std::fs::write(&records, text))
         .expect("written");
+
     let mut producer = ottla(&[
         "console-producer",
         "--bootstrap-server",
@@ -380,11 +399,13 @@ fn a_worker_takes_over_a_config_topic_that_was_compacted_in_the_middle_of_a_comm
         "--topic",
         "left",
     ]);
+
     output_of(
         producer
             .args(["--reader-property", "parse.key=true"])
             .stdin(std::fs::File::open(&records).expect("opened")),
     );
+
     let topics = [
         "config.storage.topic=left",
         "offset.storage.topic=offsets",
@@ -392,6 +413,7 @@ fn a_worker_takes_over_a_config_topic_that_was_compacted_in_the_middle_of_a_comm
     ];
     let worker = Worker::distributed(&broker, &[&topics[..], &["group.id=g"]].concat());
     assert_eq!(broker.consume("a", 1), ["one"]);
+
     let failed = worker.wait_for_status("b", |status| status["connector"]["state"] == "FAILED");
     assert!(
         failed["connector"]["trace"]

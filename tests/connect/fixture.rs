@@ -70,6 +70,7 @@ impl Broker {
     pub(crate) fn consume(&self, topic: &str, count: usize) -> Vec<String> {
         let count = count.to_string();
         let timeout = TIMEOUT.as_millis().to_string();
+
         let from = [
             "console-consumer",
             "--topic",
@@ -78,6 +79,7 @@ impl Broker {
             "--isolation-level",
             "read_committed",
         ];
+
         self.tool(
             &[
                 &from[..],
@@ -162,6 +164,7 @@ impl Worker {
                 .stderr(log),
             "connect ready on ",
         );
+
         (
             process,
             url.unwrap_or_else(|| {

@@ -38,6 +38,7 @@ fn wait_for_rows(database: &Connection, query: &str, expected: &[&str]) {
         Cell::Text(text) => text,
         Cell::Blob(bytes) => format!("{bytes:?}"),
     };
+
     eventually(format!("{query} has {expected:?}"), || {
         let mut statement = database.prepare(query).ok()?;
         let width = statement.column_count();
@@ -66,11 +67,13 @@ fn a_table_is_copied_with_its_types_and_its_new_columns() {
             json!({"mode": "incrementing", "table.whitelist": "orders", "poll.interval.ms": 20}),
         ),
     );
+
     let keys = json!({
         "topics": "orders", "table.name.format": "${topic}_copy", "auto.create": true, "auto.evolve": true, "insert.mode": "upsert",
         "pk.mode": "record_value", "pk.fields": "id",
     });
     worker.put("out", &config("Sink", keys));
+
     let first = "-5|é|1.25|1|2024-02-29|2024-02-29 10:00:00.5|[0, 255]";
     wait_for_rows(&database, "SELECT * FROM orders_copy", &[first]);
     database
@@ -100,6 +103,7 @@ fn only_invalid_rows_are_skipped_and_a_missing_table_loses_nothing() {
             r#"{"N":3}"#,
         ],
     );
+
     let keys = json!({
         "topics": "counts", "value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": false,
         "pk.mode": "kafka", "pk.fields": "t,p,o", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead",
@@ -110,6 +114,7 @@ fn only_invalid_rows_are_skipped_and_a_missing_table_loses_nothing() {
             .wait_for_failure("out")
             .contains("cannot write to counts: the table does not exist")
     );
+
     database
         .execute_batch("CREATE TABLE counts (t, p, o, n INTEGER CHECK (n > 0))")
         .unwrap();
@@ -138,6 +143,7 @@ fn a_temporary_unique_conflict_is_tolerated_and_a_lasting_one_fails_the_task() {
             r#"{"id":4,"n":9}"#,
         ],
     );
+
     let keys = json!({
         "topics": "seats", "value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": false,
         "insert.mode": "upsert", "pk.mode": "record_value", "pk.fields": "id", "unique.conflict.timeout.ms": 1000,
@@ -148,6 +154,7 @@ fn a_temporary_unique_conflict_is_tolerated_and_a_lasting_one_fails_the_task() {
             .wait_for_failure("out")
             .contains("UNIQUE constraint failed")
     );
+
     wait_for_rows(
         &database,
         "SELECT * FROM seats ORDER BY id",
@@ -163,6 +170,7 @@ fn a_temporary_unique_conflict_is_tolerated_and_a_lasting_one_fails_the_task() {
 fn the_debezium_sink_reads_envelopes_and_the_short_class_name_is_confluents() {
     let (broker, worker, database) =
         start("CREATE TABLE a_pages (id INTEGER PRIMARY KEY, body TEXT, size AS (length(body)))");
+
     let event = |op: &str, after: Value| {
         let field = |name: &str, ty: &str| json!({"field": name, "type": ty, "optional": true});
         let mut row = field("after", "struct");
@@ -176,6 +184,7 @@ fn the_debezium_sink_reads_envelopes_and_the_short_class_name_is_confluents() {
         let schema = json!({"type": "struct", "name": "a.pages.Envelope", "fields": [row, source, field("op", "string")]});
         json!({"schema": schema, "payload": {"after": after, "source": {"table": "pages"}, "op": op}}).to_string()
     };
+
     let page = |op, id: i32, body: &str| event(op, json!({"id": id, "body": body, "size": 0}));
     let lacking = "__debezium_unavailable_value";
     let events = [
@@ -186,6 +195,7 @@ fn the_debezium_sink_reads_envelopes_and_the_short_class_name_is_confluents() {
         page("c", 3, lacking),
     ];
     broker.produce("a.pages", &events.each_ref().map(String::as_str));
+
     let mut keys = json!({
         "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "connection.url": "jdbc:sqlite:shop.db?synchronous=OFF",
         "connection.username": "app", "connection.pool.max_size": 2, "topics": "a.pages", "insert.mode": "upsert",
@@ -194,6 +204,7 @@ fn the_debezium_sink_reads_envelopes_and_the_short_class_name_is_confluents() {
     });
     worker.put("out", &keys);
     wait_for_rows(&database, "SELECT * FROM a_pages", &["2|long|4", "3||"]);
+
     let entry = eventually("the ledger has an entry", || {
         worker.get("/connectors/out/status")["connector"]["ledger"]
             .get(0)
@@ -203,6 +214,7 @@ fn the_debezium_sink_reads_envelopes_and_the_short_class_name_is_confluents() {
         [&entry["kind"], &entry["column"], &entry["first"]["offset"]],
         ["unavailable-value", "body", "a.pages-0@4"]
     );
+
     keys["connector.class"] = "JdbcSinkConnector".into();
     let result = worker.ask(
         "PUT",
@@ -229,6 +241,7 @@ fn a_source_continues_after_equal_timestamps() {
     });
     let source = config("Source", keys);
     worker.put("in", &source);
+
     let stored = json!([{"partition": {"protocol": "1", "table": "events"}, "offset": {"timestamp": 1000, "timestamp_nanos": 0}}]);
     eventually("the offset is stored", || {
         (worker.get("/connectors/in/offsets")["offsets"] == stored).then_some(())
@@ -238,6 +251,7 @@ fn a_source_continues_after_equal_timestamps() {
         .execute_batch("INSERT INTO events VALUES (4, 1001)")
         .unwrap();
     worker.put("in", &source);
+
     let ids: Vec<String> = broker
         .consume("shop-events", 4)
         .iter()
@@ -282,6 +296,7 @@ fn a_source_and_a_sink_follow_a_file_that_is_replaced() {
     };
     replace("in.db", "INSERT INTO t VALUES (1)");
     replace("shop.db", "PRAGMA journal_mode = WAL");
+
     let mut source = config(
         "Source",
         json!({"mode": "incrementing", "poll.interval.ms": 20}),
@@ -296,6 +311,7 @@ fn a_source_and_a_sink_follow_a_file_that_is_replaced() {
     for name in ["shop.db", "shop.db-wal", "shop.db-shm"] {
         std::fs::remove_file(worker.path(name)).unwrap();
     }
+
     replace("shop.db", "PRAGMA journal_mode = WAL");
     replace("in.db", "INSERT INTO t VALUES (1), (2)");
     wait_for_rows(
@@ -324,12 +340,14 @@ fn a_bulk_query_is_polled_repeatedly_and_unsafe_configs_are_refused() {
     let (broker, worker, _database) = start("CREATE TABLE t (n); INSERT INTO t VALUES (1), (2);");
     let keys = json!({"mode": "bulk", "query": "SELECT sum(n) AS total FROM t;", "topic.prefix": "sums", "poll.interval.ms": 50});
     worker.put("in", &config("Source", keys));
+
     for row in broker.consume("sums", 2) {
         assert_eq!(
             serde_json::from_str::<Value>(&row).unwrap()["payload"],
             json!({"total": 3})
         );
     }
+
     let refusals = [
         (
             "Sink",
@@ -347,6 +365,7 @@ fn a_bulk_query_is_polled_repeatedly_and_unsafe_configs_are_refused() {
             "would lose rows",
         ),
     ];
+
     for (role, keys, words) in refusals {
         let (status, body) =
             worker.call("PUT", "/connectors/bad/config", Some(&config(role, keys)));

@@ -80,6 +80,7 @@ fn apply_hint(config: &mut Config, prefix: &str, key: &str, message: &str) -> Co
             .map(|(_, rest)| rest.trim_end_matches('.').replace(", and set", ""))
     };
     let mut added = Config::new();
+
     if let Some(rest) = after("Rename it to ") {
         added = self::config(&rest);
         added.insert(rest.split(' ').next().expect("a name").to_owned(), value);
@@ -96,6 +97,7 @@ fn apply_hint(config: &mut Config, prefix: &str, key: &str, message: &str) -> Co
             .map(|(name, value)| (whole(name), value))
             .collect();
     }
+
     config.extend(added.clone());
     added
 }
@@ -128,11 +130,13 @@ fn each_java_connector_key_gets_a_working_hint() {
         let Some((base, prefix)) = config_with_plugin(plugin) else {
             continue;
         };
+
         let class = plugin["class"].as_str().expect("a class");
         for (name, value) in ottla_connect::samples_of_original_keys(class) {
             let key = format!("{prefix}{name}");
             let mut config = base.clone();
             config.insert(key.clone(), value.into());
+
             let before = Validation::run(&worker, &config);
             let Some(message) = before.remark(&key) else {
                 assert!(
@@ -141,16 +145,19 @@ fn each_java_connector_key_gets_a_working_hint() {
                 );
                 continue;
             };
+
             let added = apply_hint(&mut config, prefix, &key, message);
             if added.is_empty() {
                 continue;
             }
+
             let after = Validation::run(&worker, &config);
             assert!(
                 after.warnings().is_empty(),
                 "{class}: {message} {:?}",
                 after.warnings()
             );
+
             for (new, given) in &added {
                 assert!(
                     after.info(new)["definition"].is_object(),
@@ -165,6 +172,7 @@ fn each_java_connector_key_gets_a_working_hint() {
             followed += 1;
         }
     }
+
     assert!(followed > 20, "{followed}");
 }
 
@@ -173,6 +181,7 @@ fn each_java_connector_key_gets_a_working_hint() {
 fn a_config_of_debezium_1_keeps_its_defaults_when_the_advice_is_followed() {
     let broker = Broker::start();
     let worker = Worker::standalone(&broker, &[]);
+
     let mut config = config(
         "name=n connector.class=MySql database.hostname=127.0.0.1 database.user=u \
          database.server.name=shop table.whitelist=a.b \
@@ -182,6 +191,7 @@ fn a_config_of_debezium_1_keeps_its_defaults_when_the_advice_is_followed() {
          value.converter.schema.registry.url=http://127.0.0.1:1 transforms=t \
          transforms.t.type=io.debezium.transforms.UnwrapFromEnvelope",
     );
+
     let before = Validation::run(&worker, &config);
     assert_eq!(
         (before.0["error_count"].as_u64(), before.warnings().len()),
@@ -189,6 +199,7 @@ fn a_config_of_debezium_1_keeps_its_defaults_when_the_advice_is_followed() {
         "{:?}",
         before.warnings()
     );
+
     before
         .warnings()
         .into_iter()
@@ -198,6 +209,7 @@ fn a_config_of_debezium_1_keeps_its_defaults_when_the_advice_is_followed() {
         (after.0["error_count"].as_u64(), after.warnings()),
         (Some(1), vec![])
     );
+
     let kept = [
         "topic.prefix",
         "schema.name.adjustment.mode",
@@ -231,6 +243,7 @@ fn a_filter_under_its_old_name_applies_and_the_status_names_the_new_one() {
         eventually("the sink writes", || lines_of(&worker.path("out")).pop()),
         "{id=1}"
     );
+
     let warning = worker.wait_for_state("sink", "RUNNING", 1)["connector"]["last_error"]["message"]
         .to_string();
     assert!(
@@ -261,6 +274,7 @@ fn the_variables_of_debeziums_image_start_a_worker() {
         ),
         ("KAFKA_LOG", "error"),
     ]);
+
     Process::start(&mut command, "connect ready on ");
     let topics = broker.tool(&["topics", "--list"]);
     assert!(

@@ -91,6 +91,7 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
             "org.apache.kafka.connect.transforms.ReplaceField$Value",
         ),
     ];
+
     let remedies = [
         (
             "value.converter.replace.null.with.default",
@@ -101,6 +102,7 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
             "set replace.null.with.default=false in each transform",
         ),
     ];
+
     for step in 0..3 {
         worker.put("a", &sink(&config));
         eventually("the task has this config", || {
@@ -108,9 +110,11 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
         });
         broker.produce("in", &[&row(Value::Null), &row(Value::Null)]);
         wait_for_commit(&worker, 2 * step as i64 + 2);
+
         let Some(&(suggested_fix, advice)) = remedies.get(step) else {
             break;
         };
+
         worker.wait_for_status("a", |status| status["connector"]["ledger"][0]["count"] == 2);
         let table = output_of(&mut ottla(&[
             "connect",
@@ -124,6 +128,7 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
             table.lines().count() == 2 && table.contains(advice),
             "{table}"
         );
+
         let notice =
             String::from_utf8(run_subcommand(&worker.url, &["status"]).stderr).expect("text");
         assert!(
@@ -132,6 +137,7 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
             ),
             "{notice}"
         );
+
         let metrics = worker.get("/metrics");
         assert!(
             metrics
@@ -157,6 +163,7 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
         );
         config.push((suggested_fix, "false"));
     }
+
     assert_eq!(ledger(&worker), Value::Null);
     assert_eq!(
         output_of(&mut ottla(&[
@@ -171,6 +178,7 @@ fn replacing_a_null_reports_the_config_key_that_prevents_it() {
         .trim(),
         "[]"
     );
+
     let refusal = run_subcommand(&worker.url, &["snapshot", "a", "t"]);
     assert!(
         !refusal.status.success()
@@ -194,6 +202,7 @@ fn a_ledger_has_a_limit_and_shows_no_secret() {
             &table,
         );
     }
+
     (0..3).for_each(|_| {
         context.note(&Discrepancy::new(
             "lost",
@@ -202,6 +211,7 @@ fn a_ledger_has_a_limit_and_shows_no_secret() {
             "look",
         ))
     });
+
     let count = |entry: &Value| entry["count"].as_u64().expect("a count");
     let entries = eventually("all is counted", || {
         let entries = harness.ask("GET", "/status", None)["connector"]["ledger"]

@@ -146,6 +146,7 @@ impl Mirror {
                 "--timeout-ms",
                 "1000",
             ];
+
             (self
                 .b
                 .tool(
@@ -239,6 +240,7 @@ fn produce_transactions(broker: &Broker, transactions: &[&[&str]]) {
                 .await
                 .expect("connected");
             producer.init_transactions().await.expect("initialized");
+
             for values in transactions {
                 producer.begin_transaction().expect("begun");
                 for value in *values {
@@ -251,6 +253,7 @@ fn produce_transactions(broker: &Broker, transactions: &[&[&str]]) {
                         .await
                         .expect("sent");
                 }
+
                 producer.flush().await;
                 let ended = if values[0] == "aborted" {
                     producer.abort_transaction().await
@@ -268,6 +271,7 @@ fn topics_and_group_offsets_are_mirrored() {
     let mirror = Mirror::new(&["topcs=t"]);
     let a = &mirror.a;
     let b = &mirror.b;
+
     a.tool(&[
         "topics",
         "--create",
@@ -278,18 +282,22 @@ fn topics_and_group_offsets_are_mirrored() {
         "--config",
         "min.insync.replicas=1",
     ]);
+
     produce(a, "t", 0..2000);
     let groups = [("start", 0), ("early", 200), ("late", 1950), ("end", 2000)];
     groups
         .iter()
         .for_each(|(group, offset)| commit(a, group, "t", *offset));
+
     let mut process = mirror.start();
     assert_eq!(mirror.copies("A.t", 2000), numbers(0..2000));
+
     for (group, offset) in groups {
         eventually(group, || {
             (committed(b, group) == Some(offset)).then_some(())
         });
     }
+
     // A group that is already ahead in the target is not rewound.
     commit(b, "early", "A.t", 900);
     commit(a, "early", "t", 300);
@@ -305,6 +313,7 @@ fn topics_and_group_offsets_are_mirrored() {
         "{}",
         described()
     );
+
     a.tool(&["topics", "--alter", "--topic", "t", "--partitions", "3"]);
     a.tool(&[
         "configs",
@@ -316,6 +325,7 @@ fn topics_and_group_offsets_are_mirrored() {
         "--add-config",
         "segment.ms=7654321",
     ]);
+
     let has_followed = |text: &String| {
         text.contains("PartitionCount: 3")
             && text.contains("=7654321")
@@ -404,6 +414,7 @@ fn the_status_reports_lost_records_and_recreated_topics() {
             &format!("value.converter={bytes}"),
         ],
     );
+
     let make_again = |range| {
         a.tool(&["topics", "--delete", "--topic", "t"]);
         a.tool(&["topics", "--create", "--topic", "t"]);
@@ -418,11 +429,13 @@ fn the_status_reports_lost_records_and_recreated_topics() {
     let says =
         |text: &str| drop(worker.wait_for_status("m", |status| status.to_string().contains(text)));
     produce(&a, "t", 0..5);
+
     let config = json!({"connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "source.cluster.bootstrap.servers": a.address});
     worker.put("m", &config);
     worker.wait_for_state("m", "RUNNING", 1);
     says("the copies differ from their originals, as Base64 for example; set header.converter to");
     assert_eq!(b.consume("A.t", 5), numbers(0..5));
+
     while_stopped(&|| {
         produce(&a, "t", 5..10);
         let file = worker.path("delete.json");
@@ -438,12 +451,15 @@ fn the_status_reports_lost_records_and_recreated_topics() {
             file.to_str().expect("UTF-8"),
         ]);
     });
+
     says("deleted the offsets 5 to 7 of t-0 before they were copied");
     assert_eq!(b.consume("A.t", 7)[5..], numbers(8..10));
+
     // The new topic is longer than the old one, so the stored offset still looks valid.
     while_stopped(&|| make_again(100..120));
     says("the topic t was deleted and made again");
     assert_eq!(b.consume("A.t", 27)[7..], numbers(100..120));
+
     make_again(200..230);
     assert_eq!(b.consume("A.t", 57)[27..], numbers(200..230));
     assert_eq!(
@@ -503,6 +519,7 @@ fn a_flow_that_began_at_the_end_misses_nothing_during_a_restart() {
     ]);
     produce(&mirror.a, "quiet", 0..1);
     mirror.a.tool(&["topics", "--create", "--topic", "empty"]);
+
     let mut process = mirror.start();
     let topics = ["quiet", "empty"];
     for topic in topics {
@@ -512,6 +529,7 @@ fn a_flow_that_began_at_the_end_misses_nothing_during_a_restart() {
             |_| true,
         );
     }
+
     process.end(Signal::TERM);
     topics
         .iter()
@@ -528,6 +546,7 @@ fn a_flow_that_began_at_the_end_misses_nothing_during_a_restart() {
 #[ignore = "slow"]
 fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
     const PARTITIONS: i32 = 16;
+
     let mirror = Mirror::new(&[]);
     let make = |topic: &str| {
         mirror.a.tool(&[
@@ -538,6 +557,7 @@ fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
             "--partitions",
             &PARTITIONS.to_string(),
         ]);
+
         tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -548,6 +568,7 @@ fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
                 let producer = Producer::connect(&config.build().expect("a config"))
                     .await
                     .expect("connected");
+
                 for partition in 0..PARTITIONS {
                     let record = ProducerRecord {
                         topic,
@@ -561,6 +582,7 @@ fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
             });
     };
     make("t");
+
     for round in 1..=6 {
         make("a");
         let mut process = mirror.start();
@@ -616,6 +638,7 @@ fn a_group_is_not_translated_by_the_syncs_of_another_flow() {
 fn a_replication_loop_is_rejected() {
     let mirror = Mirror::new(&[]);
     produce(&mirror.a, "t", 0..1);
+
     let same = format!("B.bootstrap.servers={}", mirror.a.address);
     for (overrides, reason) in [
         (&[same.as_str()][..], "are the same cluster"),
@@ -633,6 +656,7 @@ fn a_replication_loop_is_rejected() {
             "{said}"
         );
     }
+
     assert!(!mirror.a.tool(&["topics", "--list"]).contains("A.t"));
 }
 
@@ -688,6 +712,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
     let a = &mirror.a;
     let source = |name: &str| format!("mirror_mirrorsourceconnector_{name}");
     let of_t = r#"source="A",target="B",topic="A.t",partition="0""#;
+
     a.tool(&[
         "topics",
         "--create",
@@ -696,9 +721,11 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
         "--config",
         "max.message.bytes=5000",
     ]);
+
     produce_transactions(a, &[&["a", "bc"], &["aborted"]]);
     commit(a, "readers", "t", 1);
     let mut process = mirror.start();
+
     for (name, expected) in [
         ("record_count", 2.0),
         ("byte_count", 3.0),
@@ -707,6 +734,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
     ] {
         mirror.wait_for_metric(&source(name), of_t, |value| value == expected);
     }
+
     for name in [
         "record_age_ms",
         "replication_latency_ms",
@@ -715,6 +743,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
     ] {
         mirror.wait_for_metric(&source(name), of_t, |value| value >= 0.0);
     }
+
     mirror.wait_for_metric(&source("uncopied_topics"), "", |value| value == 0.0);
     for name in [
         "checkpoint_latency_ms",
@@ -727,6 +756,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
             |value| value >= 0.0,
         );
     }
+
     mirror.wait_for_metric("mirror_flow_healthy", "", |value| value == 1.0);
     assert_eq!(mirror.get("/ready").0, 200);
 
@@ -742,6 +772,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
             let producer = Producer::connect(&config.build().expect("a config"))
                 .await
                 .expect("connected");
+
             producer
                 .send(ProducerRecord {
                     topic: "t",
@@ -752,6 +783,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
                 .expect("sent");
             producer.flush().await;
         });
+
     mirror.wait_for_metric(
         "connector_task_status",
         r#"connector="MirrorSourceConnector",task="0",status="failed""#,
@@ -766,6 +798,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
         [mirror.get("/health").0, mirror.get("/serving").0],
         [200, 200]
     );
+
     // Produce records that no task will read.
     produce(a, "t", 0..3);
     mirror.wait_for_metric(&source("lag"), of_t, |value| value == 4.0);
@@ -773,6 +806,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
     let advice = "producer.override.compression.type=gzip";
     assert!(mirror.log().contains(advice));
     assert_eq!(process.end(Signal::TERM), Some(0));
+
     mirror.configure(&format!("A->B.{advice}"));
     let _process = mirror.start();
     assert_eq!(mirror.copies("A.t", 6), ["a", "bc", &large, "0", "1", "2"]);
@@ -834,6 +868,7 @@ fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
     let a = &mirror.a;
     let b = &mirror.b;
     a.tool(&["topics", "--create", "--topic", "t"]);
+
     // Make the topic too small for any offset sync record.
     a.tool(&[
         "topics",
@@ -843,6 +878,7 @@ fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
         "--config",
         "max.message.bytes=70",
     ]);
+
     commit(a, "readers", "t", 0);
     let _process = mirror.start();
     mirror.wait_for_metric(
@@ -852,6 +888,7 @@ fn a_group_that_has_left_its_only_checkpoint_counts_as_untranslated() {
     );
     produce(a, "t", 0..5);
     assert_eq!(mirror.copies("A.t", 5), numbers(0..5));
+
     commit(a, "readers", "t", 3);
     mirror.wait_for_metric(
         "mirror_mirrorcheckpointconnector_untranslated_partitions",
@@ -871,6 +908,7 @@ fn a_deleted_trailing_transaction_marker_is_not_reported_as_loss() {
     let worker = Worker::standalone(&b, &[&keys, &values, "offset.flush.interval.ms=100"]);
     a.tool(&["topics", "--create", "--topic", "t"]);
     produce_transactions(&a, &[&["a", "b"]]);
+
     let config = json!({"connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "source.cluster.bootstrap.servers": a.address});
     worker.put("m", &config);
     worker.wait_for_state("m", "RUNNING", 1);
@@ -879,6 +917,7 @@ fn a_deleted_trailing_transaction_marker_is_not_reported_as_loss() {
     });
     worker.ask("PUT", "/connectors/m/stop", None);
     worker.wait_for_state("m", "STOPPED", 0);
+
     let file = worker.path("delete.json");
     std::fs::write(
         &file,

@@ -17,6 +17,7 @@ fn produce(broker: &Broker, values: &[(&str, Option<i64>)], in_transactions: boo
     if in_transactions {
         config = config.flag("transactional.id", "t");
     }
+
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -28,10 +29,12 @@ fn produce(broker: &Broker, values: &[(&str, Option<i64>)], in_transactions: boo
             if in_transactions {
                 producer.init_transactions().await.expect("begun");
             }
+
             for &(value, timestamp) in values {
                 if in_transactions {
                     producer.begin_transaction().expect("begun");
                 }
+
                 let record = ProducerRecord {
                     topic: "in",
                     timestamp,
@@ -45,6 +48,7 @@ fn produce(broker: &Broker, values: &[(&str, Option<i64>)], in_transactions: boo
                     .wait()
                     .await
                     .expect("written");
+
                 if in_transactions {
                     producer.commit_transaction().await.expect("committed");
                 }
@@ -73,6 +77,7 @@ fn a_sink_reports_retention_loss_but_not_transaction_gaps() {
     };
     let policies = ["earliest", "latest", "by_duration:P1D"];
     let sinks = ["earliest", "latest", "recent"];
+
     broker.tool(&[
         "topics",
         "--create",
@@ -81,14 +86,17 @@ fn a_sink_reports_retention_loss_but_not_transaction_gaps() {
         "--config",
         "retention.ms=-1",
     ]);
+
     for (name, policy) in sinks.into_iter().zip(policies) {
         let config = json!({"connector.class": "FileStreamSink", "topics": "in", "file": name, "consumer.override.auto.offset.reset": policy});
         worker.put(name, &config);
     }
+
     ["latest", "recent"]
         .into_iter()
         .for_each(|name| wait_for_offset(name, 0));
     produce(&broker, &[("a", None), ("b", None)], true);
+
     for name in sinks {
         wait_for_offset(name, 4);
         assert_eq!(ledger_entries(&worker, name), [""; 0]);
@@ -101,6 +109,7 @@ fn a_sink_reports_retention_loss_but_not_transaction_gaps() {
                 .then_some(())
         });
     }
+
     produce(
         &broker,
         &[
@@ -111,6 +120,7 @@ fn a_sink_reports_retention_loss_but_not_transaction_gaps() {
         ],
         false,
     );
+
     let cut = worker.path("cut.json");
     std::fs::write(
         &cut,
@@ -129,6 +139,7 @@ fn a_sink_reports_retention_loss_but_not_transaction_gaps() {
         ("a b", Some("6-7")),
         ("a b new", Some("6-6")),
     ];
+
     for (name, (lines, skipped)) in sinks.into_iter().zip(expected) {
         worker.ask("PUT", &format!("/connectors/{name}/resume"), None);
         wait_for_offset(name, 8);
@@ -154,6 +165,7 @@ fn old_and_oversized_records_can_be_dead_lettered() {
             "value.converter.schemas.enable=false",
         ],
     );
+
     broker.tool(&[
         "topics",
         "--create",
@@ -164,6 +176,7 @@ fn old_and_oversized_records_can_be_dead_lettered() {
         "--config",
         "max.message.bytes=3000000",
     ]);
+
     broker.tool(&["topics", "--create", "--topic", "small"]);
     let large = "x".repeat(1_100_000);
     produce(
@@ -171,6 +184,7 @@ fn old_and_oversized_records_can_be_dead_lettered() {
         &[("old", Some(OLD_TIMESTAMP_MS)), (&large, None), ("1", None)],
         false,
     );
+
     for name in ["made", "small"] {
         let config = json!({
             "connector.class": "FileStreamSink", "topics": "in", "file": name, "errors.tolerance": "all",
@@ -184,12 +198,14 @@ fn old_and_oversized_records_can_be_dead_lettered() {
         worker.ask("PUT", &format!("/connectors/{name}/pause"), None);
         worker.wait_for_state(name, "PAUSED", 1);
     }
+
     assert!(broker.consume("made", 2) == ["old", &large]);
     assert_eq!(broker.consume("small", 2), ["old", "null"]);
     assert_eq!(
         ledger_entries(&worker, "small")[0],
         "dead-letter-without-record in-0@1"
     );
+
     let times = |topic: &str| -> Vec<i64> {
         broker
             .tool(&["consume", topic, "--format", "%T\\n"])
@@ -209,12 +225,14 @@ fn old_and_oversized_records_can_be_dead_lettered() {
             "--url",
             &worker.url,
         ]);
+
         let output = command
             .args(["--bootstrap-server", &broker.address])
             .output()
             .expect("it runs");
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     };
+
     let [sent, said] = resend("small");
     assert!(
         sent == "Sent 1 to in.\n"
@@ -222,6 +240,7 @@ fn old_and_oversized_records_can_be_dead_lettered() {
         "{sent}{said}"
     );
     assert_eq!(times("in")[3..], [OLD_TIMESTAMP_MS]);
+
     let [sent, said] = resend("made");
     assert_eq!(sent, "Sent 2 to in.\n", "{said}");
 }
@@ -236,6 +255,7 @@ fn an_oversized_dead_letter_gets_a_substitute_in_a_compacted_dlq() {
             "value.converter.schemas.enable=false",
         ],
     );
+
     broker.tool(&[
         "topics",
         "--create",
@@ -246,6 +266,7 @@ fn an_oversized_dead_letter_gets_a_substitute_in_a_compacted_dlq() {
         "--config",
         "cleanup.policy=compact",
     ]);
+
     produce(&broker, &[(&"x".repeat(450), None)], false);
     let config = json!({
         "connector.class": "FileStreamSink", "topics": "in", "file": "out", "errors.tolerance": "all",
@@ -265,12 +286,14 @@ fn a_sink_recreates_a_deleted_dlq() {
             "value.converter.schemas.enable=false",
         ],
     );
+
     broker.tool(&["topics", "--create", "--topic", "in"]);
     let config = json!({
         "connector.class": "FileStreamSink", "topics": "in", "file": "out", "errors.tolerance": "all",
         "errors.deadletterqueue.topic.name": "dead",
     });
     worker.put("s", &config);
+
     let wait_for_offset = |offset: i64| {
         eventually("the commit", || {
             (worker.get("/connectors/s/offsets")["offsets"][0]["offset"]["kafka_offset"] == offset)
@@ -303,6 +326,7 @@ fn a_sink_reports_a_recreated_topic() {
             .then_some(())
     });
     assert!(!worker.log().contains("made again"));
+
     broker.tool(&["topics", "--delete", "--topic", "in"]);
     eventually("it is gone", || {
         broker
@@ -311,6 +335,7 @@ fn a_sink_reports_a_recreated_topic() {
             .all(|topic| topic != "in")
             .then_some(())
     });
+
     broker.tool(&["topics", "--create", "--topic", "in"]);
     worker.wait_for_status("s", |status| {
         status["tasks"][0]["last_error"]
@@ -331,6 +356,7 @@ fn a_recreated_topic_is_not_reported_again_after_a_rebalance() {
         "s",
         &json!({"connector.class": "FileStreamSink", "topics.regex": "in.*", "file": "out"}),
     );
+
     let add = |topic: &str| {
         broker.tool(&["topics", "--create", "--topic", topic]);
         broker.produce(topic, &[topic]);
@@ -341,6 +367,7 @@ fn a_recreated_topic_is_not_reported_again_after_a_rebalance() {
                 .then_some(())
         });
     };
+
     let warnings = || worker.log().matches("was deleted and made again").count();
     add("in");
     eventually("the commit", || {
@@ -355,6 +382,7 @@ fn a_recreated_topic_is_not_reported_again_after_a_rebalance() {
             .all(|topic| topic != "in")
             .then_some(())
     });
+
     broker.tool(&["topics", "--create", "--topic", "in"]);
     add("in1");
     let told = eventually("the warning", || {

@@ -39,6 +39,7 @@ fn the_lag_of_a_sink_grows_while_it_is_stuck() {
         ),
         Some(3.0)
     );
+
     let times = || {
         [
             "task_last_commit_timestamp_seconds",
@@ -47,6 +48,7 @@ fn the_lag_of_a_sink_grows_while_it_is_stuck() {
         .map(|name| task_metric(&harness, name).is_some())
     };
     assert_eq!(times(), [false; 2]);
+
     harness.script().judge = None;
     wait_for_lag(0.0);
     assert_eq!(times(), [true; 2]);
@@ -62,12 +64,14 @@ fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
         .enable_all()
         .build()
         .expect("a runtime");
+
     let producer = runtime.block_on(async {
         let producer = Producer::connect(&config.build().expect("valid"))
             .await
             .expect("connected");
         producer.init_transactions().await.expect("begun");
         producer.begin_transaction().expect("begun");
+
         let record = ProducerRecord {
             topic: "in",
             value: Some(b"a".as_slice()),
@@ -80,8 +84,10 @@ fn a_partition_that_has_only_aborted_records_leaves_no_lag() {
             .wait()
             .await
             .expect("written");
+
         producer
     });
+
     let wait_for_lag = |lag: f64| {
         eventually("the lag", || {
             task_metric(&harness, "sink_task_sink_record_lag").filter(|now| *now == lag)
@@ -123,6 +129,7 @@ fn each_worker_reports_the_progress_of_all_tasks() {
         "s",
         &json!({"connector.class": "FileStreamSink", "topics": "in", "file": "out"}),
     );
+
     for worker in &workers {
         let numbers = || {
             let mut status = ottla(&[
@@ -134,12 +141,14 @@ fn each_worker_reports_the_progress_of_all_tasks() {
                 "--url",
                 &worker.url,
             ]);
+
             let rows: Value = serde_json::from_str(&output_of(
                 status.args(["--bootstrap-server", &broker.address]),
             ))
             .expect("JSON");
             rows[0]["progress"]["0"].clone()
         };
+
         eventually("the numbers", || {
             Some(numbers()).filter(|it| it["lag"] == 0 && it["last_commit_timestamp"].is_i64())
         });

@@ -20,12 +20,14 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
         "--partitions",
         "1",
     ]);
+
     let mut mixed = batch(&["b"], Some(2));
     for value in ["x", "y", "z"] {
         let mut record = Record::new("narrow", Data::default(), Data::schemaless(value));
         record.partition = Some(1);
         mixed.records.push(record);
     }
+
     harness
         .script()
         .steps
@@ -37,6 +39,7 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
             .contains("cannot write to narrow")
             .then_some(())
     });
+
     let of_task = |name: &str| {
         metric(
             &harness.url,
@@ -53,6 +56,7 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
         ),
         (json!({"position": 1}), Some(4.0))
     );
+
     harness.ask("PUT", "/pause", None);
     harness.task("PAUSED");
 
@@ -64,6 +68,7 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
         "--partitions",
         "2",
     ]);
+
     harness.ask("PUT", "/resume", None);
     harness.wait_until("it goes on", |script| script.committed == Some(3));
     assert_eq!(
@@ -80,6 +85,7 @@ fn a_source_retains_rejected_records_without_duplicating_others() {
         ),
         (Some(0.0), Some(6.0))
     );
+
     let script = harness.script();
     assert_eq!(
         (script.starts, script.places.iter().flatten().count()),
@@ -99,10 +105,12 @@ fn good_records_in_a_rejected_batch_arrive_without_a_restart() {
             "--config",
             "cleanup.policy=compact",
         ]);
+
         let mut mixed = batch(&["a", "no key", "b"], Some(3));
         for place in [0, 2] {
             mixed.records[place].key = Data::schemaless(place.to_string());
         }
+
         harness.script().steps.push_back(Step::Batch(mixed));
         harness.create(json!({"errors.tolerance": "all", "producer.override.linger.ms": "200"}));
         harness.wait_until("it is through", |script| script.committed == Some(3));
@@ -122,10 +130,12 @@ fn a_failed_source_resumes_after_the_last_tolerated_record() {
         "--config",
         "cleanup.policy=compact",
     ]);
+
     let mut mixed = batch(&["a", "no key", "b"], Some(3));
     for place in [0, 2] {
         mixed.records[place].key = Data::schemaless(place.to_string());
     }
+
     harness
         .script()
         .steps
@@ -152,6 +162,7 @@ fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
         "--operation",
         "All",
     ]);
+
     acl(&[
         "--add",
         "--deny-principal",
@@ -159,6 +170,7 @@ fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
         "--operation",
         "Write",
     ]);
+
     a.produce("good", &["1", "2"]);
     a.produce("denied", &["x", "y"]);
     let worker = Worker::standalone(&b, &["errors.restart.delay.max.ms=50"]);
@@ -169,12 +181,14 @@ fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
     for role in ["key", "value", "header"] {
         config[format!("{role}.converter")] = json!("ByteArrayConverter");
     }
+
     worker.put("m", &config);
     let of_task = |name: &str| metric(&worker.url, &format!(r#"{name}{{connector="m",task="0"}}"#));
     eventually("it has tried again", || {
         of_task("task_error_retries_total").filter(|retries| *retries >= 3.0)
     });
     assert_eq!(of_task("source_task_held_partition_count"), Some(1.0));
+
     a.produce("good", &["3"]);
     assert_eq!(b.consume("A.good", 3), ["1", "2", "3"]);
 
@@ -183,6 +197,7 @@ fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
     a.produce("good", &["4"]);
     a.produce("denied", &["z"]);
     assert_eq!(b.consume("A.good", 4), ["1", "2", "3", "4"]);
+
     eventually("it holds again", || {
         of_task("source_task_held_partition_count").filter(|held| *held == 1.0)
     });
@@ -193,6 +208,7 @@ fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
         "--operation",
         "Write",
     ]);
+
     eventually("all is copied", || {
         b.tool(&["consume", "A.denied"])
             .ends_with("x\ny\nz\n")
@@ -218,7 +234,9 @@ fn an_unauthorized_source_resumes_once_it_gets_an_acl() {
             .concat(),
         )
     };
+
     broker.tool(&["topics", "--create", "--topic", "out"]);
+
     // Without Write permission on any topic, the producer cannot get a producer id.
     allow(&["--topic", "*", "--operation", "Read"]);
     allow(&["--cluster", "--operation", "Alter"]);
@@ -228,6 +246,7 @@ fn an_unauthorized_source_resumes_once_it_gets_an_acl() {
             .contains("ALTER")
             .then_some(())
     });
+
     let worker = Worker::standalone(&broker, &["errors.restart.delay.max.ms=50"]);
     std::fs::write(worker.path("in"), "a\nb\n").expect("a file");
     worker.put(
@@ -239,6 +258,7 @@ fn an_unauthorized_source_resumes_once_it_gets_an_acl() {
             .wait_for_failure("f")
             .contains("Cluster authorization failed")
     );
+
     allow(&["--topic", "*", "--operation", "Write"]);
     assert_eq!(broker.consume("out", 2), ["a", "b"]);
 }
@@ -264,6 +284,7 @@ fn a_low_volume_source_reports_records_blocked_on_a_deleted_topic() {
             .all(|topic| topic != "out")
             .then_some(())
     });
+
     let mut file = std::fs::OpenOptions::new()
         .append(true)
         .open(worker.path("in"))

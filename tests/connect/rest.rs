@@ -46,6 +46,7 @@ fn cross_site_browser_requests_are_rejected() {
         .0,
         403
     );
+
     assert_eq!(worker.get("/connectors"), json!([]));
     assert_eq!(status("POST", &["Origin: https://console.example"]), 201);
 }
@@ -117,6 +118,7 @@ fn a_login_is_forwarded_and_workers_need_none_among_themselves() {
     let dir = tempfile::tempdir().expect("a directory");
     let passwords = dir.path().join("passwords");
     std::fs::write(&passwords, "\u{feff}ann=se,cret\r\n").expect("written");
+
     let property = format!("authentication.password.file={}", passwords.display());
     let [leader, follower] = [(); 2].map(|()| Worker::distributed(&broker, &[&property]));
     let call = |login: &str, method: &str, path: &str, body: Option<&Value>| {
@@ -133,6 +135,7 @@ fn a_login_is_forwarded_and_workers_need_none_among_themselves() {
         call("ann:se", "PUT", "/connectors/a/config", Some(&sink("out"))).0,
         401
     );
+
     // One connector runs on the follower, which must forward its task configs to the leader.
     for name in ["a", "b"] {
         let path = format!("/connectors/{name}");
@@ -146,12 +149,14 @@ fn a_login_is_forwarded_and_workers_need_none_among_themselves() {
             .0 == 201)
                 .then_some(())
         });
+
         eventually("it runs", || {
             (call("ann:se,cret", "GET", &format!("{path}/status"), None).1["tasks"][0]["state"]
                 == "RUNNING")
                 .then_some(())
         });
     }
+
     assert_eq!(
         ["/", "/connectors/a/tasks", "/metrics", "/admin/loggers"]
             .map(|path| leader.call("GET", path, None).0),
@@ -167,6 +172,7 @@ fn a_login_is_forwarded_and_workers_need_none_among_themselves() {
             .0,
         400
     );
+
     eventually("it is healthy", || {
         (leader.call("GET", "/health", None).1["status"] == "healthy").then_some(())
     });
@@ -182,6 +188,7 @@ fn metrics_count_what_a_task_reads_and_skips() {
             "value.converter.schemas.enable=false",
         ],
     );
+
     broker.produce("in", &["1", "{", "3"]);
     let mut config = sink("out");
     config["errors.tolerance"] = json!("all");
@@ -214,6 +221,7 @@ fn the_level_of_a_logger_changes_on_all_workers() {
     eventually("the other has it", || {
         (other.get("/admin/loggers/ottla::connect")["level"] == "DEBUG").then_some(())
     });
+
     // Only the first worker has written to the audit log so far.
     one.ask(
         "PUT",
@@ -229,6 +237,7 @@ fn the_level_of_a_logger_changes_on_all_workers() {
             .contains("GET /admin/loggers/ottla::connect: 200")
             .then_some(())
     });
+
     let java = "/admin/loggers/org.apache.kafka.connect.runtime.WorkerSinkTask";
     let trace = json!({"level": "TRACE"});
     assert_eq!(other.ask("PUT", java, Some(&trace))[0], "ottla::connect");
@@ -239,6 +248,7 @@ fn the_level_of_a_logger_changes_on_all_workers() {
         ),
         (json!([]), &trace["level"])
     );
+
     one.ask(
         "PUT",
         "/admin/loggers/org.apache.kafka.connect.mirror?scope=cluster",

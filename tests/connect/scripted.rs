@@ -209,6 +209,7 @@ impl Harness {
         let dir = tempfile::tempdir().expect("a directory");
         let scripted = ScriptedPlugin::default();
         let is_standalone = properties.iter().all(|(key, _)| *key != "group.id");
+
         let offsets = dir.path().join("offsets").display().to_string();
         let usual = [
             ("bootstrap.servers", broker.address.as_str()),
@@ -224,6 +225,7 @@ impl Harness {
             ("status.storage.topic", "statuses"),
             ("status.storage.partitions", "1"),
         ];
+
         let keys = || ConfigDef::new(&[ConfigKey::new("pin", ConfigType::Password, "A secret.")]);
         let source = scripted.clone();
         let sink = scripted.clone();
@@ -245,6 +247,7 @@ impl Harness {
             kafka_version: "4.3.0",
             like_kafka: false,
         };
+
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -261,6 +264,7 @@ impl Harness {
             .find(|word| word.starts_with("http"))
             .expect("an address")
             .to_owned();
+
         Harness {
             _runtime: runtime,
             _server: server,

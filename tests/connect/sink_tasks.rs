@@ -44,6 +44,7 @@ fn wait_for_commit(harness: &Harness, offset: i64) {
 fn only_the_bad_records_of_a_batch_become_dead_letters() {
     let harness = Harness::new(&[]);
     harness.script().judge = Some(fail_batch_handler());
+
     harness.broker.produce(
         "in",
         &[
@@ -55,12 +56,14 @@ fn only_the_bad_records_of_a_batch_become_dead_letters() {
             r#""bad 2""#,
         ],
     );
+
     harness.create(json!({
         "topics": "in", "value.converter": "Json", "value.converter.schemas.enable": "false", "errors.tolerance": "all",
         "errors.deadletterqueue.topic.name": "dead", "errors.deadletterqueue.context.headers.enable": "true",
     }));
     wait_for_commit(&harness, 6);
     assert_eq!(harness.script().written, ["a", "b", "c"]);
+
     let read = [
         "console-consumer",
         "--topic",
@@ -71,6 +74,7 @@ fn only_the_bad_records_of_a_batch_become_dead_letters() {
         "--formatter-property",
         "print.headers=true",
     ];
+
     let letters = harness.broker.tool(&read).replace("__connect.errors.", "");
     let origins: Vec<&str> = letters
         .lines()
@@ -99,6 +103,7 @@ fn only_the_bad_records_of_a_batch_become_dead_letters() {
 fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
     let harness = Harness::new(&[]);
     harness.script().judge = Some(reject_record_handler());
+
     harness.broker.tool(&[
         "topics",
         "--create",
@@ -107,6 +112,7 @@ fn nothing_is_committed_past_a_dead_letter_that_cannot_be_written() {
         "--config",
         "max.message.bytes=10",
     ]);
+
     harness.broker.produce("in", &["bad", "a"]);
     harness.create(
         json!({"topics": "in", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead", "errors.restart.enable": "false"}),
@@ -124,6 +130,7 @@ fn restarts_after_a_dlq_failure_do_not_keep_duplicating_records() {
     for bad in [r#""bad""#, "{no json"] {
         let harness = Harness::new(&[]);
         harness.script().judge = Some(reject_record_handler());
+
         // A compacted topic rejects a dead-letter record without a key. A size limit would be racy:
         // if lifted between a record and its smaller substitute, it would admit the substitute.
         harness.broker.tool(&[
@@ -134,6 +141,7 @@ fn restarts_after_a_dlq_failure_do_not_keep_duplicating_records() {
             "--config",
             "cleanup.policy=compact",
         ]);
+
         harness.broker.produce("in", &[r#""a""#, bad, r#""b""#]);
         harness.create(json!({
             "topics": "in", "value.converter": "Json", "value.converter.schemas.enable": "false", "errors.tolerance": "all",
@@ -141,6 +149,7 @@ fn restarts_after_a_dlq_failure_do_not_keep_duplicating_records() {
         }));
         harness.wait_until("it has restarted", |script| script.starts > 3);
         assert_eq!(harness.script().written, ["a", "b", "a"]);
+
         harness.broker.tool(&[
             "configs",
             "--alter",
@@ -149,6 +158,7 @@ fn restarts_after_a_dlq_failure_do_not_keep_duplicating_records() {
             "--add-config",
             "cleanup.policy=delete",
         ]);
+
         wait_for_commit(&harness, 3);
         assert_eq!(harness.script().written, ["a", "b", "a", "b"]);
         assert_eq!(harness.broker.consume("dead", 1), [bad]);
@@ -170,6 +180,7 @@ fn restarts_after_a_bad_record_do_not_keep_duplicating_records() {
                 .trace()
                 .contains("the record at offset 1 of in-0 fails at the stage TASK_PUT: no room")
         );
+
         harness.wait_until("it has restarted", |script| script.starts > 3);
         assert_eq!(harness.script().written.join(" "), before);
         harness.script().judge = None;
@@ -248,6 +259,7 @@ fn a_task_that_fails_at_once_does_not_skip_to_the_latest_offset() {
     harness.script().judge = Some(Box::new(once));
     harness.broker.produce("in", &["old"]);
     harness.create(json!({"topics": "in", "consumer.override.auto.offset.reset": "latest"}));
+
     let mut number = 0;
     let refused = eventually("the task gets a record", || {
         number += 1;
@@ -290,16 +302,19 @@ fn idle_partition_offsets_are_recommitted() {
             "--formatter",
             formatter,
         ];
+
         harness
             .broker
             .tool(&read)
             .matches(r#""topic":"quiet""#)
             .count()
     };
+
     harness.broker.produce("in", &["a"]);
     harness.broker.produce("quiet", &["b"]);
     harness.create(json!({"topics": "in,quiet"}));
     harness.wait_until("both are durable", |script| script.durable == 2);
+
     // Restart, so that the new task has not committed this offset itself.
     harness.ask("POST", "/tasks/0/restart", None);
     eventually("a second commit", || {
@@ -331,6 +346,7 @@ fn a_task_that_is_too_slow_for_its_group_takes_fewer_records_and_misses_none() {
         ("consumer.heartbeat.interval.ms", "50"),
         ("consumer.max.poll.interval.ms", "2000"),
     ]);
+
     // Block the task's thread, so that it loses its partitions as in a rebalance.
     harness.script().judge = Some(Box::new(|values| {
         values
@@ -338,12 +354,14 @@ fn a_task_that_is_too_slow_for_its_group_takes_fewer_records_and_misses_none() {
             .for_each(|_| std::thread::sleep(std::time::Duration::from_millis(100)));
         Ok(Vec::new())
     }));
+
     let values: Vec<String> = (0..40).map(|number| number.to_string()).collect();
     harness
         .broker
         .produce("in", &values.iter().map(String::as_str).collect::<Vec<_>>());
     harness.create(json!({"topics": "in", "consumer.override.max.poll.records": "30"}));
     wait_for_commit(&harness, 40);
+
     let written = harness.script().written.clone();
     assert!(
         values.iter().all(|value| written.contains(value)),
@@ -361,6 +379,7 @@ fn a_task_stays_in_its_group_while_it_retries() {
             Ok(Vec::new())
         }
     }));
+
     harness.broker.produce("in", &["a", "b", "c"]);
     harness.create(json!({
         "topics": "in", "errors.retry.delay.max.ms": "50", "consumer.override.max.poll.records": "2",
@@ -372,6 +391,7 @@ fn a_task_stays_in_its_group_while_it_retries() {
             .contains("away; it tries again")
             .then_some(())
     });
+
     // A second member triggers a rebalance, which requires the waiting task to keep polling.
     harness.broker.produce("other", &["x"]);
     assert_eq!(
@@ -388,6 +408,7 @@ fn a_task_stays_in_its_group_while_it_retries() {
         "x\n"
     );
     assert_eq!(harness.offset()["kafka_offset"], 2);
+
     harness.script().judge = None;
     wait_for_commit(&harness, 3);
     let script = harness.script();
@@ -404,17 +425,20 @@ fn pausing_commits_and_a_stopped_sinks_offsets_can_be_altered() {
     harness.create(json!({"topics": "in"}));
     harness.wait_until("both are put", |script| script.written.len() == 2);
     assert!(harness.offset().is_null());
+
     harness.ask("PUT", "/pause", None);
     harness.task("PAUSED");
     assert_eq!(
         (harness.offset(), harness.script().durable),
         (json!({"kafka_offset": 2}), 2)
     );
+
     harness.broker.produce("in", &["c"]);
     harness.ask("PUT", "/stop", None);
     eventually("the task is gone", || {
         (harness.ask("GET", "/status", None)["tasks"] == json!([])).then_some(())
     });
+
     let offsets = json!({"offsets": [{"partition": {"kafka_topic": "in", "kafka_partition": "0"}, "offset": {"kafka_offset": 1}}]});
     harness.ask("PATCH", "/offsets", Some(&offsets));
     harness.ask("PUT", "/resume", None);
@@ -525,6 +549,7 @@ fn a_task_that_retries_can_be_paused_and_skips_nothing() {
 fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
     let harness = Harness::new(&[]);
     harness.script().judge = Some(reject_record_handler());
+
     // A compacted topic rejects a dead-letter record without a key, and no substitute is sent.
     harness.broker.tool(&[
         "topics",
@@ -534,6 +559,7 @@ fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
         "--config",
         "cleanup.policy=compact",
     ]);
+
     harness.broker.produce("in", &["a"]);
     harness.create(json!({"topics": "in", "errors.deadletterqueue.topic.name": "dead"}));
     wait_for_commit(&harness, 1);
@@ -543,6 +569,7 @@ fn a_record_that_fails_the_task_right_after_a_commit_gets_its_dead_letter() {
             .trace()
             .contains("cannot write a bad record to the dead letter queue dead")
     );
+
     harness.broker.tool(&[
         "configs",
         "--alter",
@@ -561,6 +588,7 @@ fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
     harness.broker.produce("in", &["bad 1", "bad 2"]);
     harness.broker.produce("other", &["a"]);
     harness.create(json!({"topics": "in,other", "errors.tolerance": "all"}));
+
     let offsets = || {
         let all = harness.ask("GET", "/offsets", None);
         [0, 1].map(|index| all["offsets"][index]["offset"]["kafka_offset"].as_i64())
@@ -570,6 +598,7 @@ fn a_task_that_refuses_every_record_loses_none_without_a_dead_letter_queue() {
             .filter(|offsets| offsets[1].is_some())),
         [Some(0), Some(1)]
     );
+
     harness.script().judge = Some(Box::new(|values| {
         reject_record_handler()(values).map(|all| all.into_iter().take(1).collect())
     }));
@@ -612,6 +641,7 @@ fn the_backlog_of_a_pause_is_processed_with_the_updated_config() {
         "/connectors/s/config",
         Some(&json!({"file": "new"})),
     );
+
     worker.ask("PUT", "/connectors/s/resume", None);
     eventually("it arrives", || {
         (lines_of(&worker.path("old")).len() + lines_of(&worker.path("new")).len() > 1)

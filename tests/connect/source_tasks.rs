@@ -156,6 +156,7 @@ fn a_transaction_ends_only_where_offsets_cover_its_records() {
             (&[], None),
         ],
     );
+
     harness.script().steps.push_back(Step::Panic);
     enqueue_batches(&harness, &[(&["c"], Some(3))]);
     harness.create(json!({}));
@@ -167,6 +168,7 @@ fn a_transaction_ends_only_where_offsets_cover_its_records() {
         harness.broker.consume("offsets", 2),
         [r#"{"position":2}"#, r#"{"position":3}"#]
     );
+
     let script = harness.script();
     assert_eq!((script.started_at, script.places.len()), (Some(2), 3));
 }
@@ -178,6 +180,7 @@ fn a_transaction_with_a_bad_record_is_not_tried_again() {
         EXACTLY_ONCE[1],
         ("offset.flush.timeout.ms", "600000"),
     ]);
+
     harness.broker.tool(&[
         "topics",
         "--create",
@@ -186,6 +189,7 @@ fn a_transaction_with_a_bad_record_is_not_tried_again() {
         "--config",
         "max.message.bytes=500",
     ]);
+
     enqueue_batches(&harness, &[(&[&"x".repeat(1000)], Some(1))]);
     harness.create(json!({}));
     let trace = harness.trace();

@@ -21,11 +21,13 @@ fn start(broker: &Broker, out: &Path) -> (Process, String) {
         "--bootstrap-server",
         &broker.address,
     ]);
+
     command
         .env("OTTLA_TEST_CONNECTORS", "1")
         .env("KAFKA_LOG", "off")
         .stdout(File::create(out).expect("a file"));
     let process = Process::spawn(&mut command);
+
     let url = |line: &String| {
         Some(
             line.split_once("connect ready on ")?
@@ -35,6 +37,7 @@ fn start(broker: &Broker, out: &Path) -> (Process, String) {
                 .to_owned(),
         )
     };
+
     (
         process,
         eventually("the worker is ready", || lines_of(out).iter().find_map(url)),
@@ -80,6 +83,7 @@ fn the_verifiable_connectors_report_each_number_once_across_a_restart() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().expect("a directory");
     broker.tool(&["topics", "--create", "--topic", "t"]);
+
     let runs = ["first", "second"].map(|name| dir.path().join(name));
     for out in &runs {
         let (mut worker, url) = start(&broker, out);
@@ -95,6 +99,7 @@ fn the_verifiable_connectors_report_each_number_once_across_a_restart() {
                 &json!({"connector.class": "VerifiableSource", "topic": "t", "throughput": 50, "tasks.max": 2}),
             );
         }
+
         let has_arrived = || {
             lines_of(out)
                 .iter()
@@ -105,6 +110,7 @@ fn the_verifiable_connectors_report_each_number_once_across_a_restart() {
         });
         assert_eq!(worker.end(Signal::TERM), Some(0));
     }
+
     for stage in ["committed", "flushed"] {
         let all: Vec<u64> = runs.iter().flat_map(|out| numbers(out, stage)).collect();
         assert!(
@@ -128,8 +134,10 @@ fn a_mock_fails_only_in_the_part_that_its_mode_names() {
             if class == "MockSink" {
                 config["topics"] = json!("t");
             }
+
             let name = format!("{class}-{mode}");
             create(&url, &name, &config);
+
             eventually(&name, || {
                 let (_, status) = http(
                     &url,

@@ -380,6 +380,7 @@ fn a_query_cannot_see_or_guess_the_secrets_of_services() {
         ]
         .concat(),
     );
+
     let browser = Browser::open(&serve, None);
     for topic in ["workers", "positions"] {
         let raw = format!(
@@ -394,6 +395,7 @@ fn a_query_cannot_see_or_guess_the_secrets_of_services() {
             assert!(last.contains("may contain passwords"), "{sql}: {last}");
         }
     }
+
     // A user's record that looks like a worker's can be produced, queried and exported.
     let config = json!({"properties": {"connector.class": "Sink", "pin": SECRET}}).to_string();
     browser.change("topic/create", json!({"topic": "jobs", "partitions": 1}));

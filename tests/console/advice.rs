@@ -27,6 +27,7 @@ fn every_command_in_the_sources_of_advice_runs() {
         "--replica-assignment",
         "1",
     ]);
+
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates");
     let mut commands = BTreeSet::new();
     for folder in [
@@ -47,9 +48,12 @@ fn every_command_in_the_sources_of_advice_runs() {
             );
         }
     }
+
     assert!(commands.len() > 15, "{commands:?}");
+
     // This one needs a worker of Connect, so the tests of the services run it.
     commands.retain(|command| !command.starts_with("ottla connect status"));
+
     for command in commands {
         let command = command
             .replace("{id}", "2")
@@ -57,6 +61,7 @@ fn every_command_in_the_sources_of_advice_runs() {
             .replace("{topics}", " --topic t")
             .replace("{wanted}", "2")
             .replace("min.insync.replicas={}", "min.insync.replicas=1");
+
         if command.contains("--continuous") {
             let running = Process::start(ottla(&[]).args(command.split(' ').skip(1)).arg("--yes"));
             eventually("it runs", || {
@@ -81,6 +86,7 @@ fn advice_reaches_the_secured_cluster_that_was_checked() {
         file.display()
     );
     run(&format!("ottla cluster balancer pause {to}"));
+
     let suggested = |report: Value| {
         let balance = report["checks"]
             .as_array()?
@@ -90,6 +96,7 @@ fn advice_reaches_the_secured_cluster_that_was_checked() {
             .as_str()
             .map(str::to_owned)
     };
+
     let console = Process::start(ottla(&["ui", "--port", "0"]).args(to.split(' ')));
     let browser = Browser::open(&console, None);
     let command = eventually("the pause is reported", || {
@@ -118,10 +125,12 @@ fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
         "ui.allow.connectors=true",
     ]);
     serve.address("ui");
+
     let file = admin_file(serve.folder.path()).expect("generated");
     let home = file.parent().expect("a folder");
     let mut browser = Browser::open(&serve, Some(&home.join("ca.pem")));
     browser.log_in(&json!({"user": "admin", "password": read_password(&file)}));
+
     let shell = |line: &str| {
         output_of(
             Command::new("/bin/sh")
@@ -132,11 +141,13 @@ fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
                 .current_dir(home),
         )
     };
+
     shell(&format!(
         "ottla profile create team -b {} --command-config client.properties --use",
         serve.broker()
     ));
     browser.change("subject/register", record_schema(json!([])));
+
     let sink = json!({"connector.class": "FileStreamSink", "topics": "t", "file": "out"});
     let command_of = |route: &str, mut request: Value| {
         request["preview"] = true.into();
@@ -145,6 +156,7 @@ fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
             .expect("a command")
             .to_owned()
     };
+
     for (route, request) in [
         ("topic/create", json!({"topic": "t"})),
         (
@@ -162,6 +174,7 @@ fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
     ] {
         shell(&command_of(route, request));
     }
+
     eventually("the task runs", || {
         (browser
             .post("connector", &json!({"connector": "sink"}))
@@ -169,11 +182,13 @@ fn a_logged_in_users_commands_run_with_their_client_file_and_profile() {
             == "RUNNING")
             .then_some(())
     });
+
     let restart = command_of(
         "connector/control",
         json!({"connector": "sink", "action": "restart", "task": 0}),
     );
     assert_eq!(shell(&restart), "Restarting task 0 of connector sink.\n");
+
     // On a terminal, this command prompts for the password.
     let add_user = command_of(
         "user/set",

@@ -27,6 +27,7 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
         home.path(),
         &["dev", "--bootstrap-server", &servers[0].broker()],
     );
+
     create_profile(
         home.path(),
         &[
@@ -36,6 +37,7 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
             &servers[1].broker(),
         ],
     );
+
     create_profile(
         home.path(),
         &[
@@ -45,6 +47,7 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
             &servers[1].broker(),
         ],
     );
+
     let ui = |registry: &str| {
         let mut command = ottla(&[
             "ui",
@@ -57,16 +60,19 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
             "--profile",
             "dev",
         ]);
+
         command
             .args(["--schema-registry", registry])
             .env("XDG_CONFIG_HOME", home.path());
         command
     };
+
     let registry = servers[0].address("schema-registry");
     assert!(
         String::from_utf8_lossy(&ui(&registry).output().expect("it runs").stderr)
             .contains("must say whose it is")
     );
+
     let console = Process::start(&mut ui(&format!("dev={registry}")));
     let dev = Browser::open(&console, None);
     let [test, view] = ["test", "view"].map(|cluster| {
@@ -78,6 +84,7 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
         );
         browser
     });
+
     let facts = [&dev, &test, &view]
         .map(|it| it.ask("session", json!({})))
         .map(|it| json!([it["cluster"], it["isReadOnly"], it["services"]["registry"]]));
@@ -89,6 +96,7 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
             ["view", true, false]
         ])
     );
+
     for (route, request) in authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change)
     {
         assert_eq!(
@@ -104,6 +112,7 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
         preview["confirm"].is_null() && preview["command"].to_string().contains("--profile dev"),
         "{preview}"
     );
+
     let crossed = test.post(
         "topic/create",
         &json!({"topic": "t", "confirm": "test", "pinned": preview["pinned"]}),
@@ -149,6 +158,7 @@ fn logins_are_per_profile_and_live_views_are_limited_per_user() {
         );
         read_password(&file)
     });
+
     let console = Process::start(
         ottla(&[
             "ui",
@@ -162,6 +172,7 @@ fn logins_are_per_profile_and_live_views_are_limited_per_user() {
         ])
         .env("XDG_CONFIG_HOME", home.path()),
     );
+
     let log_in = |cluster, user: &str, password: &str| {
         let mut browser = Browser::open(&console, None);
         browser.cluster = cluster;
@@ -174,9 +185,11 @@ fn logins_are_per_profile_and_live_views_are_limited_per_user() {
         log_in("two", "admin", &passwords[0]).is_none()
             && log_in("two", "admin", &passwords[1]).is_some()
     );
+
     let admin = log_in("one", "admin", &passwords[0]).expect("admitted");
     let mut elsewhere = admin.clone();
     elsewhere.cluster = "two";
+
     for (route, request) in authenticated_routes() {
         assert_eq!(
             elsewhere.post(route.name, &request).problem(),
@@ -189,6 +202,7 @@ fn logins_are_per_profile_and_live_views_are_limited_per_user() {
     admin.change("topic/create", json!({"topic": "t"}));
     let acl = json!({"principal": "User:*", "resourceType": "TOPIC", "name": "t", "pattern": "LITERAL", "operation": "READ", "permission": "ALLOW"});
     admin.change("acls/create", json!({"acls": [acl]}));
+
     let follow_all = |browser: &Browser| {
         let follow = || {
             let mut events = browser.follow("records/scan", &json!({"topic": "t", "from": "live"}));
@@ -198,12 +212,14 @@ fn logins_are_per_profile_and_live_views_are_limited_per_user() {
         };
         std::iter::from_fn(follow).take(100).collect::<Vec<_>>()
     };
+
     for user in ["ann", "bob"] {
         admin.change(
             "user/set",
             json!({"user": user, "mechanism": "SCRAM-SHA-512", "password": SECRET}),
         );
     }
+
     let users = ["ann", "ann", "bob"]
         .map(|user| eventually("the user is known", || log_in("one", user, SECRET)));
     let tabs = [&users[0], &users[1], &users[2], &admin].map(follow_all);

@@ -108,6 +108,7 @@ impl Harness {
             "--override",
             "super.users=User:ANONYMOUS",
         ];
+
         let serve = Process::serve(
             &[
                 &acls[..],
@@ -121,8 +122,10 @@ impl Harness {
             ]
             .concat(),
         );
+
         let owner = Browser::open(&serve, None);
         create_example_resources(&owner);
+
         serve.tool(&[
             "consumer-groups",
             "--reset-offsets",
@@ -133,6 +136,7 @@ impl Harness {
             "--to-earliest",
             "--execute",
         ]);
+
         serve.transaction("open", "doomed", "open", None);
         Harness {
             serve,
@@ -175,6 +179,7 @@ impl Harness {
             ],
             &["groups", "--list"],
         ];
+
         let mut state: Vec<String> = tools.map(|words| self.serve.tool(words)).into();
         state.push(
             self.serve
@@ -189,6 +194,7 @@ impl Harness {
                 .ask("subject", json!({"subject": "typed-value"}))
                 .to_string(),
         );
+
         let connector = self.owner.ask("connector", json!({"connector": "sink"}));
         state
             .extend([&connector["config"], &connector["connector"]["state"]].map(Value::to_string));
@@ -199,6 +205,7 @@ impl Harness {
                 .filter(|line| line.contains("INSERT") || line.contains("CONNECTOR"))
                 .map(str::to_owned),
         );
+
         state.join("\n")
     }
 }
@@ -209,6 +216,7 @@ pub(crate) fn create_example_resources(owner: &Browser) {
         let record = json!({"topic": topic, "key": {"text": MARKUP}, "value": {"text": MARKUP}, "headers": [{"name": MARKUP, "value": MARKUP}]});
         owner.change("records/produce", record);
     }
+
     owner.change("acls/create", json!({"acls": acl("other")}));
     owner.change(
         "user/set",
@@ -218,6 +226,7 @@ pub(crate) fn create_example_resources(owner: &Browser) {
         "subject/register",
         record_schema(json!([{"name": "n", "type": "long"}])),
     );
+
     let config = json!({
         "connector.class": "FileStreamSink", "topics": "in", "file": "sunk", "key.converter": "StringConverter", "value.converter": "JsonConverter",
         "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead", "errors.deadletterqueue.context.headers.enable": "true",
@@ -234,6 +243,7 @@ pub(crate) fn create_example_resources(owner: &Browser) {
             == 1)
             .then_some(())
     });
+
     // Poll, because statuses are published through a topic and can lag behind the task.
     eventually("the sink is shown as running", || {
         let sink = owner.ask("connector", json!({"connector": "sink"}))["connector"].take();

@@ -216,6 +216,7 @@ impl Browser {
             ]
             .map(|(k, v)| (k.to_owned(), v.to_owned()))
         };
+
         let tls = authority.map(|path| {
             Arc::new(ClientTls::new(&trust(path).into_iter().collect()).expect("valid"))
         });
@@ -226,9 +227,11 @@ impl Browser {
             cluster: "",
             tls,
         };
+
         if !token.is_empty() {
             assert_eq!(browser.log_in(&json!({"token": token})).status, 200);
         }
+
         browser
     }
 
@@ -293,6 +296,7 @@ impl Browser {
                 let _ = stream.read_to_end(&mut bytes).await;
             }),
         }
+
         let text = String::from_utf8(bytes).expect("text");
         let (head, body) = text.split_once("\r\n\r\n").expect("a response");
         Reply {
@@ -387,6 +391,7 @@ impl Ksql {
             requests: Arc::default(),
         };
         let requests = Arc::clone(&ksql.requests);
+
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let mut reader = BufReader::new(&stream);
@@ -394,11 +399,13 @@ impl Ksql {
                 while !request.ends_with("\r\n\r\n")
                     && reader.read_line(&mut request).is_ok_and(|count| count > 0)
                 {}
+
                 let length = request
                     .lines()
                     .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
                     .unwrap_or(0);
                 let _ = reader.take(length).read_to_string(&mut request);
+
                 let (status, body) = match &request {
                     it if needs_login && !it.contains("authorization: ") => (401, ""),
                     it if it.contains("/query-stream") => (
@@ -419,6 +426,7 @@ impl Ksql {
                     ),
                     _ => (200, "[]"),
                 };
+
                 requests.lock().expect("not poisoned").push(request);
                 let _ = write!(
                     &stream,
@@ -427,6 +435,7 @@ impl Ksql {
                 );
             }
         });
+
         ksql
     }
 

@@ -29,6 +29,7 @@ fn each_format_is_written_shown_and_searched() {
             "records/produce",
             json!({"topic": "typed", "key": part, "value": part}),
         );
+
         let found = browser.records(
             "typed",
             json!({"keyFormat": format, "valueFormat": "hex", "filter": {"key": text}}),
@@ -41,6 +42,7 @@ fn each_format_is_written_shown_and_searched() {
             [[text, hex]],
             "{format}"
         );
+
         if format != "hex" {
             let filter = json!({"where": format!(". == {text} and $key == .")});
             assert_eq!(
@@ -55,10 +57,12 @@ fn each_format_is_written_shown_and_searched() {
             );
         }
     }
+
     assert_eq!(
         browser.records("typed", json!({}))[0]["undecoded"],
         Value::Null
     );
+
     let misfit = &browser.records("typed", json!({"valueFormat": "long"}))[1];
     assert_eq!(
         [&misfit["value"]["text"], &misfit["undecoded"]],
@@ -67,6 +71,7 @@ fn each_format_is_written_shown_and_searched() {
             "its value of 4 bytes does not fit the format long"
         ]
     );
+
     let word = json!({"topic": "typed", "keyFormat": "long", "filter": {"key": "three"}});
     assert_eq!(browser.post("records/scan", &word).problem(), "invalid");
 }
@@ -87,6 +92,7 @@ fn a_search_matches_the_displayed_text_and_the_meaning_of_json() {
         "records/import",
         json!({"topic": "typed", "lines": lines.join("\n")}),
     );
+
     let hits = |filter: Value| browser.records("typed", json!({"filter": filter})).len();
     for record in browser.records("typed", json!({})) {
         assert_eq!(
@@ -98,6 +104,7 @@ fn a_search_matches_the_displayed_text_and_the_meaning_of_json() {
             "{record}"
         );
     }
+
     for (count, texts) in [
         (
             2,
@@ -124,6 +131,7 @@ fn a_search_matches_the_displayed_text_and_the_meaning_of_json() {
             .iter()
             .for_each(|text| assert_eq!(hits(json!({"text": text})), count, "{text}"));
     }
+
     assert_eq!(hits(json!({"regex": r#""city":"Z.rich"#})), 1);
 }
 
@@ -137,6 +145,7 @@ fn protobuf_needs_no_registry() {
     let proto = json!({"text": file, "message": "Order"});
     let order = r#"{"id":"hi","items":[{"n":-1},{"n":2}]}"#;
     let hex = |text: &str| json!({"text": text, "as": "hex"});
+
     for value in [
         json!({"text": order, "as": "protobuf", "proto": proto}),
         hex("00 00000007 00 0a0161"),
@@ -144,6 +153,7 @@ fn protobuf_needs_no_registry() {
     ] {
         browser.change("records/produce", json!({"topic": "t", "value": value}));
     }
+
     let request =
         |proto: Value| json!({"topic": "t", "valueFormat": "protobuf", "valueProto": proto});
     let shown = |proto| {
@@ -177,6 +187,7 @@ fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
         "subject/register",
         record_schema(json!([{"name": "n", "type": "long"}])),
     );
+
     let produce = |key: &str, text: &str, format: &str| {
         browser.change(
             "records/produce",
@@ -185,6 +196,7 @@ fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
     };
     produce("-5", r#"{"n":9223372036854775807}"#, "schema");
     produce("NaN", "00 00000063 00", "hex");
+
     let export = |kind: &str| {
         browser.post(
             "records/export",
@@ -215,6 +227,7 @@ fn exports_are_decoded_and_have_no_spreadsheet_formulas() {
         ("a;b", r#""a;b""#),
         ("", r#""""#),
     ];
+
     texts
         .iter()
         .for_each(|(text, _)| produce("1", text, "text"));
@@ -245,10 +258,12 @@ fn record_headers_and_live_bursts_are_not_truncated() {
         events.next();
         events
     });
+
     browser.change(
         "records/import",
         json!({"topic": "typed", "lines": "{\"value\":\"v\"}\n".repeat(60)}),
     );
+
     for events in &mut views {
         let mut shown = 0;
         while shown < 60 {
@@ -257,6 +272,7 @@ fn record_headers_and_live_bursts_are_not_truncated() {
             shown += event["records"].as_array().expect("a list").len();
         }
     }
+
     let trace = "Exception\n\tat somewhere".repeat(200);
     browser.change("records/produce", json!({"topic": "typed", "value": {"text": "v"}, "headers": [{"name": "trace", "value": trace}]}));
     let page = browser.ask(

@@ -41,6 +41,7 @@ fn the_first_page_load_does_not_rule_out_stalled_groups() {
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     create_lagging_group(&serve, &browser, "stuck");
+
     let mut consumer = ottla(&[
         "console-consumer",
         "--group",
@@ -50,6 +51,7 @@ fn the_first_page_load_does_not_rule_out_stalled_groups() {
         "--command-property",
         "enable.auto.commit=false",
     ]);
+
     let member = Process::start(consumer.args(["--bootstrap-server", &serve.broker()]));
     eventually("it reads", || {
         member.read("out").contains('v').then_some(())
@@ -103,6 +105,7 @@ fn a_group_has_the_same_status_as_in_ottla_lag() {
     let serve = Process::serve(&["--ephemeral", "--with", "ui"]);
     let browser = Browser::open(&serve, None);
     create_lagging_group(&serve, &browser, "g");
+
     serve.tool(&[
         "groups",
         "reset",
@@ -111,12 +114,14 @@ fn a_group_has_the_same_status_as_in_ottla_lag() {
         "--execute",
         "--quiet",
     ]);
+
     serve.transaction("aborted", "g", "x", Some(false));
     let group = || browser.post("group", &json!({"group": "g"})).json();
     let idle = eventually("the marker is written", || {
         Some(group()).filter(|it| it["offsets"][0]["end"] == "5" && it["group"]["lag"] == "0")
     });
     assert_eq!(idle["group"]["status"], "caught-up");
+
     serve.transaction("job-7", "g", "x", None);
     eventually("the transaction is named", || {
         group()["notes"]
@@ -124,6 +129,7 @@ fn a_group_has_the_same_status_as_in_ottla_lag() {
             .contains("transaction 'job-7' in g-0")
             .then_some(())
     });
+
     let preview = browser.ask(
         "group/reset",
         json!({"group": "g", "to": "earliest", "preview": true}),
@@ -136,6 +142,7 @@ fn deleting_a_share_group_names_the_config_that_decides_where_it_starts_again() 
     let serve = Process::serve(&["--ephemeral", "--with", "all"]);
     let browser = Browser::open(&serve, None);
     browser.change("topic/create", json!({"topic": "jobs"}));
+
     serve.tool(&[
         "share-groups",
         "--reset-offsets",
@@ -146,6 +153,7 @@ fn deleting_a_share_group_names_the_config_that_decides_where_it_starts_again() 
         "--to-earliest",
         "--execute",
     ]);
+
     let preview = browser.change("group/delete", json!({"group": "workers"}));
     assert!(
         preview["warnings"][0]
@@ -161,6 +169,7 @@ fn an_active_group_loses_only_the_offsets_of_a_topic_that_it_no_longer_reads() {
     let browser = Browser::open(&serve, None);
     create_lagging_group(&serve, &browser, "g");
     browser.change("topic/create", json!({"topic": "old"}));
+
     for (tool, group) in [("consumer-groups", "g"), ("share-groups", "shared")] {
         serve.tool(&[
             tool,
@@ -173,6 +182,7 @@ fn an_active_group_loses_only_the_offsets_of_a_topic_that_it_no_longer_reads() {
             "--execute",
         ]);
     }
+
     let member = Process::start(&mut ottla(&[
         "console-consumer",
         "--group",
@@ -182,9 +192,11 @@ fn an_active_group_loses_only_the_offsets_of_a_topic_that_it_no_longer_reads() {
         "--bootstrap-server",
         &serve.broker(),
     ]));
+
     eventually("it reads", || {
         member.read("out").contains('v').then_some(())
     });
+
     let preview = |group, topic| {
         browser
             .post(
@@ -194,6 +206,7 @@ fn an_active_group_loses_only_the_offsets_of_a_topic_that_it_no_longer_reads() {
             .body
     };
     assert!(preview("g", "g").contains("is reading"));
+
     for group in ["g", "shared"] {
         browser.change(
             "group/delete-offsets",

@@ -38,6 +38,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
         "--override",
         "ui.allow.connectors=true",
     ]);
+
     let owner = Browser::open(&serve, None);
     eventually("the services have their groups", || {
         (owner.ask("groups", json!({"internal": true}))["all"] == 2).then_some(())
@@ -51,6 +52,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
         ],
         [0; 3]
     );
+
     owner.change("topic/create", json!({"topic": "vpn-connect-status"}));
     eventually("it is listed as the user's", || {
         (owner.ask("topics", json!({}))["all"] == 1).then_some(())
@@ -63,6 +65,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
         "records/produce",
         json!({"topic": "workers", "key": {"text": "connector-c"}, "value": {"text": config}}),
     );
+
     let start_console = |flags: &[&str]| {
         let mut command = ottla(&[
             "ui",
@@ -73,6 +76,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
             "--sql",
             &serve.address("sql"),
         ]);
+
         Process::start(
             command
                 .args(flags)
@@ -80,10 +84,12 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
                 .env("OTTLA_USER_TOPICS", "vpn-connect-configs"),
         )
     };
+
     let console = start_console(&[]);
     let owners_console = start_console(&["--allow-connectors"]);
     let owner = Browser::open(&owners_console, None);
     let browser = Browser::open(&console, None);
+
     // This console has no snapshot yet, and the topic is empty.
     let sql = "CREATE STREAM s (k STRING KEY, v STRING) WITH (kafka_topic='ottla-connect-offsets', \
                format='KAFKA');";
@@ -91,9 +97,11 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
         browser.post("sql/execute", &json!({"sql": sql})).problem(),
         "readOnly"
     );
+
     for route in ["topic/create", "topic/delete"] {
         browser.change(route, json!({"topic": "vpn-connect-configs"}));
     }
+
     for (route, request) in mutating_requests("workers") {
         assert_eq!(
             browser.post(route, &request).problem(),
@@ -101,6 +109,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
             "{route}"
         );
     }
+
     for (topic, keeper) in [
         ("workers", "Kafka Connect"),
         ("ottla-connect-offsets", "Kafka Connect"),
@@ -122,9 +131,11 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
             );
         }
     }
+
     for (route, request) in &mutating_requests(COMMANDS)[..2] {
         assert_eq!(owner.post(route, request).problem(), "readOnly", "{route}");
     }
+
     for sql in [
         "CREATE STREAM s (v STRING) WITH (kafka_topic='workers', value_format='KAFKA');".to_owned(),
         format!("CREATE STREAM s WITH ('Kafka_Topic'='{COMMANDS}') AS SELECT * FROM t;"),
@@ -141,6 +152,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
             "{sql}"
         );
     }
+
     owner.change(
         "sql/execute",
         json!({"sql": "CREATE STREAM o (v STRING) WITH (kafka_topic='_schemas', format='KAFKA');"}),
@@ -178,6 +190,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
             .problem(),
         "denied"
     );
+
     let resend = json!({"topic": "workers", "partition": 0, "offset": "0", "to": "vpn-connect-status", "preview": true});
     assert_eq!(owner.post("records/resend", &resend).problem(), "denied");
 }

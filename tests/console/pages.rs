@@ -29,6 +29,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         "records/import",
         json!({"topic": "orders", "lines": "{\"value\":\"v\"}\n".repeat(9)}),
     );
+
     let complete = |route: &str, request: Value| {
         eventually("it is whole", || {
             Some(browser.ask(route, request.clone())).filter(|it| it["isPartial"] == false)
@@ -63,6 +64,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         group["group"]["lag"] == "10" && group["offsets"][0]["lagSeconds"].as_f64() > Some(0.0),
         "{group}"
     );
+
     let preview = browser.change(
         "group/reset",
         json!({"group": MARKUP, "to": "shift", "value": "99"}),
@@ -71,6 +73,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         preview["table"]["rows"],
         json!([["orders", "0", "0", "10"]])
     );
+
     let lags = eventually("the lag is gone", || {
         Some(browser.ask("group", json!({"group": MARKUP}))).filter(|it| it["group"]["lag"] == "0")
     })["history"]["lags"]
@@ -90,6 +93,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         ])
         .args(["--bootstrap-server", &harness.serve.broker()]),
     );
+
     let share = eventually("it reads", || {
         Some(browser.post("group", &json!({"group": "shared"})).json())
             .filter(|it| it["members"][0].is_object())
@@ -117,6 +121,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         ),
         (&json!("nodes"), &json!("1 connector, none failed"))
     );
+
     // The share state topic is created in the background, and may appear between snapshots.
     let listed = eventually("the share group has its topic", || {
         Some(complete("topics", json!({"internal": true})))
@@ -136,6 +141,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
             .map(|row| row["partitions"].as_u64())
             .sum()
     );
+
     // Poll, because the search waits only one second for the registry.
     let found = eventually("it has a hit", || {
         Some(browser.ask("find", json!({"text": "TYPED"}))).filter(|it| it["hits"][0].is_object())
@@ -144,6 +150,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         found["hits"],
         json!([{"page": "subject", "name": "typed-value"}])
     );
+
     let may = |name: &str| {
         browser.ask("acls/may", json!({"principal": "User:ann", "operation": "DESCRIBE", "resourceType": "TOPIC", "name": name}))
     };
@@ -154,6 +161,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         ),
         (&json!("ALLOW"), &json!(false))
     );
+
     let check = browser.ask(
         "subject/check",
         record_schema(json!([{"name": "more", "type": "int"}])),
@@ -165,6 +173,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
                 .is_some_and(|reason| reason.contains("more")),
         "{check}"
     );
+
     let drops = browser.ask(
         "sql/execute",
         json!({"sql": "DROP TYPE t; DROP STREAM s DELETE -- old\n TOPIC;", "preview": true}),
@@ -173,6 +182,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         drops["confirm"] == "T, s" && drops["warnings"][0].to_string().contains("topic of S"),
         "{drops}"
     );
+
     let events = browser.follow("sql/query", &json!({"sql": "SELECT * FROM s;"}));
     let rows: Value = events
         .flat_map(|event| event["rows"].as_array().cloned().unwrap_or_default())
@@ -182,6 +192,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
         browser.ask("sql/query", json!({"sql": "SHOW STREAMS"}))["rows"],
         json!([["S", "s", "JSON"]])
     );
+
     let explained = browser.ask("sql/query", json!({"sql": "EXPLAIN q"}));
     eventually("the query is reported", || {
         browser
@@ -201,6 +212,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 fn the_command_of_a_change_runs_in_a_shell() {
     let harness = Harness::start();
     let (_console, browser) = harness.console(&["--allow-connectors"]);
+
     // Skip commands that need a password prompt or a real SQL server.
     let need_more = ["user/set", "sql/execute"];
     let tools = r#"for tool in $TOOLS; do alias "kafka-$tool=\"$OTTLA\" $tool --yes"; done; ottla() { "$OTTLA" "$@" --yes; }"#;
@@ -215,6 +227,7 @@ fn the_command_of_a_change_runs_in_a_shell() {
             )
             .expect("written");
         }
+
         let command = browser.ask(route.name, request)["command"]
             .as_str()
             .expect("a command")
@@ -228,6 +241,7 @@ fn the_command_of_a_change_runs_in_a_shell() {
             .args(["-O", "expand_aliases", "-c", &format!("{tools}\n{command}")])
             .env("TOOLS", names.join(" "))
             .current_dir(&harness.serve.folder);
+
         let output = shell
             .env("OTTLA", env!("CARGO_BIN_EXE_ottla"))
             .env("XDG_CONFIG_HOME", "/nonexistent")
@@ -239,6 +253,7 @@ fn the_command_of_a_change_runs_in_a_shell() {
             String::from_utf8_lossy(&output.stderr)
         );
     }
+
     assert_eq!(
         harness
             .serve
@@ -273,6 +288,7 @@ fn common_changes_preview_the_short_cli_command() {
                 &format!("ottla() {{ \"$OTTLA\" \"$@\"; }}\n{command}"),
             ])
             .env("OTTLA", env!("CARGO_BIN_EXE_ottla"));
+
         let output = shell
             .env("XDG_CONFIG_HOME", "/nonexistent")
             .output()
@@ -282,13 +298,16 @@ fn common_changes_preview_the_short_cli_command() {
             "{command}: {}",
             String::from_utf8_lossy(&output.stderr)
         );
+
         command.replace(&to, "")
     };
+
     let create = json!({"topic": "a.b", "configs": {"retention.ms": "30d"}});
     assert_eq!(
         run("topic/create", create),
         "ottla topics create a.b --config retention.ms=2592000000"
     );
+
     let changes = json!({"cleanup.policy": "compact,delete", "retention.ms": null});
     assert_eq!(
         run(
@@ -298,6 +317,7 @@ fn common_changes_preview_the_short_cli_command() {
         "ottla configs set topic a.b cleanup.policy=compact,delete\nottla configs unset topic a.b \
          retention.ms"
     );
+
     let record = json!({"topic": "a.b", "key": {"text": "k 1"}, "value": {"text": r#"{"n":1}"#}, "headers": [{"name": "h", "value": "a=b,c"}]});
     let command = run("records/produce", record);
     assert!(
@@ -314,6 +334,7 @@ fn common_changes_preview_the_short_cli_command() {
         run("topic/create", json!({"topic": "-x"})),
         "ottla topics create -- -x"
     );
+
     run(
         "records/produce",
         json!({"topic": "-x", "value": {"text": "two\nlines"}}),
@@ -329,6 +350,7 @@ fn common_changes_preview_the_short_cli_command() {
 fn refreshes_do_not_repeat_denied_requests() {
     let serve = Process::serve(&["--secure", "--data", "data", "--with", "ui"]);
     serve.address("ui");
+
     let file = admin_file(serve.folder.path()).expect("the administrator's file");
     let log_in = |user: &str, password: &str| {
         let mut browser = Browser::open(&serve, Some(&file.with_file_name("ca.pem")));
@@ -340,6 +362,7 @@ fn refreshes_do_not_repeat_denied_requests() {
                 .then_some(browser.clone())
         })
     };
+
     let admin = log_in("admin", &read_password(&file));
     admin.change(
         "user/set",
@@ -349,6 +372,7 @@ fn refreshes_do_not_repeat_denied_requests() {
         "user/set",
         json!({"user": "ann", "mechanism": "SCRAM-SHA-512", "password": SECRET}),
     );
+
     let acl = |type_| json!({"principal": "User:ann", "resourceType": type_, "name": "t", "pattern": "PREFIXED", "operation": "DESCRIBE", "permission": "ALLOW"});
     admin.change("acls/create", json!({"acls": [acl("TOPIC"), acl("GROUP")]}));
     admin.change("topic/create", json!({"topic": "t0"}));
@@ -360,6 +384,7 @@ fn refreshes_do_not_repeat_denied_requests() {
         "records/produce",
         json!({"topic": "t0", "value": {"text": "v"}}),
     );
+
     serve.tool(&[
         "consume",
         "t0",
@@ -370,7 +395,9 @@ fn refreshes_do_not_repeat_denied_requests() {
         "--command-config",
         file.to_str().expect("text"),
     ]);
+
     let ann = log_in("ann", SECRET);
+
     // Seeing each new topic proves that the snapshot was refreshed.
     for topic in ["t1", "t2", "t3"] {
         admin.change(
@@ -378,6 +405,7 @@ fn refreshes_do_not_repeat_denied_requests() {
             json!({"topic": "t0", "value": {"text": "v"}}),
         );
         admin.change("topic/create", json!({"topic": topic}));
+
         let list = eventually("it is listed", || {
             Some(ann.ask("topics", json!({})))
                 .filter(|it| it["isPartial"] == false && names(it).contains(&topic))
@@ -389,7 +417,9 @@ fn refreshes_do_not_repeat_denied_requests() {
             "{list}"
         );
     }
+
     let log = serve.read("log");
+
     // The console asks for its permissions before it fetches.
     for (request, denials) in [
         ("for request = DescribeLogDirs", 1),
@@ -416,11 +446,13 @@ fn a_change_of_one_password_warns_that_the_other_still_logs_in() {
             json!({"user": "ann", "mechanism": mechanism, "password": "old"}),
         );
     }
+
     eventually("both are stored", || {
         browser.ask("users", json!({}))["rows"][0]["credentials"][1]
             .as_object()
             .map(drop)
     });
+
     let set = browser.change(
         "user/set",
         json!({"user": "ann", "mechanism": "SCRAM-SHA-256", "password": "new"}),
@@ -429,6 +461,7 @@ fn a_change_of_one_password_warns_that_the_other_still_logs_in() {
         "user/delete",
         json!({"user": "ann", "mechanism": "SCRAM-SHA-256"}),
     );
+
     for preview in [set, deleted] {
         assert!(
             preview["warnings"]
@@ -447,6 +480,7 @@ fn a_restart_of_a_stopped_connector_warns_that_it_stays_so() {
         "connector/control",
         json!({"connector": "sink", "action": "stop"}),
     );
+
     for (route, request) in [
         (
             "connector/control",
@@ -474,12 +508,14 @@ fn a_running_connector_whose_server_is_down_is_not_healthy() {
         "--override",
         "ui.allow.connectors=true",
     ]);
+
     let browser = Browser::open(&serve, None);
     browser.change("topic/create", json!({"topic": "events"}));
     browser.change(
         "records/produce",
         json!({"topic": "events", "value": {"text": "v"}}),
     );
+
     let (closed, _held) = closed_address();
     let changes = json!({
         "connector.class": "io.confluent.connect.http.HttpSinkConnector", "topics": "events", "http.api.url": format!("http://{closed}/"),
@@ -489,11 +525,13 @@ fn a_running_connector_whose_server_is_down_is_not_healthy() {
         "connector/configure",
         json!({"connector": "hook", "changes": changes, "isNew": true}),
     );
+
     let task =
         || browser.ask("connector", json!({"connector": "hook"}))["connector"]["tasks"][0].clone();
     eventually("it has the error", || {
         Some(task()).filter(|it| it["state"] == "RUNNING" && it["lastError"]["message"].is_string())
     });
+
     let overview = eventually("Connect has answered", || {
         Some(browser.ask("overview", json!({})))
             .filter(|it| !it.to_string().contains("Connect has not answered in time"))
@@ -518,8 +556,10 @@ fn a_mirror_that_has_lost_its_source_falls_behind() {
         "--override",
         "ui.allow.connectors=true",
     ]);
+
     let source = Process::serve(&["--ephemeral"]);
     let browser = Browser::open(&serve, None);
+
     source.tool(&[
         "produce",
         "t",
@@ -529,6 +569,7 @@ fn a_mirror_that_has_lost_its_source_falls_behind() {
         "--count",
         "1",
     ]);
+
     let changes = json!({
         "connector.class": "MirrorSourceConnector", "source.cluster.alias": "edge", "topics": "t",
         "source.cluster.bootstrap.servers": source.broker(), "target.cluster.bootstrap.servers": serve.broker(),
@@ -538,6 +579,7 @@ fn a_mirror_that_has_lost_its_source_falls_behind() {
         "connector/configure",
         json!({"connector": "mirror", "changes": changes, "isNew": true}),
     );
+
     let progress = |name: &str| {
         browser.ask("connectors", json!({}))["rows"][0]["tasks"][0]["progress"][name].as_i64()
     };

@@ -147,6 +147,7 @@ fn service_records_are_redacted_and_user_records_are_not() {
         );
         assert!(text_of("orders", &key, &value).contains(SECRET));
     }
+
     assert!(
         text_of(
             "jobs",

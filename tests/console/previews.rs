@@ -48,6 +48,7 @@ fn a_script_deletes_no_topic_that_its_preview_cannot_name() {
         .problem(),
         "invalid"
     );
+
     let recreated = preview(format!("DROP STREAM s DELETE TOPIC; {}", create("orders"))).json();
     assert!(
         recreated["warnings"][0]
@@ -89,6 +90,7 @@ fn a_subject_is_not_changed_by_its_alias() {
         json!({"subject": "real", "type": "AVRO", "text": r#""int""#}),
     );
     call_registry(&serve, "PUT /config/nick", json!({"alias": "real"}));
+
     let deletion = browser.post(
         "subject/delete",
         &json!({"subject": "nick", "preview": true}),
@@ -97,6 +99,7 @@ fn a_subject_is_not_changed_by_its_alias() {
         "subject/level",
         &json!({"subject": "nick", "level": "FULL", "preview": true}),
     );
+
     for reply in [deletion, level] {
         assert!(
             reply.body.contains("is an alias of 'real'"),
@@ -119,6 +122,7 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
         "--override",
         "super.users=User:ANONYMOUS",
     ]);
+
     let browser = Browser::open(&serve, None);
     for (field, value, warning) in [
         ("principal", "user:ann", "will match nobody"),
@@ -150,6 +154,7 @@ fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
     let harness = Harness::start();
     let (_console, browser) = harness.console(&["--allow-connectors"]);
     let before = harness.state();
+
     for (route, mut request) in
         authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change)
     {
@@ -173,10 +178,12 @@ fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
                 &[]
             }
         };
+
         request["preview"] = true.into();
         let preview = browser.ask(route.name, request.clone());
         request["preview"] = false.into();
         request["confirm"] = preview["confirm"].clone();
+
         for place in topics
             .iter()
             .map(|topic| format!("/topics/{topic}"))
@@ -195,6 +202,7 @@ fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
             );
         }
     }
+
     assert_eq!(harness.state(), before);
 }
 
@@ -209,6 +217,7 @@ fn deleting_a_topic_invalidates_its_preview() {
         );
         browser.change("sql/execute", json!({"sql": sql}));
     };
+
     let confirmed = |route: &str, mut request: Value| {
         request["preview"] = true.into();
         let preview = browser.ask(route, request.clone());
@@ -217,10 +226,12 @@ fn deleting_a_topic_invalidates_its_preview() {
         request["pinned"] = preview["pinned"].clone();
         request
     };
+
     declare("jobs");
     let deletion = confirmed("topic/delete", json!({"topic": "jobs"}));
     let drop = confirmed("sql/execute", json!({"sql": "DROP STREAM s DELETE TOPIC"}));
     assert_eq!(drop["confirm"], "jobs");
+
     browser.change("sql/execute", json!({"sql": "DROP STREAM s"}));
     declare("orders");
     assert!(
@@ -229,6 +240,7 @@ fn deleting_a_topic_invalidates_its_preview() {
             .body
             .contains("would now touch topic 'orders'")
     );
+
     browser.ask("topic/delete", deletion.clone());
     eventually("it is created again", || {
         browser
@@ -254,11 +266,13 @@ fn a_preview_lists_dependents_or_warns_that_it_cannot() {
         "--override",
         "ui.allow.connectors=true",
     ]);
+
     let browser = Browser::open(&serve, None);
     let sql = "CREATE STREAM raw (v STRING) WITH (kafka_topic='lines', partitions=1, \
                value_format='KAFKA'); CREATE STREAM other (v STRING) WITH (kafka_topic='other', \
                partitions=1, value_format='KAFKA'); CREATE STREAM copied AS SELECT * FROM raw;";
     browser.change("sql/execute", json!({"sql": sql}));
+
     for (name, changes) in [
         (
             "importer",
@@ -282,6 +296,7 @@ fn a_preview_lists_dependents_or_warns_that_it_cannot() {
             json!({"connector": name, "isNew": true, "changes": changes}),
         );
     }
+
     serve.tool(&[
         "consumer-groups",
         "--reset-offsets",
@@ -292,6 +307,7 @@ fn a_preview_lists_dependents_or_warns_that_it_cannot() {
         "--to-earliest",
         "--execute",
     ]);
+
     for (route, request) in [
         ("topic/delete", json!({"topic": "lines"})),
         ("topic/truncate", json!({"topic": "lines"})),
@@ -318,6 +334,7 @@ fn a_preview_lists_dependents_or_warns_that_it_cannot() {
         ] {
             assert!(warnings.contains(part), "{route}: {warnings}");
         }
+
         assert!(
             warnings.contains("stream 'RAW'") && warnings.contains("query 'CSAS_COPIED"),
             "{route}: {warnings}"
@@ -327,6 +344,7 @@ fn a_preview_lists_dependents_or_warns_that_it_cannot() {
             "{route}: {warnings}"
         );
     }
+
     let (closed, _held) = closed_address();
     let mut command = ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker()]);
     let console = Process::start(command.args([

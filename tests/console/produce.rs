@@ -51,6 +51,7 @@ fn existing_keys_keep_their_partition_and_new_keys_use_the_same_partitioner() {
     );
     browser.change("topic/create", json!({"topic": "other", "partitions": 1}));
     produce_keys(&browser, "other", [("user-2".to_owned(), 0)]);
+
     for (at, route, request, records) in [
         (
             0,
@@ -91,6 +92,7 @@ fn existing_keys_keep_their_partition_and_new_keys_use_the_same_partitioner() {
             "{key}"
         );
     }
+
     let elsewhere = json!({"topic": "t", "key": {"text": "user-3"}, "value": null, "partition": (CRC32_PARTITIONS[3] + 1) % 6});
     assert!(
         browser
@@ -164,12 +166,14 @@ fn re_encoding_never_silently_changes_bytes_or_numbers() {
         );
     };
     register("typed", "AVRO", &avro("bytes", json!("double")));
+
     let lines = [
         json!({"b": "éééé", "my_n": 1}),
         json!({"b": "abcd", "my_n": 1}),
         json!({"b": "", "my_n": 16_777_217.25}),
     ];
     browser.change("records/import", json!({"topic": "typed", "lines": lines.map(|value| json!({"value": value}).to_string()).join("\n")}));
+
     let file = browser
         .post(
             "records/export",
@@ -181,6 +185,7 @@ fn re_encoding_never_silently_changes_bytes_or_numbers() {
             .warnings("records/import", json!({"topic": "typed", "lines": file}))
             .contains("were decoded by")
     );
+
     for (to, kind, text, changed) in [
         ("text", "AVRO", avro("string", json!(["null", "int", "float"])), 0),
         ("proto", "PROTOBUF", r#"syntax = "proto3"; message M { bytes b = 1; float my_n = 2; }"#.to_owned(), 1),
@@ -239,6 +244,7 @@ fn every_produce_route_writes_the_message_of_the_newest_record() {
         "subject/register",
         json!({"subject": "t-value", "type": "PROTOBUF", "text": text}),
     );
+
     let sample = browser.ask(
         "subject/sample",
         json!({"subject": "t-value", "message": "Order"}),
@@ -251,6 +257,7 @@ fn every_produce_route_writes_the_message_of_the_newest_record() {
             .warnings("records/produce", produce(None))
             .contains("The schema has several")
     );
+
     browser.change("records/produce", produce(Some("Order")));
     browser.change("records/produce", json!({"topic": "t", "value": null}));
     assert!(
@@ -262,6 +269,7 @@ fn every_produce_route_writes_the_message_of_the_newest_record() {
         browser.change("records/produce", produce(None))["warnings"],
         json!([])
     );
+
     browser.change(
         "records/import",
         json!({"topic": "t", "lines": r#"{"value":{"price":1}}"#}),
@@ -285,6 +293,7 @@ fn every_produce_route_writes_the_message_of_the_newest_record() {
         "records/resend",
         json!({"topic": "t", "partition": 0, "offset": 0, "to": "copy"}),
     );
+
     let types = ["Order", "Item"].map(|message| json!({"subject": "t-value", "message": message}));
     assert_eq!(
         browser.ask("topic/subjects", json!({"topic": "copy"}))["valueTypes"],
@@ -330,16 +339,19 @@ fn every_produce_route_uses_the_schema_or_warns() {
         browser.ask("topic/subjects", json!({"topic": "typed"}))["valueTypes"],
         json!([{"subject": "typed-value", "message": null}])
     );
+
     browser.change("topic/create", json!({"topic": "plain", "partitions": 1}));
     browser.change(
         "records/import",
         json!({"topic": "plain", "lines": "{\"value\":{\"n\":3}}\n{\"value\":\"text\"}"}),
     );
+
     let produce =
         |text: &str, format: &str| json!({"topic": "typed", "value": {"text": text, "as": format}});
     let resend = |offset: i64, keeps: bool| json!({"topic": "plain", "partition": 0, "offset": offset, "to": "typed", "keepsBytes": keeps});
     let import =
         |lines: &str, keeps: bool| json!({"topic": "typed", "lines": lines, "keepsBytes": keeps});
+
     for (route, request) in [
         ("records/produce", produce(r#"{"n":1}"#, "text")),
         // One record has another subject's schema id, and one is truncated.
@@ -360,12 +372,14 @@ fn every_produce_route_uses_the_schema_or_warns() {
             "{request}"
         );
     }
+
     assert!(
         browser
             .post("records/import", &import(r#"{"value":{"m":2}}"#, false))
             .body
             .contains("record 1 does not fit")
     );
+
     for (route, request) in [
         ("records/produce", produce(r#"{"n":1}"#, "schema")),
         ("records/import", import(r#"{"value":{"n":2}}"#, false)),
@@ -378,6 +392,7 @@ fn every_produce_route_uses_the_schema_or_warns() {
             "{route}"
         );
     }
+
     for kind in ["stored", "decoded"] {
         let file = browser
             .post(
@@ -392,6 +407,7 @@ fn every_produce_route_uses_the_schema_or_warns() {
             "{kind}"
         );
     }
+
     let values: Vec<Value> = browser
         .records("typed", json!({}))
         .iter()
@@ -424,6 +440,7 @@ fn an_edit_changes_only_what_was_edited() {
         "subject/register",
         record_schema(json!([{"name": "n", "type": "long"}])),
     );
+
     let headers =
         json!([{"key": "dropped", "value": "x"}, {"key": "kept", "value": {"base64": "/wA="}}]);
     let line = json!({"key": "a\r\nb", "value": {"n": 1}, "headers": headers});
@@ -437,6 +454,7 @@ fn an_edit_changes_only_what_was_edited() {
             json!([{"name": "n", "type": "long"}, {"name": "m", "type": "int", "default": 0}]),
         ),
     );
+
     let place = json!({"topic": "typed", "partition": 0, "offset": "0"});
     let draft = browser.ask("record", place.clone())["draft"].take();
     assert_eq!(
@@ -446,6 +464,7 @@ fn an_edit_changes_only_what_was_edited() {
             &json!({"text": "{\n  \"n\": 1\n}", "as": "schema"})
         ]
     );
+
     let by_schema = |text: &str| json!({"text": text, "as": "schema"});
     for (field, edit) in [
         ("value", by_schema(r#"{"n":2}"#)),
@@ -457,12 +476,14 @@ fn an_edit_changes_only_what_was_edited() {
         request[field] = edit;
         browser.change("records/resend", request);
     }
+
     let records = browser.records("typed", json!({"keyFormat": "hex"}));
     assert!(
         records
             .iter()
             .all(|it| it["key"]["text"] == draft["key"]["text"])
     );
+
     let values: Vec<Value> = records
         .iter()
         .map(|it| json!([it["value"]["schema"], it["value"]["text"]]))

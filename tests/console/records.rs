@@ -53,6 +53,7 @@ fn field(records: &[Value], name: &str) -> Vec<String> {
 fn resumed_scans_neither_skip_nor_repeat_records() {
     const COUNT: i64 = 3000;
     const FIRST_MS: i64 = 1_600_000_000_000;
+
     let (serve, browser) = start("t", 5);
     let mut random = Random::new(31);
     let values: Vec<String> = (0..COUNT)
@@ -63,6 +64,7 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
             )
         })
         .collect();
+
     block_on(async {
         for (half, codec) in values.chunks(values.len() / 2).zip(["none", "zstd"]) {
             let config = ClientConfig::builder(ClientKind::Producer)
@@ -71,6 +73,7 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
             let producer = Producer::connect(&config.build().expect("valid"))
                 .await
                 .expect("connected");
+
             for value in half {
                 // Large keys make batches that do not fit into a first fetch. One partition stays
                 // empty.
@@ -81,6 +84,7 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
                     .and_then(|number| number.parse().ok())
                     .map(|number: i64| FIRST_MS + number);
                 let partition = Some((random.below(10) as i32 - 6).max(0));
+
                 let record = ProducerRecord {
                     topic: "t",
                     partition,
@@ -91,9 +95,11 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
                 };
                 producer.send(record).await.expect("sent");
             }
+
             producer.flush().await;
         }
     });
+
     for (from, text, limit) in [
         ("newest", "", 450),
         ("oldest", "", 450),
@@ -110,17 +116,20 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
             );
             found.extend(field(&records, "value"));
         }
+
         let mut expected: Vec<String> = values
             .iter()
             .filter(|value| value.contains(text))
             .cloned()
             .collect();
+
         if !text.is_empty() {
             found.sort();
             expected.sort();
         } else if from == "newest" {
             expected.reverse();
         }
+
         assert_eq!(found, expected, "{from} {text}");
         let covered = last["covered"]
             .as_array()
@@ -136,6 +145,7 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
             COUNT
         );
     }
+
     let since = scan(
         &browser,
         &json!({"topic": "t", "from": "time", "time": FIRST_MS + COUNT - 2}),
@@ -155,6 +165,7 @@ fn aborted_and_open_records_are_marked_and_are_in_no_table_or_file() {
     ] {
         serve.transaction(id, "t", value, commits);
     }
+
     let outcomes = || {
         field(
             &scan(&browser, &json!({"topic": "t", "from": "oldest"})).0,
@@ -164,6 +175,7 @@ fn aborted_and_open_records_are_marked_and_are_in_no_table_or_file() {
     eventually("the last marker is there", || {
         (outcomes() == ["committed", "aborted", "open", "aborted"]).then_some(())
     });
+
     let open = browser.ask("transactions", json!({}))["rows"][0].clone();
     assert_eq!(
         (
@@ -182,6 +194,7 @@ fn aborted_and_open_records_are_marked_and_are_in_no_table_or_file() {
             .problem(),
         "failed"
     );
+
     browser.change("transaction/abort", json!({"id": "b"}));
     eventually("it is aborted", || {
         (outcomes()[2] == "aborted").then_some(())
@@ -217,12 +230,14 @@ fn record_bytes_and_numeric_precision_are_preserved() {
         "subject/register",
         record_schema(json!([{"name": "n", "type": "long"}])),
     );
+
     let mut live = browser.follow("records/scan", &json!({"topic": "typed", "from": "live"}));
     live.next();
     produce(
         "avro",
         json!({"text": r#"{"n":9223372036854775807}"#, "as": "schema"}),
     );
+
     let first = live
         .find(|event| event["records"][0].is_object())
         .expect("a record")["records"][0]["value"]
@@ -231,6 +246,7 @@ fn record_bytes_and_numeric_precision_are_preserved() {
         (&first["text"], &first["schema"]),
         (&json!(r#"{"n":9223372036854775807}"#), &json!("1"))
     );
+
     produce("bytes", json!({"text": "ff 00", "as": "hex"}));
     produce("gone", json!({"text": "x".repeat(400_000)}));
     produce("gone", Value::Null);
@@ -261,11 +277,13 @@ fn record_bytes_and_numeric_precision_are_preserved() {
         ],
         [vec!["1", "4"], vec![], vec!["2", "3"]]
     );
+
     let table = browser.ask("records/table", json!({"topic": "typed"}));
     assert_eq!(
         field(table["records"].as_array().expect("a list"), "key"),
         ["avro", "bytes"]
     );
+
     let large = browser.post(
         "record",
         &json!({"topic": "typed", "partition": 0, "offset": 2}),
@@ -277,6 +295,7 @@ fn record_bytes_and_numeric_precision_are_preserved() {
         .body;
     browser.change("topic/create", json!({"topic": "copy"}));
     browser.change("records/import", json!({"topic": "copy", "lines": file}));
+
     let consumed = |topic| {
         serve.tool(&[
             "console-consumer",
@@ -293,6 +312,7 @@ fn record_bytes_and_numeric_precision_are_preserved() {
         consumed("typed") == file
             && consumed("copy").replace("\"topic\":\"copy\"", "\"topic\":\"typed\"") == file
     );
+
     let values: BTreeSet<&str> = file
         .lines()
         .filter(|line| line.contains("bytes"))
@@ -310,6 +330,7 @@ fn a_change_destroys_no_more_than_its_preview_has_shown() {
             json!({"topic": "t", "value": {"text": "v"}}),
         )
     };
+
     serve.tool(&[
         "consumer-groups",
         "--reset-offsets",
@@ -320,23 +341,28 @@ fn a_change_destroys_no_more_than_its_preview_has_shown() {
         "--to-earliest",
         "--execute",
     ]);
+
     produce();
     let mut changes = [
         ("topic/truncate", json!({"topic": "t"})),
         ("group/reset", json!({"group": "g", "to": "latest"})),
     ];
+
     for (route, request) in &mut changes {
         request["preview"] = true.into();
         request["pinned"] = browser.ask(route, request.clone())["pinned"].take();
     }
+
     produce();
     for (route, request) in changes {
         browser.change(route, request);
     }
+
     assert_eq!(
         field(&scan(&browser, &json!({"topic": "t"})).0, "offset"),
         ["1"]
     );
+
     eventually("the group is at 1", || {
         (browser.ask("group", json!({"group": "g"}))["offsets"][0]["committed"] == "1")
             .then_some(())
@@ -352,6 +378,7 @@ fn a_change_destroys_no_more_than_its_preview_has_shown() {
         [retention("1").problem(), retention("-1").problem()],
         ["invalid", ""]
     );
+
     let lag = |ms: &str| json!({"resource": "topic", "name": "t", "changes": {"min.compaction.lag.ms": ms}});
     browser.ask("configs/alter", lag("60000"));
     eventually("a shorter lag asks for the name", || {
@@ -367,6 +394,7 @@ fn time_lag_skips_transaction_markers() {
     for _ in 0..2 {
         serve.transaction("a", "t", &"x".repeat(3000), Some(true));
     }
+
     serve.tool(&[
         "consumer-groups",
         "--reset-offsets",
@@ -378,6 +406,7 @@ fn time_lag_skips_transaction_markers() {
         "1",
         "--execute",
     ]);
+
     eventually("the lag has its seconds", || {
         let group = browser.post("group", &json!({"group": "g"})).json();
         (group["offsets"][0]["committed"] == "1"
@@ -401,6 +430,7 @@ fn a_reset_uses_the_previewed_offsets_clamped_to_the_log_start() {
             "--execute",
         ])
     };
+
     let reset = || {
         let preview = browser.change(
             "group/reset",
@@ -408,10 +438,12 @@ fn a_reset_uses_the_previewed_offsets_clamped_to_the_log_start() {
         );
         preview["table"]["rows"][0][3].clone()
     };
+
     browser.change(
         "records/import",
         json!({"topic": "t", "lines": "{\"value\":\"v\"}\n".repeat(5)}),
     );
+
     // The log end is not ahead of a group that has committed at or beyond it.
     move_group("--to-latest");
     assert_eq!(reset(), "2");
@@ -436,6 +468,7 @@ fn dead_letters_newer_than_the_preview_are_not_replayed() {
         (browser.ask("connector/dead-letters", json!({"connector": "sink"}))["waiting"] == 2)
             .then_some(())
     });
+
     let request =
         json!({"connector": "sink", "pinned": preview["pinned"], "confirm": preview["confirm"]});
     assert_eq!(
@@ -474,6 +507,7 @@ fn an_election_keeps_to_the_partitions_of_its_preview() {
         "--bootstrap-server",
         &serve.broker(),
     ]));
+
     let browser = Browser::open(&console, None);
     let preview = || {
         browser.ask(
@@ -481,6 +515,7 @@ fn an_election_keeps_to_the_partitions_of_its_preview() {
             json!({"type": "preferred", "preview": true}),
         )
     };
+
     let unsettle = |topic: &str| {
         serve.tool(&[
             "topics",
@@ -490,6 +525,7 @@ fn an_election_keeps_to_the_partitions_of_its_preview() {
             "--replica-assignment",
             "1:2",
         ]);
+
         let moves = json!({"moves": [{"topic": topic, "partition": 0, "replicas": [2, 1]}]});
         eventually("the other replica is preferred", || {
             browser
@@ -499,6 +535,7 @@ fn an_election_keeps_to_the_partitions_of_its_preview() {
                 .then_some(())
         });
     };
+
     let names =
         |preview: &Value, topic: &str| preview["pinned"].get(format!("{topic}-0")).is_some();
     let idle = json!({"type": "preferred", "pinned": preview()["pinned"]});
@@ -511,11 +548,13 @@ fn an_election_keeps_to_the_partitions_of_its_preview() {
     });
     unsettle("b");
     eventually("b needs one too", || names(&preview(), "b").then_some(()));
+
     let request = json!({"type": "preferred", "pinned": first["pinned"]});
     assert_eq!(
         browser.ask("brokers/elect", request.clone())["sentences"],
         json!(["1 partition got a new leader."])
     );
+
     eventually("only b is left", || {
         (browser.post("brokers/elect", &request).problem() == "notFound").then_some(())
     });
@@ -531,6 +570,7 @@ fn the_brokers_show_each_move_of_the_balancer_with_its_reason() {
         "--override",
         "balancer.skew.ms=1000",
     ]);
+
     let console = Process::start(&mut ottla(&[
         "ui",
         "--port",
@@ -538,6 +578,7 @@ fn the_brokers_show_each_move_of_the_balancer_with_its_reason() {
         "--bootstrap-server",
         &serve.broker(),
     ]));
+
     let browser = Browser::open(&console, None);
     serve.tool(&[
         "topics",
@@ -547,6 +588,7 @@ fn the_brokers_show_each_move_of_the_balancer_with_its_reason() {
         "--replica-assignment",
         "1:2,1:2",
     ]);
+
     let advised = || {
         Some(browser.ask("brokers", json!({}))["balancer"].take())
             .filter(|it| it["state"] == "advising")

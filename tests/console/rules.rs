@@ -47,6 +47,7 @@ fn rule_1_filters_are_sandboxed_and_terminate() {
         "records/produce",
         json!({"topic": "orders", "key": {"text": "k"}, "value": {"text": r#"{"a":"found"}"#}}),
     );
+
     for (route, request) in
         authenticated_routes().filter(|(route, _)| route.fields().any(|field| field == "filter"))
     {
@@ -61,6 +62,7 @@ fn rule_1_filters_are_sandboxed_and_terminate() {
             "{}",
             route.name
         );
+
         for code in [
             field("a\"] or true or .[\"a", "==", "1"),
             field("a", "==", "1 or true"),
@@ -75,6 +77,7 @@ fn rule_1_filters_are_sandboxed_and_terminate() {
                 reply.body
             );
         }
+
         for refused in [
             json!({"script": "true"}),
             field("a", "or", "true"),
@@ -82,6 +85,7 @@ fn rule_1_filters_are_sandboxed_and_terminate() {
         ] {
             assert_eq!(filtered(refused).problem(), "invalid", "{}", route.name);
         }
+
         assert!(
             filtered(json!({"where": r#".a == "found" and $key == "k""#}))
                 .body
@@ -89,6 +93,7 @@ fn rule_1_filters_are_sandboxed_and_terminate() {
             "{}",
             route.name
         );
+
         for (condition, problem) in [
             ("env.HOME", "invalid"),
             ("$ENV", "invalid"),
@@ -113,6 +118,7 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
     let harness = Harness::start();
     let (_console, browser) = harness.console(&[]);
     let before = harness.state();
+
     for (route, request) in authenticated_routes() {
         for word in ["address", "bootstrap", "file", "path", "properties", "url"] {
             assert!(
@@ -131,6 +137,7 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
                 route.name
             );
         }
+
         if request.to_string().contains("CONNECTOR")
             || (route.name.starts_with("connector")
                 && route.fields().any(|field| field == "changes"))
@@ -143,6 +150,7 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
             );
         }
     }
+
     assert_eq!(
         browser
             .post(
@@ -152,6 +160,7 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
             .problem(),
         "readOnly"
     );
+
     let config = json!({"text": r#"{"properties": {"connector.class": "FileStreamSource"}}"#});
     let record =
         json!({"topic": "ottla-connect-configs", "key": {"text": "connector-c"}, "value": config});
@@ -159,17 +168,20 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
         browser.post("records/produce", &record).problem(),
         "readOnly"
     );
+
     let keystore = json!({"resource": "broker", "name": "1", "changes": {"listener.name.a.ssl.keystore.location": "x"}});
     assert_eq!(
         browser.post("configs/alter", &keystore).problem(),
         "readOnly"
     );
+
     let reference =
         json!({"resource": "broker", "name": "1", "changes": {"message.max.bytes": "${file:x:y}"}});
     assert_eq!(
         browser.post("configs/alter", &reference).problem(),
         "readOnly"
     );
+
     for sql in [
         "SET 'bootstrap.servers'='x';",
         "ALTER SYSTEM 'a'='b';",
@@ -184,6 +196,7 @@ fn rule_2_no_address_path_or_client_setting_comes_from_the_browser() {
             "{sql}"
         );
     }
+
     assert_eq!(
         (harness.state(), harness.ksql.requests()),
         (before, String::new())
@@ -215,6 +228,7 @@ fn rule_3_nothing_is_open_without_both_halves_of_a_session() {
             );
         }
     }
+
     browser.change("topic/create", json!({"topic": "t"}));
     let mut live = other.follow("records/scan", &json!({"topic": "t", "from": "live"}));
     assert_eq!(live.next().expect("an event")["isLast"], false);
@@ -261,6 +275,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
         "ui.allow.connectors=true",
     ]);
     serve.address("ui");
+
     let file = admin_file(serve.folder.path()).expect("the administrator's file");
     let password = read_password(&file);
     let authority = file.with_file_name("ca.pem");
@@ -275,6 +290,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             .expect("a session")
             .ends_with("; HttpOnly; SameSite=Strict; Secure")
     );
+
     create_example_resources(&admin);
     admin.change(
         "sql/execute",
@@ -296,6 +312,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             "--sql",
             &ksql.url,
         ]);
+
         command
             .args([
                 "--connect",
@@ -305,6 +322,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                 "--command-config",
             ])
             .arg(&file);
+
         Process::start(command.args([
             "--schema-registry",
             &serve.address("schema-registry"),
@@ -312,6 +330,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             authority,
         ]))
     });
+
     let record = STANDARD.encode(MARKUP);
     for (mut ann, has_own_sql) in [
         (admin.clone(), false),
@@ -329,8 +348,10 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                 .to_string()
                 .contains("orders")
         );
+
         let ad_hoc = ann.post("sql/query", &json!({"sql": "SELECT * FROM orders"}));
         assert!(!ad_hoc.body.contains(&record), "{}", ad_hoc.body);
+
         for (route, request) in authenticated_routes() {
             let preview = if route.kind() == Kind::Change {
                 ann.post(route.name, &with_field(request.clone(), "preview", true))
@@ -338,6 +359,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             } else {
                 json!({})
             };
+
             let reply = ann.post(
                 route.name,
                 &if preview["confirm"].is_string() {
@@ -346,8 +368,10 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                     request
                 },
             );
+
             let problem = reply.problem();
             let name = route.name;
+
             // These routes need no permission, or return an empty list to this user.
             let is_free = [
                 "overview",
@@ -360,6 +384,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
                 "sql/kind",
             ]
             .contains(&name);
+
             if name == "subjects" {
                 assert!(
                     reply.json()["all"] == 0 && admin.ask(name, json!({}))["all"] != 0,
@@ -399,9 +424,11 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             }
         }
     }
+
     // A user who may describe a topic finds it, and still cannot read it.
     let mut ann = Browser::open(&with_open_sql, None);
     ann.log_in(&json!({"user": "ann", "password": SECRET}));
+
     let query = json!({"sql": "SELECT * FROM orders"});
     for (operation, problem) in [("DESCRIBE", "denied"), ("READ", "")] {
         let mut acls = acl("orders");
@@ -417,6 +444,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             reply.body
         );
     }
+
     eventually("she may only read", || {
         (ann.post("topic", &json!({"topic": "orders"})).json()["denied"]
             == json!(["WRITE", "DELETE", "ALTER"]))
@@ -428,6 +456,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             .problem(),
         "login"
     );
+
     let requests = ksql.requests();
     let anns = format!(
         "authorization: Basic {}",
@@ -451,6 +480,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
     admin.change("acls/create", json!({"acls": [acl]}));
     let mut ann = Browser::open(&console, None);
     ann.log_in(&json!({"user": "ann", "password": SECRET}));
+
     let mut live = ann.follow("records/scan", &json!({"topic": "in", "from": "live"}));
     assert_eq!(live.next().expect("an event")["isLast"], false);
     admin.change(
@@ -461,6 +491,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
         live.take(10).last().expect("an event")["problem"]["kind"],
         "login"
     );
+
     for (route, request) in authenticated_routes() {
         assert_eq!(
             ann.post(route.name, &request).problem(),
@@ -476,6 +507,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
 fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
     let harness = Harness::start();
     let home = tempfile::tempdir().expect("a folder");
+
     let mut profile = ottla(&[
         "profile",
         "create",
@@ -492,6 +524,7 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
             .status
             .success()
     );
+
     let mut command = ottla(&[
         "ui",
         "--port",
@@ -502,15 +535,18 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
         "--sql",
         &harness.ksql.url,
     ]);
+
     command.args([
         "--schema-registry",
         &harness.serve.address("schema-registry"),
         "--connect",
         &harness.serve.address("connect"),
     ]);
+
     let by_profile = Process::start(command.env("XDG_CONFIG_HOME", home.path()));
     let (_by_flag, browser) = harness.console(&["--read-only"]);
     let before = harness.state();
+
     for browser in [browser, Browser::open(&by_profile, None)] {
         for (route, request) in authenticated_routes() {
             let reply = browser.post(route.name, &request);
@@ -522,6 +558,7 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
                 route.name,
                 reply.body
             );
+
             if request.get("topic").is_some() {
                 assert_ne!(
                     browser
@@ -533,6 +570,7 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
                 );
             }
         }
+
         for sql in [
             "INSERT INTO s (a) VALUES (1);",
             "SHOW STREAMS; INSERT INTO s SELECT * FROM t;",
@@ -543,6 +581,7 @@ fn rule_5_read_only_refuses_every_change_and_reading_leaves_no_trace() {
             );
         }
     }
+
     assert_eq!(harness.state(), before);
 }
 
@@ -553,6 +592,7 @@ fn rule_6_cross_site_requests_are_rejected() {
     for route in ROUTES {
         let path = format!("/api/{}", route.name);
         let body = example(route).to_string();
+
         // Pages on other ports of this host count as same-site, so they also send the cookie.
         for (method, header, status) in [
             ("POST", ("Origin", "http://127.0.0.1:1"), 403),
@@ -570,6 +610,7 @@ fn rule_6_cross_site_requests_are_rejected() {
             );
         }
     }
+
     assert_eq!(
         browser
             .send("POST /api/topics", &[("Origin", &own)], "{}")
@@ -606,6 +647,7 @@ fn rule_7_record_content_is_treated_as_untrusted() {
                 "{policy}"
             );
         }
+
         assert_eq!(reply.header("x-content-type-options"), Some("nosniff"));
         let Some(route) = route else { continue };
         let media_type = reply.header("content-type").expect("a type");
@@ -623,6 +665,7 @@ fn rule_7_record_content_is_treated_as_untrusted() {
                 "{}",
                 route.name
             );
+
             if route.name.starts_with("record") && route.kind() != Kind::Change {
                 assert!(
                     reply.body.contains("<img")
@@ -659,6 +702,7 @@ fn rule_8_everything_has_a_limit() {
         );
         assert_eq!(send("[".repeat(5000)), "invalid", "{}", route.name);
     }
+
     browser.change("topic/create", json!({"topic": "orders"}));
     for (route, request) in
         authenticated_routes().filter(|(route, _)| route.fields().any(|field| field == "limit"))
@@ -672,6 +716,7 @@ fn rule_8_everything_has_a_limit() {
             route.name
         );
     }
+
     let follow = || {
         let mut events =
             browser.follow("records/scan", &json!({"topic": "orders", "from": "live"}));
@@ -679,6 +724,7 @@ fn rule_8_everything_has_a_limit() {
             .is_null()
             .then_some(events)
     };
+
     let mut tabs: Vec<_> = std::iter::from_fn(follow).take(100).collect();
     assert_eq!(tabs.len(), 16);
     browser.ask("records/scan", json!({"topic": "orders"}));
@@ -692,6 +738,7 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
     let harness = Harness::start();
     let (console, browser) = harness.console(&["--allow-connectors"]);
     let before = harness.state();
+
     for (route, request) in authenticated_routes().filter(|(route, _)| route.kind() == Kind::Change)
     {
         let preview = browser.ask(route.name, with_field(request.clone(), "preview", true));
@@ -707,6 +754,7 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
                 .is_some_and(|it| it.contains(tool))),
             "{preview}"
         );
+
         if route.name.ends_with("delete") {
             assert_eq!(
                 browser
@@ -718,8 +766,10 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
             );
         }
     }
+
     assert_eq!(harness.state(), before);
     assert!(!console.read("log").contains("principal"));
+
     for (route, request) in authenticated_routes() {
         let answer = if route.kind() == Kind::Change {
             browser.change(route.name, request)
@@ -734,6 +784,7 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
             route.kind() == Kind::Change
         );
     }
+
     for (route, request) in authenticated_routes()
         .filter(|(route, _)| route.name.starts_with("record") && route.kind() != Kind::Change)
     {
@@ -759,6 +810,7 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
             );
         }
     }
+
     let log = console.read("log");
     assert!(
         !log.contains(SECRET) && !log.contains(MARKUP) && !log.contains(&browser.key),

@@ -63,6 +63,7 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
             &serve.broker(),
         ]))
     };
+
     let console = start();
     let unvisited = start();
     let browser = Browser::open(&console, None);
@@ -73,6 +74,7 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
         (&overview["topics"], &overview["brokers"]),
         (&json!(0), &json!(1))
     );
+
     let problem = |route: &str| browser.post(route, &json!({})).json()["problem"].clone();
     assert!(
         problem("subjects")["kind"] == "absent"
@@ -80,6 +82,7 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
                 .as_str()
                 .is_some_and(|it| it.contains("--schema-registry"))
     );
+
     let acls = eventually("the broker answers in time", || {
         Some(problem("acls")).filter(|it| it["kind"] != "unreachable")
     });
@@ -90,6 +93,7 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
     eventually("the list says why it is old", || {
         (browser.ask("topics", json!({}))["stale"]["kind"] == "unreachable").then_some(())
     });
+
     let late = Browser::open(&unvisited, None);
     for (route, request) in authenticated_routes()
         .filter(|(route, _)| route.kind() != Kind::Change && route.name != "sql/kind")

@@ -125,6 +125,7 @@ fn every_codec_of_kafka_is_read() {
             ),
             (-1, -1, -1, -1)
         );
+
         assert_eq!(
             (header.partition_leader_epoch, header.timestamp_type()),
             (-1, TimestampType::CreateTime)
@@ -152,14 +153,17 @@ fn kafkas_batches_of_many_compressed_blocks_are_read() {
             ),
             (42, 3, 7, 9)
         );
+
         let value: String = (0..6000).map(|i| format!("line {};", i % 50)).collect();
         let records = records_of(&batch);
         assert_eq!(records.len(), 3);
+
         for (i, record) in records.iter().enumerate() {
             assert_eq!((record.offset, record.timestamp), (i as i64, T + i as i64));
             assert_eq!(record.key.as_deref(), Some(format!("k{i}").as_bytes()));
             assert!(record.value.as_deref() == Some(value.as_bytes()));
         }
+
         let sizes: usize = batch
             .summaries(DecompressionLimits::default())
             .map(|summary| summary.unwrap().size_bytes)
@@ -195,6 +199,7 @@ fn uncompressed_batches_are_written_as_kafka_writes_them() {
         append_all(none().base_offset(100), &five_records(100)),
         golden!("create_time_none")
     );
+
     let transactional = none()
         .base_offset(1 << 32)
         .producer((1 << 62) + 1, 32_000, i32::MAX - 1)
@@ -204,6 +209,7 @@ fn uncompressed_batches_are_written_as_kafka_writes_them() {
         append_all(transactional, &five_records(1 << 32)),
         golden!("transactional_none")
     );
+
     let append_time = none()
         .base_offset(500)
         .log_append_time(T + 999)
@@ -303,6 +309,7 @@ fn control_batches_are_read_and_written_as_kafkas() {
             .unwrap();
         assert_eq!(builder.finish().unwrap(), bytes);
     }
+
     for (bytes, control_type, base_offset) in [
         (golden!("leader_change"), ControlRecordType::LeaderChange, 5),
         (
@@ -317,6 +324,7 @@ fn control_batches_are_read_and_written_as_kafkas() {
             ControlRecordType::parse(record.key.as_deref().unwrap()),
             Some(control_type)
         );
+
         let mut builder = BatchBuilder::new(Compression::None)
             .base_offset(base_offset)
             .partition_leader_epoch(3)
@@ -339,6 +347,7 @@ fn old_message_formats_are_told_apart_from_corruption() {
             BatchError::OldMagic { position: 0, magic }
         );
     }
+
     let mut bytes = golden!("create_time_none");
     let first = bytes.len();
     bytes.extend(golden!("old_magic_1"));
@@ -401,6 +410,7 @@ fn a_torn_batch_is_found_at_every_length() {
     for len in whole.len() + 1..bytes.len() {
         let mut batches = Batches::new(&bytes[..len]);
         assert!(batches.next().unwrap().is_ok());
+
         match batches.next().unwrap() {
             Err(BatchError::Truncated {
                 position,
@@ -414,6 +424,7 @@ fn a_torn_batch_is_found_at_every_length() {
         }
         assert_eq!(batches.position(), whole.len());
     }
+
     assert_eq!(
         Batches::new(&bytes)
             .map(|batch| batch.unwrap().bytes().len())
@@ -454,6 +465,7 @@ fn invalid_client_batches_are_rejected_with_kafkas_messages() {
         }
     };
     assert_eq!(check(&|_| ()), "");
+
     let put = |bytes: &mut Vec<u8>, position: usize, value: i32| {
         bytes[position..position + 4].copy_from_slice(&value.to_be_bytes())
     };
@@ -491,6 +503,7 @@ fn first_errors(bytes: &[u8], limits: DecompressionLimits) -> [Option<BatchError
     let mut owned = batch.records_within(limits);
     let owned_error = owned.by_ref().find_map(Result::err);
     assert!(owned.next().is_none(), "nothing may follow an error");
+
     let mut summaries = batch.summaries(limits);
     let summary_error = summaries.by_ref().find_map(Result::err);
     assert!(summaries.next().is_none());
@@ -498,11 +511,13 @@ fn first_errors(bytes: &[u8], limits: DecompressionLimits) -> [Option<BatchError
         summary_error.is_none() || batch.survey().is_none(),
         "what has an error cannot be surveyed"
     );
+
     let mut buffer = Vec::new();
     let unpacked = batch.unpack(limits, &mut buffer);
     let unpacked_error = unpacked
         .and_then(|unpacked| batch.visit_unpacked(unpacked, |_| Ok::<(), BatchError>(())))
         .err();
+
     [
         owned_error,
         summary_error,
@@ -532,6 +547,7 @@ fn a_wrong_record_count_is_noticed() {
             matches!(left_over, Some(BatchError::InvalidRecord { index: 3, .. })),
             "{compression}: {left_over:?}"
         );
+
         for count in [6, i32::MAX] {
             let missing = first_error(&with_record_count(&bytes, count), limits);
             assert!(
@@ -539,6 +555,7 @@ fn a_wrong_record_count_is_noticed() {
                 "{compression}: {missing:?}"
             );
         }
+
         for count in [-1, i32::MIN] {
             assert!(matches!(
                 first_error(&with_record_count(&bytes, count), limits),
@@ -580,11 +597,13 @@ fn decompression_bombs_stop_at_the_limit() {
     // Two decompression bombs: one record of 8 MiB of zeros, and very many small records.
     let mut huge = vec![0x80, 0x80, 0x80, 0x08];
     huge.resize(4 + (8 << 20), 0);
+
     let mut many = Vec::new();
     while many.len() < 1 << 20 {
         // attributes, timestamp, offset, null key, null value, no headers
         many.extend_from_slice(&[12, 0, 0, 0, 1, 1, 0]);
     }
+
     let limits = DecompressionLimits {
         max_record_bytes: 1 << 20,
         max_batch_bytes: 4 << 20,
@@ -603,6 +622,7 @@ fn decompression_bombs_stop_at_the_limit() {
             BatchError::TooLarge { limit: 1 << 20 },
             "{compression}"
         );
+
         let error = batch
             .visit_records(limits, |_| Ok::<(), BatchError>(()))
             .unwrap_err();
@@ -622,6 +642,7 @@ fn decompression_bombs_stop_at_the_limit() {
             Some(BatchError::TooLarge { limit: 1 << 19 }),
             "{compression}"
         );
+
         let batch = BatchView::parse(&bytes).unwrap();
         assert!(batch.summaries(limits).take_while(Result::is_ok).count() <= (1 << 19) / 7);
     }
@@ -636,6 +657,7 @@ fn lengths_inside_a_record_are_not_trusted() {
         let body = [before, &huge, &[0; 8]].concat();
         [&[body.len() as u8 * 2], &body[..]].concat()
     };
+
     let payloads = [
         record_length,
         inside(&[0, 0, 0]),
@@ -645,6 +667,7 @@ fn lengths_inside_a_record_are_not_trusted() {
         vec![1],
         vec![0],
     ];
+
     for compression in Compression::ALL {
         for payload in &payloads {
             let limits = DecompressionLimits {
@@ -677,6 +700,7 @@ fn a_failed_append_leaves_the_batch_unchanged() {
     );
     assert_eq!(builder.append(5, None, None, &[]), Ok(10));
     assert!(builder.append_with_offset(10, 0, None, None, &[]).is_err());
+
     let bytes = builder.finish().unwrap();
     assert_eq!(
         records_of(&only_batch(&bytes)),
@@ -697,6 +721,7 @@ fn a_failed_append_leaves_the_batch_unchanged() {
             .unwrap()
             .is_empty()
     );
+
     let mut control = BatchBuilder::new(Compression::None).control(true);
     assert!(control.append(0, None, None, &[]).is_err());
     assert!(

@@ -82,6 +82,7 @@ async fn copy(
     ];
     let producer = Producer::connect(&config(ClientKind::Producer, servers, &properties)).await?;
     producer.init_transactions().await?;
+
     let mut properties = vec![
         ("group.id", "copiers"),
         ("enable.auto.commit", "false"),
@@ -90,10 +91,12 @@ async fn copy(
         ("max.poll.records", "10"),
     ];
     properties.extend_from_slice(group);
+
     let consumer = Consumer::new(&config(ClientKind::Consumer, servers, &properties))
         .await
         .expect("connects");
     consumer.subscribe(["in"]).expect("a group");
+
     loop {
         let records = consumer
             .poll(Duration::from_millis(100))
@@ -103,6 +106,7 @@ async fn copy(
         if records.is_empty() {
             continue;
         }
+
         producer.begin_transaction()?;
         let mut offsets = BTreeMap::new();
         for record in &records {
@@ -112,6 +116,7 @@ async fn copy(
                 .expect("a number");
             let value = (2 * number).to_string();
             let key = record.key.as_deref();
+
             producer
                 .send(ProducerRecord {
                     topic: "out",
@@ -120,18 +125,21 @@ async fn copy(
                     ..Default::default()
                 })
                 .await?;
+
             offsets.insert(
                 TopicPartition::new(&*record.topic, record.partition),
                 OffsetAndMetadata::from(record.offset + 1),
             );
             life.step().await;
         }
+
         producer.flush().await;
         life.step().await;
         producer
             .send_offsets_to_transaction(&offsets, &consumer.group_metadata().expect("a group"))
             .await?;
         life.step().await;
+
         let dies_during_the_commit = async {
             tokio::task::yield_now().await;
             life.step().await;
@@ -188,11 +196,13 @@ pub(crate) async fn committed_output(servers: &str) -> Vec<i64> {
     ))
     .await
     .expect("connects");
+
     let partitions: Vec<TopicPartition> = (0..PARTITIONS)
         .map(|partition| TopicPartition::new("out", partition))
         .collect();
     consumer.assign(partitions.clone());
     consumer.seek_to_beginning(&partitions).expect("assigned");
+
     let mut numbers = Vec::new();
     for (partition, end) in consumer.end_offsets(&partitions).await {
         let end = end.expect("an end").offset;
@@ -211,6 +221,7 @@ pub(crate) async fn committed_output(servers: &str) -> Vec<i64> {
             }
         }
     }
+
     numbers.sort_unstable();
     numbers
 }
@@ -224,16 +235,19 @@ async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, 
         "group.consumer.heartbeat.interval.ms=200",
         "group.initial.rebalance.delay.ms=0",
     ];
+
     let mut options = vec!["--data".to_owned(), dir.display().to_string()];
     options.extend(
         overrides
             .iter()
             .flat_map(|it| ["--override".to_owned(), (*it).to_owned()]),
     );
+
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
     let mut broker = Broker::start_with(&options);
     create_topics(&broker.address.to_string()).await;
     write_input(&broker.address.to_string(), 1..=RECORD_COUNT).await;
+
     let mut random = Random::new(seed);
     for life in 0..12 {
         if life == 6 {
@@ -250,6 +264,7 @@ async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, 
         running.abort();
         assert!(running.await.is_err_and(|error| error.is_cancelled()));
     }
+
     let servers = broker.address.to_string();
     let running = tokio::spawn(run_application(
         servers.clone(),
@@ -284,6 +299,7 @@ pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>)
     let ends = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await;
+
     loop {
         let offsets = admin
             .list_group_offsets("copiers", Some(&inputs), true)
@@ -297,6 +313,7 @@ pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>)
                     || end == 0
             })
         });
+
         // Check the output too, because the commit marker can reach the offsets topic first.
         if done
             && output_ends(&admin, IsolationLevel::ReadCommitted).await
@@ -304,6 +321,7 @@ pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>)
         {
             return;
         }
+
         assert!(!running.is_finished(), "the application ended");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

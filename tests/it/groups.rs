@@ -258,6 +258,7 @@ fn offsets(connection: &mut Connection, group: &str) -> Vec<(String, i32, i64)> 
         topics: None,
         ..Default::default()
     };
+
     let response = connection.call(
         &OffsetFetchRequest {
             groups: vec![group],
@@ -267,6 +268,7 @@ fn offsets(connection: &mut Connection, group: &str) -> Vec<(String, i32, i64)> 
         9,
     );
     assert_eq!(response.groups[0].error_code, 0);
+
     let topics = response.groups.into_iter().flat_map(|group| group.topics);
     let mut all: Vec<_> = topics
         .flat_map(|t| {
@@ -286,6 +288,7 @@ fn two_members_share_a_group() {
     first.join_alone();
     let mut second = Member::new(&broker, "g", None);
     second.send_join();
+
     // The first member learns of the rebalance through its heartbeat.
     let waiting = std::thread::spawn(move || {
         let response = second.receive_join();
@@ -294,11 +297,13 @@ fn two_members_share_a_group() {
     while first.heartbeat() != ErrorCode::RebalanceInProgress {
         std::thread::yield_now();
     }
+
     let leader = first.join();
     let (mut second, follower) = waiting.join().expect("no panic");
     assert_eq!((leader.generation_id, follower.generation_id), (2, 2));
     assert_eq!(leader.leader, first.member_id);
     assert_eq!((leader.members.len(), follower.members.len()), (2, 0));
+
     second.send_sync(&[]);
     let ids = (first.member_id.clone(), second.member_id.clone());
     first.send_sync(&[(&ids.0, "one"), (&ids.1, "two")]);
@@ -360,12 +365,14 @@ fn a_torn_offsets_log_loses_only_its_tail() {
     let (_keep, dir) = data_dir();
     let mut broker = start_in(&dir);
     connect(&broker, "g").create_topic("t", 1);
+
     for is_zeroed in [false, true, false] {
         let mut connection = connect(&broker, "g");
         for offset in 1..=5 {
             let response = connection.call(&commit_request("g", "", -1, "t", 0, offset), 8);
             assert_eq!(response.topics[0].partitions[0].error_code, 0);
         }
+
         broker.kill();
         let mut logs =
             (0..4).map(|n| dir.join(format!("__consumer_offsets-{n}/00000000000000000000.log")));
@@ -382,6 +389,7 @@ fn a_torn_offsets_log_loses_only_its_tail() {
         let size = content.len();
         let tear = content.len() - last / 2;
         content.truncate(tear);
+
         content.resize(if is_zeroed { size } else { tear }, 0);
         std::fs::write(&log, content).expect("written");
         broker = start_in(&dir);
@@ -441,14 +449,17 @@ fn every_version_of_membership_is_served() {
             member.member_id = response.member_id;
             response = member.connection.call(&member.join_request(), version);
         }
+
         assert_eq!(
             (response.error_code, response.members.len()),
             (0, 1),
             "JoinGroup {version}"
         );
         assert_eq!(response.protocol_name.as_deref(), Some("range"));
+
         member.member_id = response.member_id;
         member.generation = response.generation_id;
+
         let sync = SyncGroupRequest {
             group_id: "g".to_owned(),
             generation_id: member.generation,
@@ -462,6 +473,7 @@ fn every_version_of_membership_is_served() {
             0,
             "SyncGroup {version}"
         );
+
         let heartbeat = HeartbeatRequest {
             group_id: "g".to_owned(),
             generation_id: member.generation,
@@ -476,6 +488,7 @@ fn every_version_of_membership_is_served() {
             0,
             "Heartbeat {version}"
         );
+
         let group = member
             .connection
             .call(&describe("g"), version.min(6))
@@ -487,12 +500,14 @@ fn every_version_of_membership_is_served() {
             "DescribeGroups {version}"
         );
         assert_eq!(group.members[0].client_host, "/127.0.0.1");
+
         let listed = list_groups(
             &mut member.connection,
             &ListGroupsRequest::default(),
             version.min(5),
         );
         assert_eq!(listed.len(), 1, "ListGroups {version}");
+
         let leave_version = version.min(5);
         let leave = match leave_version {
             0..=2 => LeaveGroupRequest {
@@ -512,11 +527,13 @@ fn every_version_of_membership_is_served() {
                 }
             }
         };
+
         assert_eq!(
             member.connection.call(&leave, leave_version).error_code,
             0,
             "LeaveGroup {version}"
         );
+
         // Versions without a member list report the member's error at the top level.
         let again = member.connection.call(&leave, leave_version);
         let code = if leave_version < 3 {
@@ -526,6 +543,7 @@ fn every_version_of_membership_is_served() {
         };
         assert_eq!(ErrorCode::from_code(code), ErrorCode::UnknownMemberId);
     }
+
     let nameless = SyncGroupRequest {
         group_id: "g".to_owned(),
         ..Default::default()
@@ -541,6 +559,7 @@ fn every_version_of_offsets_is_served() {
     let broker = start();
     let mut connection = connect(&broker, "g");
     connection.create_topic("t", 1);
+
     let topic_id = topic_id(&mut connection, "t");
     for version in 2..=10 {
         let mut request = commit_request("g", "", -1, "t", 0, i64::from(version));
@@ -555,6 +574,7 @@ fn every_version_of_offsets_is_served() {
             if version >= 10 { topic_id } else { Uuid::ZERO }
         );
     }
+
     for version in 1..=7 {
         let topic = OffsetFetchRequestTopic {
             name: "t".to_owned(),
@@ -574,6 +594,7 @@ fn every_version_of_offsets_is_served() {
             .map(|p| (p.committed_offset, p.error_code))
             .collect();
         assert_eq!(found, [(10, 0), (-1, 0)], "OffsetFetch {version}");
+
         if version >= 2 {
             let all = connection.call(
                 &OffsetFetchRequest {
@@ -593,6 +614,7 @@ fn every_version_of_offsets_is_served() {
             );
         }
     }
+
     for version in 8..=10 {
         let topic = OffsetFetchRequestTopics {
             name: "t".to_owned(),
@@ -618,12 +640,14 @@ fn every_version_of_offsets_is_served() {
             },
             version,
         );
+
         let found: Vec<_> = response
             .groups
             .iter()
             .map(|g| g.topics[0].partitions[0].committed_offset)
             .collect();
         assert_eq!(found, [10, 10, -1], "OffsetFetch {version}");
+
         let first = &response.groups[1].topics[0];
         assert_eq!(
             (first.name.as_str(), first.topic_id),
@@ -667,6 +691,7 @@ fn commits_for_unknown_partitions_fail_individually() {
     request
         .topics
         .extend(commit_request("g", "", -1, "nope", 0, 1).topics);
+
     let response = connection.call(&request, 9);
     let mut codes: Vec<_> = response
         .topics
@@ -682,6 +707,7 @@ fn commits_for_unknown_partitions_fail_individually() {
         })
         .collect();
     codes.sort_by_key(|&(name, partition, _)| (name, partition));
+
     let unknown = ErrorCode::UnknownTopicOrPartition;
     assert_eq!(
         codes,
@@ -691,6 +717,7 @@ fn commits_for_unknown_partitions_fail_individually() {
             ("t", 7, unknown)
         ]
     );
+
     // Since version 10, commits identify topics by id.
     let mut by_id = commit_request("g", "", -1, "", 0, 1);
     by_id.topics[0].topic_id = Uuid::from_u128(5);
@@ -699,6 +726,7 @@ fn commits_for_unknown_partitions_fail_individually() {
         ErrorCode::from_code(response.topics[0].partitions[0].error_code),
         ErrorCode::UnknownTopicId
     );
+
     // A commit with a generation for an unknown group.
     for (version, error) in [
         (8, ErrorCode::IllegalGeneration),
@@ -727,6 +755,7 @@ fn groups_are_listed_described_and_deleted() {
             .error_code,
         0
     );
+
     let list = |connection: &mut Connection, states: &[&str], types: &[&str]| {
         let owned = |list: &[&str]| list.iter().map(|&s| s.to_owned()).collect();
         let request = ListGroupsRequest {
@@ -736,6 +765,7 @@ fn groups_are_listed_described_and_deleted() {
         };
         let mut groups = list_groups(connection, &request, 5);
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+
         groups
             .into_iter()
             .map(|g| {
@@ -746,6 +776,7 @@ fn groups_are_listed_described_and_deleted() {
             })
             .collect::<Vec<_>>()
     };
+
     assert_eq!(
         list(&mut connection, &[], &[]),
         ["active consumer Stable classic", "idle  Empty classic"]
@@ -755,6 +786,7 @@ fn groups_are_listed_described_and_deleted() {
         ["active consumer Stable classic"]
     );
     assert_eq!(list(&mut connection, &[], &["consumer"]), [""; 0]);
+
     let mut request = describe("active");
     request.include_authorized_operations = true;
     request.groups.push("nobody".to_owned());
@@ -770,6 +802,7 @@ fn groups_are_listed_described_and_deleted() {
         (groups[1].group_state.as_str(), groups[1].error_code),
         ("Dead", ErrorCode::GroupIdNotFound.code())
     );
+
     for version in 0..=2 {
         let names = ["active", "nobody", "active"].map(str::to_owned).to_vec();
         let results = connection
@@ -781,6 +814,7 @@ fn groups_are_listed_described_and_deleted() {
                 version,
             )
             .results;
+
         let codes: Vec<_> = results
             .iter()
             .map(|r| ErrorCode::from_code(r.error_code))
@@ -790,6 +824,7 @@ fn groups_are_listed_described_and_deleted() {
             [ErrorCode::NonEmptyGroup, ErrorCode::GroupIdNotFound]
         );
     }
+
     let request = DeleteGroupsRequest {
         groups_names: vec!["idle".to_owned()],
         ..Default::default()
@@ -812,6 +847,7 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
     for topic in ["t", "u"] {
         assert_eq!(member.commit(topic, 0, 5), ErrorCode::None);
     }
+
     let topic = |name: &str| OffsetDeleteRequestTopic {
         name: name.to_owned(),
         partitions: vec![OffsetDeleteRequestPartition {
@@ -820,12 +856,14 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
         }],
         ..Default::default()
     };
+
     let delete = |group: &str| OffsetDeleteRequest {
         group_id: group.to_owned(),
         topics: vec![topic("t"), topic("u"), topic("nope")],
         ..Default::default()
     };
     let response = member.connection.call(&delete("g"), 0);
+
     let mut codes: Vec<_> = response
         .topics
         .iter()
@@ -837,6 +875,7 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
         })
         .collect();
     codes.sort_by_key(|&(name, _)| name);
+
     let expected = [
         ("nope", ErrorCode::UnknownTopicOrPartition),
         ("t", ErrorCode::GroupSubscribedToTopic),
@@ -851,6 +890,7 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
         offsets(&mut member.connection, "g"),
         [("t".to_owned(), 0, 5)]
     );
+
     let state = delete_topics_request::DeleteTopicState {
         name: Some("t".to_owned()),
         ..Default::default()
@@ -864,6 +904,7 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
         member.connection.call(&request, 6).responses[0].error_code,
         0
     );
+
     // The offsets are deleted asynchronously after the topic is deleted.
     while !offsets(&mut member.connection, "g").is_empty() {
         std::thread::yield_now();
@@ -878,6 +919,7 @@ fn every_kind_of_coordinator_is_found() {
         (response.error_code, response.host.clone(), response.port)
     };
     let here = (0, "127.0.0.1".to_owned(), i32::from(broker.address.port()));
+
     for version in 0..=3 {
         let request = FindCoordinatorRequest {
             key: "g".to_owned(),
@@ -885,6 +927,7 @@ fn every_kind_of_coordinator_is_found() {
         };
         assert_eq!(node(&connection.call(&request, version)), here);
     }
+
     let bad = FindCoordinatorRequest {
         key: "g".to_owned(),
         key_type: 9,
@@ -894,6 +937,7 @@ fn every_kind_of_coordinator_is_found() {
         node(&connection.call(&bad, 3)),
         (ErrorCode::InvalidRequest.code(), String::new(), -1)
     );
+
     for (key_type, keys, version) in [
         (0, ["a", "b"], 4),
         (1, ["a", "b"], 5),
@@ -915,6 +959,7 @@ fn every_kind_of_coordinator_is_found() {
             .collect();
         assert_eq!(keys_found, keys.map(|key| (key, 0, here.2)));
     }
+
     let request = FindCoordinatorRequest {
         coordinator_keys: vec!["no partition".to_owned()],
         key_type: 2,

@@ -17,6 +17,7 @@ fn sighup_is_restored_for_child_processes() {
 #[test]
 fn a_test_that_hangs_ends_its_program() {
     const HANG: &str = "OTTLA_TEST_HANG";
+
     watch();
     if std::env::var_os(HANG).is_some() {
         Command::new("sleep")
@@ -28,11 +29,13 @@ fn a_test_that_hangs_ends_its_program() {
         // The watchdog kills the child process first, and this process shortly afterwards.
         return std::thread::sleep(std::time::Duration::from_secs(30));
     }
+
     let mut program = Command::new(std::env::current_exe().expect("this program"));
     program
         .args(["--exact", "hangs::a_test_that_hangs_ends_its_program"])
         .env(HANG, "1")
         .env(LIMIT_VARIABLE, "1");
+
     let output = program.output().expect("it runs");
     assert_eq!(output.status.code(), Some(101), "{output:?}");
     assert!(

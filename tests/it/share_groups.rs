@@ -94,6 +94,7 @@ fn set_group_config(connection: &mut Connection, name: &str, value: &str) {
         },
         1,
     );
+
     assert_eq!(
         altered.responses[0].error_code, 0,
         "{:?}",
@@ -121,10 +122,12 @@ impl Member {
             topic_id: Uuid::ZERO,
             is_renew_ack: false,
         };
+
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut topics = Some(vec!["t".to_owned()]);
         while member.topic_id == Uuid::ZERO {
             let response = member.send_heartbeat(member.member_epoch, topics.take());
+
             // A member receives its assignment only in its own heartbeat response.
             match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => member.member_epoch = response.member_epoch,
@@ -133,6 +136,7 @@ impl Member {
                 }
                 error => panic!("{error:?}: {:?}", response.error_message),
             }
+
             if let Some(topic) = response
                 .assignment
                 .as_ref()
@@ -140,9 +144,11 @@ impl Member {
             {
                 member.topic_id = topic.topic_id;
             }
+
             assert!(Instant::now() < deadline, "no assignment");
             std::thread::sleep(Duration::from_millis(20));
         }
+
         member
     }
 
@@ -173,6 +179,7 @@ impl Member {
             partitions,
             ..Default::default()
         }];
+
         let request = ShareFetchRequest {
             group_id: Some(GROUP.to_owned()),
             member_id: Some(self.member_id.to_owned()),
@@ -190,6 +197,7 @@ impl Member {
             },
             ..Default::default()
         };
+
         self.session_epoch += 1;
         request
     }
@@ -289,6 +297,7 @@ impl Member {
             partitions: vec![partition],
             ..Default::default()
         };
+
         let request = ShareAcknowledgeRequest {
             group_id: Some(GROUP.to_owned()),
             member_id: Some(self.member_id.to_owned()),
@@ -301,6 +310,7 @@ impl Member {
             },
             ..Default::default()
         };
+
         let response = self.connection.call(&request, 2);
         assert_eq!(response.error_code, 0);
         response
@@ -397,8 +407,10 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
         },
         3,
     );
+
     connection.create_topic("t", 2);
     set_group_config(&mut connection, "share.auto.offset.reset", "earliest");
+
     let mut member = Member::join(&broker, "a");
     let next_partition = |member: &mut Member| {
         let partitions = [0, 1]
@@ -428,6 +440,7 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
             .map(|it| it.partition_index)
             .next()
     };
+
     // Deliver one record from each partition, so that both share states are loaded.
     for partition in [0, 1] {
         assert_eq!(
@@ -438,6 +451,7 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
         );
         assert_eq!(next_partition(&mut member), Some(partition));
     }
+
     (0..20).for_each(|at| {
         assert_eq!(
             connection
@@ -446,6 +460,7 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
             0
         )
     });
+
     // With an acknowledgement after each fetch, the fetch epochs are all even, then all odd.
     for _ in 0..2 {
         let mut served = [0; 2];
@@ -486,6 +501,7 @@ fn a_group_that_begins_at_the_end_keeps_that_place_without_an_acknowledgement() 
     let broker = start(&dir);
     let mut connection = create_topic_and_group(&broker, 2);
     set_group_config(&mut connection, "share.auto.offset.reset", "latest");
+
     let mut a = Member::join(&broker, "a");
     let deadline = Instant::now() + Duration::from_secs(60);
     while describe(&mut connection).is_none_or(|it| it.start_offset != 2) {
@@ -496,6 +512,7 @@ fn a_group_that_begins_at_the_end_keeps_that_place_without_an_acknowledgement() 
         };
         assert_eq!(a.connection.call(&request, 2).error_code, 0);
     }
+
     a.leave();
     assert_eq!(
         connection
@@ -568,10 +585,12 @@ fn a_member_that_needs_longer_renews_its_locks() {
         ErrorCode::InvalidRequest,
         "the request does not say that it renews"
     );
+
     a.is_renew_ack = true;
     assert_eq!(a.acknowledge(0, 4, RENEW), ErrorCode::None);
     a.is_renew_ack = false;
     assert_eq!(a.acknowledge(0, 4, ACCEPT), ErrorCode::None);
+
     let mut request = a.fetch_request(10);
     request.is_renew_ack = true;
     assert_eq!(
@@ -614,22 +633,26 @@ fn a_group_that_reads_committed_records_acquires_no_others() {
     let mut connection = create_topic_and_group(&broker, 2);
     set_group_config(&mut connection, "share.isolation.level", "read_committed");
     let mut producer = Producer::new(&mut connection, "a-transaction", true);
+
     // Records are at offsets 2, 4 and 6, and transaction markers at 3 and 5.
     for (value, commit) in [("aborted", false), ("committed", true)] {
         assert_eq!(producer.send("t", 0, value), ErrorCode::None);
         producer.finish(commit);
     }
+
     assert_eq!(producer.send("t", 0, "still open"), ErrorCode::None);
     let mut a = Member::join(&broker, "a");
     let mut found = a.fetch(20);
     while found.last().is_none_or(|(_, last, _)| *last < 4) {
         found.extend(a.fetch(20));
     }
+
     assert_eq!(found, [(0, 1, 1), (4, 4, 1)]);
     assert_eq!(a.acknowledge(0, 1, ACCEPT), ErrorCode::None);
     let request = a.fetch_request(20);
     a.connection.send(&request, 2);
     producer.finish(true);
+
     let response = a
         .connection
         .receive::<ShareFetchRequest>(2)
@@ -650,6 +673,7 @@ fn a_share_fetch_with_a_wrong_session_epoch_or_member_id_is_rejected() {
         ErrorCode::from_code(a.connection.call(&request, 2).error_code),
         ErrorCode::ShareSessionNotFound
     );
+
     request.share_session_epoch = 0;
     a.fetched(&request);
     request.share_session_epoch = 7;
@@ -657,6 +681,7 @@ fn a_share_fetch_with_a_wrong_session_epoch_or_member_id_is_rejected() {
         ErrorCode::from_code(a.connection.call(&request, 2).error_code),
         ErrorCode::InvalidShareSessionEpoch
     );
+
     request.member_id = Some("m".repeat(37));
     assert_eq!(
         ErrorCode::from_code(a.connection.call(&request, 2).error_code),
@@ -672,6 +697,7 @@ fn offsets_of_a_group_are_set_and_deleted_while_it_is_empty() {
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 9, 1)]);
     assert_eq!(a.acknowledge(0, 9, ACCEPT), ErrorCode::None);
+
     let partition = AlterShareGroupOffsetsRequestPartition {
         partition_index: 0,
         start_offset: 6,
@@ -691,6 +717,7 @@ fn offsets_of_a_group_are_set_and_deleted_while_it_is_empty() {
         ErrorCode::from_code(connection.call(&alter, 0).error_code),
         ErrorCode::NonEmptyGroup
     );
+
     a.leave();
     let response = connection.call(&alter, 0);
     assert_eq!(
@@ -700,10 +727,12 @@ fn offsets_of_a_group_are_set_and_deleted_while_it_is_empty() {
         ),
         (0, 0)
     );
+
     let described = describe(&mut connection).expect("a partition");
     assert_eq!((described.start_offset, described.lag), (6, 4));
     let mut b = Member::join(&broker, "b");
     assert_eq!(b.fetch(10), [(6, 9, 1)]);
+
     b.leave();
 
     let topic = DeleteShareGroupOffsetsRequestTopic {
@@ -730,6 +759,7 @@ fn a_group_is_described_and_deleted() {
     let mut connection = create_topic_and_group(&broker, 1);
     let mut a = Member::join(&broker, "a");
     assert_eq!(a.fetch(10), [(0, 0, 1)]);
+
     let describe_request = ShareGroupDescribeRequest {
         group_ids: vec![GROUP.to_owned()],
         ..Default::default()
@@ -747,6 +777,7 @@ fn a_group_is_described_and_deleted() {
         group.members[0].assignment.topic_partitions[0].topic_name,
         "t"
     );
+
     let delete = DeleteGroupsRequest {
         groups_names: vec![GROUP.to_owned()],
         ..Default::default()
@@ -755,6 +786,7 @@ fn a_group_is_described_and_deleted() {
         ErrorCode::from_code(connection.call(&delete, 2).results[0].error_code),
         ErrorCode::NonEmptyGroup
     );
+
     a.leave();
     assert_eq!(connection.call(&delete, 2).results[0].error_code, 0);
     let group = connection.call(&describe_request, 1).groups.remove(0);

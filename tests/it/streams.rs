@@ -63,6 +63,7 @@ fn join_request() -> StreamsGroupHeartbeatRequest {
         }],
         ..Default::default()
     };
+
     StreamsGroupHeartbeatRequest {
         group_id: GROUP.to_owned(),
         member_id: "m".to_owned(),
@@ -121,6 +122,7 @@ pub(crate) fn join(connection: &mut Connection) -> StreamsGroupHeartbeatResponse
         3,
         "the changelog is missing"
     );
+
     let mut answer = connection.call(&heartbeat_request(2), 0);
     for _ in 0..100_000 {
         if answer
@@ -134,6 +136,7 @@ pub(crate) fn join(connection: &mut Connection) -> StreamsGroupHeartbeatResponse
         answer = connection.call(&heartbeat_request(answer.member_epoch), 0);
         assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
     }
+
     answer
 }
 

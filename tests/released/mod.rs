@@ -161,11 +161,13 @@ async fn the_cluster_of_b98e06e_opens_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_secured_node_of_b98e06e_opens_whole_and_takes_the_old_files_of_its_users() {
     let (_keep, directory) = copy_of("b98e06e/secure");
+
     // Use the original client files, as users would. Startup rewrites the files in the copy.
     let handed_out = stored("b98e06e/secure/data-certificates");
     for _ in 0..OPENINGS {
         let broker = serve_b98e06e(&directory.join("data"), &["--secure"]);
         release_b98e06e::check_secured(&user(&broker, &handed_out, "admin")).await;
+
         let list = call(&format!(
             "kafka-topics --list --bootstrap-server {} --command-config",
             broker.address

@@ -92,6 +92,7 @@ async fn a_program_written_for_14e39628_works() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tiered_node_of_14e39628_reads_its_bucket_and_goes_on_uploading() {
     const OPTIONS: &str = "server.properties --data data --remote store";
+
     let (_keep, folder) = copy_of("14e39628/tiered");
     let mut moved = tokio::process::Command::from(serve_command(&folder, OPTIONS));
     let refused = tokio::time::timeout(TIMEOUT, moved.kill_on_drop(true).output())
@@ -103,12 +104,14 @@ async fn the_tiered_node_of_14e39628_reads_its_bucket_and_goes_on_uploading() {
             .contains("start it with --remote /srv/tiered/store"),
         "{refused:?}"
     );
+
     std::fs::remove_file(folder.join("data/served-with-remote")).expect("removed");
 
     for opening in 0..OPENINGS {
         let node = serve(&folder, OPTIONS);
         assert_is_tiered_sample(&node).await;
         await_offset(&node, "archive", "earliest-local", 30).await;
+
         if opening == 0 {
             // The data directory has moved, so the node is treated as a clone until it is
             // confirmed.
@@ -121,6 +124,7 @@ async fn the_tiered_node_of_14e39628_reads_its_bucket_and_goes_on_uploading() {
                     .status
                     .success()
             );
+
             let mut code = String::new();
             wait_until_async("health names the code of the takeover", async || {
                 let health = call(&on(&node, "health --output json")).output().await;
@@ -131,6 +135,7 @@ async fn the_tiered_node_of_14e39628_reads_its_bucket_and_goes_on_uploading() {
                     .is_some()
             })
             .await;
+
             output_of(&on(
                 &node,
                 &format!(
@@ -140,9 +145,11 @@ async fn the_tiered_node_of_14e39628_reads_its_bucket_and_goes_on_uploading() {
             ))
             .await;
         }
+
         await_offset(&node, "later", "latest-tiered", 0).await;
         assert_eq!(node.terminate(), Some(0));
     }
+
     let store = folder.join("store").display().to_string();
     output_of(&format!("ottla check --remote {store}")).await;
     let report = output_of(&format!("ottla restore --from {store} --dry-run")).await;
@@ -164,6 +171,7 @@ async fn restore(folder: &Path, options: &str) -> (Value, Broker) {
     let output = call(&line).output().await;
     let notices = String::from_utf8_lossy(&output.stderr);
     assert!(!notices.contains("has no effect"), "{notices}");
+
     let (_, printed) = notices
         .split_once("start it with: ottla serve ")
         .unwrap_or_else(|| panic!("{output:?}"));
@@ -173,6 +181,7 @@ async fn restore(folder: &Path, options: &str) -> (Value, Broker) {
         "log.initial.task.delay.ms=0",
         "rlmm.config.remote.log.metadata.topic.num.partitions=1",
     ];
+
     let node = serve(
         folder,
         &format!(
@@ -237,12 +246,14 @@ async fn the_backup_of_14e39628_keeps_its_records_until_retention_is_set_again()
             &json!(true)
         )
     );
+
     await_output(
         &on(&node, "configs --describe --topic archive --all"),
         |text| text.contains(" retention.ms=-1 "),
     )
     .await;
     assert_is_tiered_sample(&node).await;
+
     // This node has no properties file, so the default retention of seven days applies.
     follow_advice(&node, &report).await;
     await_offset(&node, "archive", "earliest", 30).await;
@@ -283,6 +294,7 @@ impl Worker {
             .arg(format!("bootstrap.servers={}", node.address))
             .env("KAFKA_LOG", "error")
             .current_dir(folder);
+
         let mut child = worker
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -291,6 +303,7 @@ impl Worker {
         let mut lines = BufReader::new(child.stdout.as_mut().expect("a pipe"))
             .lines()
             .map_while(Result::ok);
+
         let url = lines
             .find_map(|line| {
                 Some(
@@ -320,6 +333,7 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
         "schema": {"type": "struct", "fields": [{"field": "credit", "type": "int32", "optional": true, "default": 100}]},
         "payload": {"credit": null},
     });
+
     for opening in 0..OPENINGS {
         let node = serve(&folder, "server.properties --data data");
         let workers = [
@@ -336,6 +350,7 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
                 ),
             ),
         ];
+
         for count in [2 + opening, 3 + opening] {
             if count == 3 + opening {
                 assert!(
@@ -347,6 +362,7 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
                         .success()
                 );
             }
+
             let expected = json!([[
                 "rows",
                 "credit",
@@ -354,6 +370,7 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
                 "rows-0@1",
                 format!("rows-0@{count}")
             ]]);
+
             let fields = |it: &Value| {
                 json!([
                     it["table"],
@@ -363,6 +380,7 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
                     it["last"]["offset"]
                 ])
             };
+
             let is_expected = |text: &str| {
                 serde_json::from_str::<Vec<Value>>(text)
                     .is_ok_and(|all| Value::from_iter(all.iter().map(fields)) == expected)
@@ -378,6 +396,7 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
                 .await;
             }
         }
+
         drop(workers);
         assert_eq!(node.terminate(), Some(0));
     }
@@ -394,6 +413,7 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
     };
     let whole = size(1);
     assert!(size(2) < whole, "the copy is unfinished");
+
     // Partitions 2, 5 and 7 were being moved from broker 1 to broker 2.
     let brokers = [2, 1, 2, 1, 1, 2, 1, 2];
     for opening in 0..OPENINGS {
@@ -409,6 +429,7 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
             ))
             .await;
         }
+
         wait_until_async("the moves have ended", async || {
             let described = call(&on(&cluster, "topics --describe --topic moving"))
                 .output()
@@ -421,6 +442,7 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
                 .all(|placed| String::from_utf8_lossy(&described.stdout).contains(&row(placed)))
         })
         .await;
+
         for resource in ["--topic moving", "--broker 1 --broker 2"] {
             await_output(
                 &on(&cluster, &format!("configs --describe {resource}")),
@@ -428,6 +450,7 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
             )
             .await;
         }
+
         await_output(
             &on(&cluster, "cluster balancer status --output json"),
             |text| {
@@ -437,9 +460,11 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
             },
         )
         .await;
+
         for partition in 0..8 {
             assert_has(&cluster, &format!("moving --partition {partition}"), 0..20).await;
         }
+
         assert_eq!(cluster.terminate(), Some(0));
         assert_eq!(size(2), whole);
     }

@@ -35,6 +35,7 @@ impl Node<'_> {
             "127.0.0.1:0",
             "--until-stdin-ends",
         ]);
+
         serve.args(
             folder
                 .join("server.properties")
@@ -50,6 +51,7 @@ impl Node<'_> {
                 .expect("text")
                 .lines(),
         );
+
         let mut child = serve
             .current_dir(folder)
             .stdin(Stdio::piped())
@@ -69,6 +71,7 @@ impl Node<'_> {
             1 + SERVICES.len(),
             "the node has ended after {urls:?}"
         );
+
         Node {
             child,
             folder,
@@ -90,6 +93,7 @@ impl Node<'_> {
             .env_clear()
             .env("HOME", self.folder)
             .env("TMPDIR", self.folder);
+
         shell.env(
             "PATH",
             format!(
@@ -98,12 +102,14 @@ impl Node<'_> {
                 std::env::var("PATH").expect("a path")
             ),
         );
+
         let variables = ["KAFKA_SCHEMA_REGISTRY_URL", "KAFKA_CONNECT_URL", "KSQL_URL"];
         shell.envs(
             variables
                 .into_iter()
                 .zip(SERVICES.map(|name| &self.urls[name])),
         );
+
         let output = shell
             .env("KAFKA_BOOTSTRAP_SERVERS", &self.urls["ottla"])
             .output()
@@ -160,6 +166,7 @@ impl Node<'_> {
                     self.ask(rest, &expected)
                 }
             };
+
             let difference =
                 |found| format!("{line}the release answered:\n{expected}\nand now:\n{found}");
             if mark.ends_with('?') {

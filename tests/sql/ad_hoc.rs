@@ -29,6 +29,7 @@ fn produce(place: &TestEnv, topic: &str, records: &[(i32, i64, Option<&str>)]) {
             key: "h".into(),
             value: Some("v".into()),
         }];
+
         for &(partition, timestamp, value) in records {
             let partition = Some(partition);
             let timestamp = Some(timestamp);
@@ -70,6 +71,7 @@ fn records_outside_the_sample_decide_the_types_too() {
         ["{Y:2}"]
     );
     assert_eq!(place.rows("SELECT MIN(n / 2) h FROM t"), ["{H:0.5}"]);
+
     let ran = place.ask("SELECT MAX(t) t FROM t");
     assert!(
         ran.out == "{\"T\":\"soon\"}\n" && ran.err.contains("TRY_CAST(T AS TIMESTAMP)"),
@@ -79,6 +81,7 @@ fn records_outside_the_sample_decide_the_types_too() {
     // The first rows are emitted long before the outliers in the middle are read.
     let rows = place.rows("SELECT n FROM t");
     assert_eq!((rows.len(), &*rows[0]), (RECORD_COUNT, "{N:1.0}"));
+
     // With too little memory to hold the rows, the query checks the records ahead.
     for (column, first) in [("n", "{\"N\":1.0}"), ("o.x", "{\"X\":1}")] {
         let out = place.ok(&format!(
@@ -89,6 +92,7 @@ fn records_outside_the_sample_decide_the_types_too() {
             (RECORD_COUNT, Some(first))
         );
     }
+
     let ran = place.ask("SELECT n FROM t LIMIT 20000");
     assert_eq!(
         (ran.code, ran.out.lines().count()),
@@ -103,6 +107,7 @@ fn records_outside_the_sample_decide_the_types_too() {
         "{}",
         ran.err
     );
+
     let ran = place.ask("SELECT n / 2 h FROM t LIMIT 1");
     assert!(
         ran.out == "{\"H\":0}\n" && ran.err.contains("N was inferred to be an integer"),
@@ -225,6 +230,7 @@ fn lines_of_csv_get_a_declaration_that_works() {
 fn bounds_prune_reads_without_losing_out_of_order_records() {
     let place = TestEnv::start_with(&[]);
     place.ok("ottla topics create t --partitions 2 --config retention.ms=-1");
+
     // A query that reads the junk exits with 1.
     let [junk, a, b, c] = ["junk", r#"{"n": 1}"#, r#"{"n": 2}"#, r#"{"n": 3000}"#].map(Some);
     produce(
@@ -249,6 +255,7 @@ fn bounds_prune_reads_without_losing_out_of_order_records() {
     );
     assert_eq!(place.rows("SELECT n FROM t WHERE ROWOFFSET > 2"), ["{N:2}"]);
     assert_eq!(place.rows("SELECT n FROM t WHERE ROWTIME > 9000"), [""; 0]);
+
     let timed = "CREATE STREAM s (n BIGINT, h BYTES HEADER('h')) WITH (KAFKA_TOPIC='t', \
                  VALUE_FORMAT='JSON', TIMESTAMP='n');";
     assert_eq!(
@@ -291,6 +298,7 @@ fn a_table_has_the_last_record_of_each_key_whatever_the_bounds() {
              VALUE_FORMAT='JSON'); SELECT * FROM u {rest}"
         ))
     };
+
     produce(
         &place,
         "t",
@@ -303,6 +311,7 @@ fn a_table_has_the_last_record_of_each_key_whatever_the_bounds() {
         (ask(""), ask("WHERE ROWTIME < 1500")),
         (vec!["{K:k,N:2}".to_owned()], Vec::new())
     );
+
     produce(&place, "t", &[(0, 3_000, None)]);
     assert_eq!(ask(""), [""; 0]);
 }

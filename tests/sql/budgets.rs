@@ -58,6 +58,7 @@ fn assert_fails(server: &Server, query: &str, words: &str) {
 #[test]
 fn every_operator_enforces_the_row_size_limit() {
     const LIMIT: &str = "ksql.query.row.max.bytes";
+
     let broker = Broker::start();
     let server = server_with_a_row(
         &broker,
@@ -66,9 +67,11 @@ fn every_operator_enforces_the_row_size_limit() {
             "ksql.query.retry.backoff.initial.ms=60000",
         ],
     );
+
     // Each expression produces a 32,000-byte value.
     let series = "GENERATE_SERIES(n, 2000)";
     let text = "LPAD('', 32000 + n + #, 'x')";
+
     let nested = format!("ARRAY_LENGTH(ARRAY[{}])", list(4, series));
     for columns in [
         list(4, &format!("{series} c#")),
@@ -83,6 +86,7 @@ fn every_operator_enforces_the_row_size_limit() {
             assert_fails(&server, &format!("SELECT {columns} FROM {from};"), LIMIT);
         }
     }
+
     for query in [
         format!("SELECT n FROM s WHERE {nested} > 0;"),
         format!(
@@ -108,11 +112,13 @@ fn every_operator_enforces_the_row_size_limit() {
     ] {
         assert_fails(&server, &query, LIMIT);
     }
+
     assert!(
         server
             .refusal("INSERT INTO s VALUES (LPAD('', 200000, 'x'), 1);")
             .contains(LIMIT)
     );
+
     await_error(
         &server,
         &create(
@@ -127,6 +133,7 @@ fn every_operator_enforces_the_row_size_limit() {
         "REDUCE(GENERATE_SERIES(n, 20), {series}, (a, x) => ARRAY_SORT(a))[1], \
          TRANSFORM(GENERATE_SERIES(n, 20), x => {series}[1])[1]"
     );
+
     for columns in [one_after_another, in_a_loop] {
         let rows = server
             .rows(&format!("SELECT {columns} FROM t WHERE k = 'a';"))
@@ -145,6 +152,7 @@ fn the_results_of_one_record_are_limited() {
         "ksql.query.retry.backoff.initial.ms=60000",
     ];
     let server = server_with_a_row(&broker, &small);
+
     for statement in [
         "CREATE STREAM many AS SELECT k, EXPLODE(GENERATE_SERIES(n, 1000)) e, LPAD('', 10000, 'x') \
          x FROM s;",
@@ -157,6 +165,7 @@ fn the_results_of_one_record_are_limited() {
             "ksql.query.memory.max.bytes",
         );
     }
+
     server.run("INSERT INTO s VALUES ('a', 1);");
     server.await_rows("SELECT n FROM t WHERE k = 'a';", &json!([[2]]));
 }
@@ -171,6 +180,7 @@ fn a_query_that_would_exceed_a_limit_again_waits_to_be_resumed() {
             "ksql.query.retry.backoff.max.ms=1",
         ],
     );
+
     let id = create(
         &server,
         "CREATE STREAM wide AS SELECT k, LPAD('', 200000 * n, 'x') x FROM s;",
@@ -184,6 +194,7 @@ fn a_query_that_would_exceed_a_limit_again_waits_to_be_resumed() {
     server.run("INSERT INTO s VALUES ('a', 1);");
     server.await_rows("SELECT n FROM t WHERE k = 'a';", &json!([[2]]));
     assert_eq!(errors(), 1);
+
     server.run(&format!("RESUME {id};"));
     eventually("it has tried again", || (errors() == 2).then_some(()));
 }
@@ -196,10 +207,12 @@ fn a_row_that_is_too_large_for_its_topic_does_not_repeat_its_neighbours() {
         "commit.interval.ms=600000",
     ]);
     server.run(SOURCE);
+
     let id = create(
         &server,
         "CREATE STREAM wide AS SELECT k, LPAD('', n, 'x') x FROM s;",
     );
+
     let written = || {
         broker
             .tool(
@@ -210,6 +223,7 @@ fn a_row_that_is_too_large_for_its_topic_does_not_repeat_its_neighbours() {
             .count()
     };
     eventually("the first row", || (written() == 1).then_some(()));
+
     // No commit follows this row.
     server.run("INSERT INTO s VALUES ('a', 2);");
     eventually("the second row", || (written() == 2).then_some(()));
@@ -221,6 +235,7 @@ fn a_row_that_is_too_large_for_its_topic_does_not_repeat_its_neighbours() {
 #[test]
 fn a_row_that_the_broker_refuses_does_not_hide_those_behind_it() {
     let broker = Broker::start();
+
     // With compression, only the broker can detect that a row is too large.
     let server = broker.server(&[
         "ksql.query.retry.backoff.max.ms=1",
@@ -235,6 +250,7 @@ fn a_row_that_the_broker_refuses_does_not_hide_those_behind_it() {
         "topics --create --topic wide --partitions 4 --config max.message.bytes=2000",
         "",
     );
+
     // The first row commits immediately, so every retry starts with the oversized second row.
     let rows: String = (0..20)
         .map(|at| {
@@ -244,11 +260,13 @@ fn a_row_that_the_broker_refuses_does_not_hide_those_behind_it() {
             )
         })
         .collect();
+
     broker.tool(
         "console-producer --topic s --reader-property parse.key=true --reader-property \
          key.separator=|",
         &rows,
     );
+
     let id = create(
         &server,
         "CREATE STREAM wide WITH (KAFKA_TOPIC='wide', PARTITIONS=4) AS SELECT k, LPAD('', n, 'x') \
@@ -294,6 +312,7 @@ fn large_rows_that_wait_for_their_readers_share_a_limit() {
         server.rows("SELECT ARRAY_LENGTH(GENERATE_SERIES(n, 1000)) FROM t WHERE k = 'a';"),
         Ok(json!([[1000]]))
     );
+
     drop(unread);
     eventually("room for the row", || server.rows(&huge).ok());
     let many =
@@ -342,6 +361,7 @@ fn an_expensive_lookup_does_not_block_the_only_request_thread() {
     let server = Server::start(command.env("TOKIO_WORKER_THREADS", "1"));
     server.run(SOURCE);
     server.await_rows("SELECT n FROM t WHERE k = 'a';", &json!([[1]]));
+
     let before = server.metric("ottla_sql_pull_queries_total");
     let body = json!({ "sql": expensive_query("t WHERE k = 'a'") }).to_string();
     let mut asker = server.connect();
@@ -362,6 +382,7 @@ fn an_expensive_lookup_does_not_block_the_only_request_thread() {
         server.rows("SELECT n + 1 FROM t WHERE k = 'a';"),
         Ok(json!([[2]]))
     );
+
     asker.set_nonblocking(true).unwrap();
     assert!(asker.peek(&mut [0]).is_err(), "the look-up has ended");
 }
@@ -414,6 +435,7 @@ fn a_query_that_runs_out_of_memory_twice_is_quarantined_until_resumed() {
     server.run(
         "CREATE STREAM rare (n INT) WITH (KAFKA_TOPIC='rare', VALUE_FORMAT='JSON', PARTITIONS=1);",
     );
+
     // This query allocates a gigabyte and then runs for a long time.
     let memory = list(25, "GENERATE_SERIES(n, 1000000) m#");
     let id = create(
@@ -423,6 +445,7 @@ fn a_query_that_runs_out_of_memory_twice_is_quarantined_until_resumed() {
             &format!("CREATE STREAM greedy AS SELECT {memory}, "),
         ),
     );
+
     server.run("INSERT INTO rare VALUES (1);");
     for ends in 1..=2 {
         eventually("the mark", || {
@@ -431,11 +454,13 @@ fn a_query_that_runs_out_of_memory_twice_is_quarantined_until_resumed() {
         drop(server);
         server = broker.server(if ends == 1 { &lax } else { &[] });
     }
+
     await_error(&server, &id, &format!("RESUME {id};"));
     assert_eq!(
         server.run(&format!("EXPLAIN {id};"))["queryDescription"]["state"],
         "ERROR"
     );
+
     server.run("INSERT INTO s VALUES ('b', 1);");
     server.await_rows("SELECT n FROM t WHERE k = 'b';", &json!([[1]]));
     server.run(&format!("RESUME {id};"));
@@ -451,6 +476,7 @@ fn queries_reject_a_config_topic_and_copy_similar_records_unchanged() {
         "connector-a|{config}\ntask-a-0|{config}\nsession-key|{}\n",
         r#"{"key":"hunter2","algorithm":"HmacSHA256","creation-timestamp":1}"#
     );
+
     for (stream, topic) in [("configs", "connect-configs"), ("jobs", "job-configs")] {
         server.run(&format!(
             "CREATE STREAM {stream} (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='{topic}', \
@@ -464,6 +490,7 @@ fn queries_reject_a_config_topic_and_copy_similar_records_unchanged() {
             &records,
         );
     }
+
     let printed = server
         .query("PRINT 'connect-configs' FROM BEGINNING LIMIT 3;")
         .text();
@@ -476,6 +503,7 @@ fn queries_reject_a_config_topic_and_copy_similar_records_unchanged() {
             .refusal("CREATE STREAM copy AS SELECT * FROM configs;")
             .contains("may contain passwords")
     );
+
     for query in [
         "SELECT * FROM configs;",
         "SELECT * FROM configs EMIT CHANGES LIMIT 1;",
@@ -485,6 +513,7 @@ fn queries_reject_a_config_topic_and_copy_similar_records_unchanged() {
             "{query}"
         );
     }
+
     server.run("CREATE STREAM copy AS SELECT * FROM jobs;");
     for query in [
         "PRINT 'job-configs' FROM BEGINNING LIMIT 3;",
@@ -508,6 +537,7 @@ fn a_stored_query_on_topics_named_like_connects_fails_only_if_they_are_compacted
              PARTITIONS=1);"
         ));
     }
+
     broker.tool("console-producer --topic device-configs", "lamp\n");
     server.run("CREATE STREAM copy AS SELECT * FROM d_configs;");
     assert!(
@@ -520,11 +550,13 @@ fn a_stored_query_on_topics_named_like_connects_fails_only_if_they_are_compacted
         broker.tool("topics export", "").matches("device-").count(),
         3
     );
+
     drop(server);
     broker.tool(
         "configs --alter --topic device-configs --add-config cleanup.policy=compact",
         "",
     );
+
     let server = broker.server(&[]);
     eventually("it fails", || {
         server

@@ -77,6 +77,7 @@ impl Broker {
             "--listeners",
             "http://127.0.0.1:0",
         ]);
+
         let state = format!(
             "ksql.streams.state.dir={}",
             self.dir.path().join("state").display()
@@ -88,6 +89,7 @@ impl Broker {
             "auto.offset.reset=earliest",
             "ksql.query.retry.backoff.initial.ms=20",
         ];
+
         command.args(
             quick
                 .iter()
@@ -183,6 +185,7 @@ impl Server {
             .flat_map(|header| [header, "\r\n"])
             .collect();
         let mut stream = BufReader::new(self.connect());
+
         stream
             .get_mut()
             .write_all(
@@ -193,6 +196,7 @@ impl Server {
                 .as_bytes(),
             )
             .unwrap();
+
         let head: Vec<_> = (&mut stream)
             .lines()
             .map(Result::unwrap)

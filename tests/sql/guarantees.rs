@@ -16,6 +16,7 @@ fn a_query_runs_exactly_once_unless_its_properties_say_otherwise_and_keeps_that(
         server.run(&format!("{CLICKS} {TOTALS}"))["warnings"],
         json!([])
     );
+
     let copy = "STREAM chosen AS SELECT * FROM clicks;";
     assert_eq!(
         server.run(&format!(
@@ -23,6 +24,7 @@ fn a_query_runs_exactly_once_unless_its_properties_say_otherwise_and_keeps_that(
         ))["warnings"],
         json!([])
     );
+
     server.run(&format!("CREATE OR REPLACE {copy}"));
     let slow =
         server.run("SET 'commit.interval.ms'='60000'; CREATE STREAM slow AS SELECT * FROM clicks;");
@@ -32,6 +34,7 @@ fn a_query_runs_exactly_once_unless_its_properties_say_otherwise_and_keeps_that(
             .contains("CSAS_SLOW_2 runs at least once"),
         "{slow}"
     );
+
     drop(server);
     let server = broker.server(&[]);
     let guarantees =
@@ -40,6 +43,7 @@ fn a_query_runs_exactly_once_unless_its_properties_say_otherwise_and_keeps_that(
         guarantees,
         ["exactly_once_v2", "at_least_once", "at_least_once"]
     );
+
     server.run("INSERT INTO clicks VALUES ('a', 1);");
     server.await_rows("SELECT * FROM totals;", &json!([["a", 1]]));
 }

@@ -70,6 +70,7 @@ fn a_query_whose_next_record_or_group_is_gone_skips_nothing_that_is_left() {
     stop(server);
     broker.tool("produce s", "a\n");
     broker.tool(&format!("streams-groups --delete --group {GROUP}"), "");
+
     let server = start(&broker);
     server.await_rows("SELECT * FROM copy;", &json!([["a"]]));
     stop(server);
@@ -122,12 +123,14 @@ fn queries_without_offsets_go_on_from_the_servers_copy_and_warn_if_that_is_gone_
             );
         }
     };
+
     let server = start(&broker);
     server.run(&format!("{COUNTS} {COPY} INSERT INTO s VALUES ('a', 'v');"));
     server.await_rows("SELECT * FROM counts;", &json!([["a", 1]]));
     server.await_rows("SELECT k FROM copy;", &json!([["a"]]));
     stop(server);
     delete_offsets();
+
     let server = start(&broker);
     server.run("INSERT INTO s VALUES ('a', 'v'); INSERT INTO s VALUES ('b', 'v');");
     server.await_rows("SELECT * FROM counts;", &json!([["a", 2], ["b", 1]]));
@@ -137,6 +140,7 @@ fn queries_without_offsets_go_on_from_the_servers_copy_and_warn_if_that_is_gone_
             .to_string()
             .contains("the group has lost offsets")
     );
+
     stop(server);
 
     delete_offsets();
@@ -147,6 +151,7 @@ fn queries_without_offsets_go_on_from_the_servers_copy_and_warn_if_that_is_gone_
             .server_command(&LATEST)
             .stderr(std::fs::File::create(&log).unwrap()),
     );
+
     for words in [
         "has state but no committed offset",
         "its output COPY has been written before",
@@ -198,6 +203,7 @@ fn a_query_without_stored_ends_applies_latest_only_at_its_first_start() {
         format!("CREATE STREAM s (v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='KAFKA'); {COPY}"),
     )
     .unwrap();
+
     let queries = format!("ksql.queries.file={}", file.display());
     let run = || {
         Process::start(
@@ -206,6 +212,7 @@ fn a_query_without_stored_ends_applies_latest_only_at_its_first_start() {
         )
     };
     let first = run();
+
     eventually("the first offsets", || {
         let is_listed = broker.tool("groups --list", "").contains(GROUP);
         let offsets = || {
@@ -220,6 +227,7 @@ fn a_query_without_stored_ends_applies_latest_only_at_its_first_start() {
                 .any(|line| line.split_whitespace().skip(1).take(3).eq(["s", "0", "1"])))
         .then_some(())
     });
+
     drop(first);
     add_partition(&broker, 1, "new");
     let _second = run();

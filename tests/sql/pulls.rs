@@ -29,6 +29,7 @@ fn a_query_that_differs_only_in_its_key_is_answered_as_if_it_were_the_first() {
     let by_n =
         "CREATE TABLE by_n AS SELECT n, MAX(name) name FROM clicks GROUP BY n HAVING n <> 7;";
     server.run(&format!("{CLICKS} {TOTALS} {by_n} {}", rows.concat()));
+
     for (table, count) in [("totals", 5), ("by_n", 4)] {
         eventually("the rows", || {
             server
@@ -37,6 +38,7 @@ fn a_query_that_differs_only_in_its_key_is_answered_as_if_it_were_the_first() {
                 .filter(|rows| rows[count - 1].is_array())
         });
     }
+
     let strings = [
         "'a'",
         "'b'",
@@ -50,6 +52,7 @@ fn a_query_that_differs_only_in_its_key_is_answered_as_if_it_were_the_first() {
         "'a' LIMIT 1",
         "'${k}'",
     ];
+
     let numbers = [
         "1",
         "2",
@@ -66,6 +69,7 @@ fn a_query_that_differs_only_in_its_key_is_answered_as_if_it_were_the_first() {
         "2 LIMIT 1",
         "",
     ];
+
     let conditions = [
         "totals WHERE name = ",
         "by_n WHERE n = ",
@@ -73,6 +77,7 @@ fn a_query_that_differs_only_in_its_key_is_answered_as_if_it_were_the_first() {
         "totals WHERE total = ",
         "by_n WHERE n > ",
     ];
+
     let ask = |sql: String| -> Vec<Value> {
         let body = json!({ "sql": sql, "sessionVariables": { "k": "b" } }).to_string();
         let lines = server.send("POST /query-stream", &[], &body).lines();
@@ -86,6 +91,7 @@ fn a_query_that_differs_only_in_its_key_is_answered_as_if_it_were_the_first() {
             })
             .collect()
     };
+
     for condition in conditions {
         for key in strings.iter().chain(&numbers) {
             // A trailing comment bypasses the plan cache.
@@ -112,6 +118,7 @@ fn a_description_says_which_row_would_close_the_next_window() {
         "CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', FORMAT='JSON', \
          PARTITIONS=1);",
     );
+
     for (table, window) in [("t", "TUMBLING (SIZE"), ("u", "SESSION (")] {
         let window = format!("WINDOW {window} 10 MILLISECONDS, GRACE PERIOD 5 MILLISECONDS)");
         server.run(&format!(
@@ -119,6 +126,7 @@ fn a_description_says_which_row_would_close_the_next_window() {
              EMIT FINAL;"
         ));
     }
+
     // The windows are read from the store, but the task publishes `status` slightly later.
     let expect = |table: &str, open: u32, closing: u32, time: u32, status: &str| {
         let [closing, time] = [closing, time].map(|ms| format!("1970-01-01T00:00:00.{ms:03}"));
@@ -133,6 +141,7 @@ fn a_description_says_which_row_would_close_the_next_window() {
             (text.contains(&line) && text.contains(status)).then_some(text)
         })
     };
+
     [("k", 1, 1), ("k", 1, 2), ("dropped", 0, 99), ("j", 1, 14)]
         .into_iter()
         .for_each(|(name, n, time)| _ = insert(name, n, time));

@@ -79,6 +79,7 @@ fn random_leaf(random: &mut Random) -> Typed {
             json!("1969-05-01T12:00:00.123456Z"),
         ),
     };
+
     (avro, proto.to_owned(), schema, value)
 }
 
@@ -97,6 +98,7 @@ fn random_record(random: &mut Random, name: &str, depth: u32, file: &mut String)
             random_leaf(random)
         };
         let member = format!("{proto} {field} = {number};");
+
         message += &match random.below(3) {
             0 => {
                 avro = json!({"type": "array", "items": avro});
@@ -114,10 +116,12 @@ fn random_record(random: &mut Random, name: &str, depth: u32, file: &mut String)
             }
             _ => member,
         };
+
         fields.push(json!({"name": field, "type": avro}));
         properties[&field] = schema;
         record[&field] = value;
     }
+
     file.insert_str(0, &format!("message {name} {{ {message} }}"));
     (
         json!({"type": "record", "name": name, "fields": fields}),
@@ -153,6 +157,7 @@ fn leaves(path: &str, value: &Value) -> Vec<(String, String)> {
 fn every_field_that_consume_prints_can_be_selected() {
     let place = TestEnv::start_with(&["schema-registry"]);
     let mut random = Random::new(1);
+
     // Each topic gets several event types.
     for name in ["A", "B", "C", "D", "E", "F", "G", "H"] {
         let mut file = String::new();
@@ -171,9 +176,11 @@ fn every_field_that_consume_prints_can_be_selected() {
             );
         }
     }
+
     for topic in ["in_avsc", "in_proto", "in_json"] {
         let printed = place.ok(&format!("ottla consume {topic}"));
         assert_eq!(printed.lines().count(), 8);
+
         for (offset, line) in printed.lines().enumerate() {
             let (paths, expected): (Vec<_>, Vec<_>) =
                 leaves("t", &serde_json::from_str(line).unwrap())
@@ -186,10 +193,12 @@ fn every_field_that_consume_prints_can_be_selected() {
                     .map(|(path, number)| format!("{path} c{number}")),
             )
             .join(", ");
+
             let ran = place.ask(&format!(
                 "SELECT {items} FROM {topic} t WHERE ROWOFFSET = {offset}"
             ));
             assert_eq!(ran.err, "", "{line}");
+
             let (_, returned): (Vec<_>, Vec<_>) =
                 leaves("", &serde_json::from_str(&ran.out).unwrap())
                     .into_iter()
@@ -206,6 +215,7 @@ fn an_undeclared_topic_has_the_columns_and_values_of_the_stream_that_wrote_it() 
                    DOUBLE>, s STRUCT<a ARRAY<BIGINT>>";
     let values = "1, TO_BYTES('é', 'utf8'), -1.50, '1969-02-03', '04:05:06', \
                   '9999-12-31T23:59:59.999', MAP('z' := 1e0, 'a' := 2e0), STRUCT(a := ARRAY[1])";
+
     for format in ["AVRO", "PROTOBUF", "JSON_SR"] {
         let create = format!(
             "CREATE STREAM in_{format} ({columns}) WITH (KAFKA_TOPIC='in_{format}', PARTITIONS=1, \
@@ -243,6 +253,7 @@ fn unions_and_well_known_types_keep_the_names_that_ksqldb_gives_them() {
         place.rows("SELECT * EXCLUDE (took, detail) FROM p WHERE card = 'c'"),
         ["{WAY_0:{CARD:c,NEXT:null}}"]
     );
+
     produce(
         &place,
         "a",
@@ -250,6 +261,7 @@ fn unions_and_well_known_types_keep_the_names_that_ksqldb_gives_them() {
         &avro("R", r#"{"name": "u", "type": "int"}"#),
         r#"{"u": 1}"#,
     );
+
     produce(
         &place,
         "a",
@@ -261,6 +273,7 @@ fn unions_and_well_known_types_keep_the_names_that_ksqldb_gives_them() {
         place.rows("SELECT * FROM a"),
         ["{U:{STRING:null,LONG:1}}", "{U:{STRING:x,LONG:null}}"]
     );
+
     produce(
         &place,
         "j",
@@ -281,6 +294,7 @@ fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
     let old = avro("Sale", r#"{"name": "amt", "type": "int"}"#);
     let many = [r#"{"amt":1}"#; 10_100].join("\n");
     let new = r#"{"name": "amount", "type": "long", "aliases": ["amt"]}, {"name": "currency", "type": "string", "default": "EUR"}"#;
+
     // The other types are in the middle, which the sample leaves out.
     produce(&place, "t", "avsc", &old, &many);
     produce(
@@ -290,6 +304,7 @@ fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
         &avro("Sale", new),
         r#"{"amount": 7, "currency": "USD"}"#,
     );
+
     produce(
         &place,
         "t --value-subject refunds",
@@ -297,6 +312,7 @@ fn older_records_get_the_defaults_and_names_of_their_own_event_type() {
         &avro("Refund", r#"{"name": "reason", "type": "string"}"#),
         r#"{"reason": "late"}"#,
     );
+
     place.ok(r#"echo '{"amount": 2}' | ottla produce t"#);
     produce(&place, "t", "avsc", &old, &many);
     let totals = "SELECT currency c, SUM(amount) s, MAX(reason) r FROM t GROUP BY currency";
@@ -343,6 +359,7 @@ fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
         )
     };
     let micros = time("us", "micros");
+
     let nanos = time("ns", "nanos");
     produce(
         &place,
@@ -354,6 +371,7 @@ fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
         ),
         r#"{"us": -1, "ns": 2}"#,
     );
+
     produce(
         &place,
         "t",
@@ -361,6 +379,7 @@ fn avro_times_are_their_stored_counts_where_a_number_is_expected() {
         &avro("R", &format!("{micros}, {nanos}")),
         r#"{"us": 2000001, "ns": 1}"#,
     );
+
     for (query, row) in [
         (
             "us, us + 3 a, ns::BIGINT b FROM t WHERE us < 0",
@@ -417,6 +436,7 @@ fn microseconds_count_in_topics_and_in_declared_streams() {
         1,
         &[call(1, 900, 1100), call(2, 100, 900), call(3, 0, 1000)],
     );
+
     let declare = "CREATE STREAM calls (id INT, started TIMESTAMP, ended TIMESTAMP) WITH \
                    (KAFKA_TOPIC='calls', VALUE_FORMAT='JSON', TIMESTAMP='ended');";
     for start in ["", declare] {
@@ -515,11 +535,13 @@ fn every_kind_of_query_reads_a_schema_id_in_a_header() {
     let place = TestEnv::start_with(&["schema-registry", "sql"]);
     let schema = avro("R", r#"{"name": "n", "type": "int"}"#);
     let serializer = "io.confluent.kafka.serializers.schema.id.HeaderSchemaIdSerializer";
+
     // Avro writes 16 as a space.
     place.ok(&format!(
         r#"ottla topics create t; echo '{{"n": 16}}' |
         kafka-avro-console-producer --topic t --property value.schema='{schema}' --property value.schema.id.serializer={serializer}"#
     ));
+
     let create = "CREATE STREAM s WITH (KAFKA_TOPIC='t', VALUE_FORMAT='AVRO');";
     for query in [
         "SELECT * FROM t",
@@ -528,6 +550,7 @@ fn every_kind_of_query_reads_a_schema_id_in_a_header() {
     ] {
         assert_eq!(place.rows(query), ["{N:16}"], "{query}");
     }
+
     let copy =
         "SET 'auto.offset.reset'='earliest'; CREATE STREAM copied AS SELECT n + 1 AS m FROM s;";
     assert!(
@@ -537,6 +560,7 @@ fn every_kind_of_query_reads_a_schema_id_in_a_header() {
             ))
             .ends_with("{\"N\":16}\n")
     );
+
     wait_until("a copy that names its own schema", || {
         place.ok("ottla consume COPIED") == "{\"M\":17}\n"
     });
@@ -556,6 +580,7 @@ fn tombstones_headers_and_raw_values_can_be_queried() {
             .rows("SELECT n, ARRAY_LENGTH(ROWHEADERLIST) h FROM t WHERE ROWHEADERS['via'] = 'web'"),
         ["{N:2,H:2}"]
     );
+
     let create = "CREATE STREAM s (rowsize INT, h BYTES HEADER('via')) WITH (KAFKA_TOPIC='t', \
                   VALUE_FORMAT='JSON');";
     assert_eq!(
@@ -564,6 +589,7 @@ fn tombstones_headers_and_raw_values_can_be_queried() {
         )),
         ["{N:2,S:null}"]
     );
+
     for condition in ["h = 'web'", "h IN ('web')"] {
         assert!(
             place
@@ -573,6 +599,7 @@ fn tombstones_headers_and_raw_values_can_be_queried() {
             "{condition}"
         );
     }
+
     place.ok("echo junk | ottla produce t");
     assert_eq!(
         place.rows("SELECT FROM_BYTES(ROWRAW, 'utf8') v FROM t WHERE ROWSIZE = 4"),

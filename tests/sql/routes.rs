@@ -24,6 +24,7 @@ fn rows_come_in_every_media_type() {
         acks.lines().collect::<Vec<_>>(),
         [json!({ "status": "ok", "seq": 0 }), missing]
     );
+
     server.await_rows("SELECT * FROM totals;", &json!([["a", 2]]));
     let ask = |path: &str, accept: &str, sql: &str| {
         server
@@ -34,12 +35,14 @@ fn rows_come_in_every_media_type() {
             )
             .json()
     };
+
     let lookup = "SELECT * FROM totals WHERE name = 'a';";
     let array = ask("/query-stream", "Accept: application/json", lookup);
     assert_eq!(
         (&array[0]["columnTypes"], &array[1]),
         (&json!(["STRING", "INTEGER"]), &json!(["a", 2]))
     );
+
     let objects = ask("/query", "Accept: */*", lookup);
     assert_eq!(
         (
@@ -71,6 +74,7 @@ fn rows_come_in_every_media_type() {
         )[2]["finalMessage"],
         "Limit Reached"
     );
+
     assert_eq!(
         server.get("/status/stream/CLICKS/create")["message"],
         "Stream created"
@@ -79,6 +83,7 @@ fn rows_come_in_every_media_type() {
         server.get("/info")["KsqlServerInfo"]["serverStatus"],
         "RUNNING"
     );
+
     eventually("a broker that answers the probe in time", || {
         (server.get("/healthcheck")["isHealthy"] == true).then_some(())
     });
@@ -92,10 +97,12 @@ fn a_push_query_ends_with_its_connection_and_their_number_has_a_limit() {
         "auto.offset.reset=latest",
     ]);
     server.run(&format!("{CLICKS} INSERT INTO clicks VALUES ('old', 0);"));
+
     let mut first = server.query(PUSH).lines();
     let second = server.query(PUSH);
     let id = first.next().unwrap()["queryId"].clone();
     assert_eq!(server.query(PUSH).json()["error_code"], 40003);
+
     drop(second);
     eventually("the end of the query", || {
         (server.listed("queries", "id") == json!([id])).then_some(())
@@ -113,6 +120,7 @@ fn a_push_query_ends_with_its_connection_and_their_number_has_a_limit() {
         200
     );
     assert_eq!(first.next(), None);
+
     let orphan = server.query(PUSH);
     server.run("DROP STREAM clicks;");
     assert_eq!(
@@ -125,9 +133,11 @@ fn a_push_query_ends_with_its_connection_and_their_number_has_a_limit() {
 #[ignore = "slow"]
 fn readers_that_do_not_read_hold_up_no_other_query_and_lose_no_row() {
     const ROWS: usize = 1_200;
+
     let broker = Broker::start();
     let server = broker.server(&[]);
     server.run(CLICKS);
+
     // Start more queries than the pool has threads, each with more output than its socket buffers.
     let wide = format!(
         "SELECT n, '{}' FROM clicks EMIT CHANGES LIMIT {ROWS};",
@@ -148,6 +158,7 @@ fn readers_that_do_not_read_hold_up_no_other_query_and_lose_no_row() {
             .count(),
         ROWS
     );
+
     server.run(TOTALS);
     server.await_rows("SELECT * FROM totals;", &json!([["a", ROWS]]));
     assert_eq!(slow.remove(0).text().lines().count(), 1 + ROWS);
@@ -248,6 +259,7 @@ fn cross_site_and_unauthenticated_requests_are_rejected() {
         "authentication.password.file={}",
         passwords.display()
     )]);
+
     let posted = [
         "ksql",
         "query",
@@ -257,6 +269,7 @@ fn cross_site_and_unauthenticated_requests_are_rejected() {
         "ksql/terminate",
     ]
     .map(|path| format!("POST /{path}"));
+
     let read = [
         "info",
         "status",
@@ -266,6 +279,7 @@ fn cross_site_and_unauthenticated_requests_are_rejected() {
         "metrics",
     ]
     .map(|path| format!("GET /{path}"));
+
     for start in posted.iter().chain(&read) {
         for header in ["Origin: http://page.example", "Host: page.example"] {
             assert_eq!(
@@ -276,6 +290,7 @@ fn cross_site_and_unauthenticated_requests_are_rejected() {
         }
         assert_eq!(guarded.send(start, &[], "{}").status, 401, "{start}");
     }
+
     assert_eq!(
         guarded
             .send("GET /info", &["Authorization: Basic YW5uOnNlY3JldA=="], "")

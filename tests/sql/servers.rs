@@ -31,6 +31,7 @@ fn both_servers_agree_on_the_winner_of_conflicting_statements() {
             )
         });
         assert_ne!(results.0, results.1);
+
         for server in &servers {
             let described =
                 &server.run(&format!("DESCRIBE s{round} EXTENDED;"))["sourceDescription"];
@@ -55,6 +56,7 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
             .map(|name| format!("INSERT INTO clicks VALUES ('{name}', 1);"))
             .concat()
     ));
+
     let all: Value = names.iter().map(|name| json!([name, 1])).collect();
     eventually("rows from both servers", || {
         let before = stays.metric("ottla_sql_forwarded_pull_queries_total");
@@ -62,6 +64,7 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
             && stays.metric("ottla_sql_forwarded_pull_queries_total") > before)
             .then_some(())
     });
+
     let alive = || {
         stays.get("/clusterStatus")["clusterStatus"]
             .as_object()
@@ -70,11 +73,13 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
             .filter(|it| it["hostAlive"] == true)
             .count()
     };
+
     eventually("two servers that answer the probe in time", || {
         (alive() == 2).then_some(())
     });
     drop(dies);
     assert_eq!(alive(), 1);
+
     eventually("the other server's partitions", || {
         let lookups = names.map(|name| {
             (
@@ -85,6 +90,7 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
         let answers = lookups
             .into_iter()
             .chain([(stays.rows("SELECT * FROM totals;"), all.clone())]);
+
         let errors = answers.filter(|(answer, expected)| {
             assert!(
                 answer.as_ref().map_or_else(
@@ -109,6 +115,7 @@ fn a_forwarded_pull_query_returns_the_same_row_as_a_local_one() {
     servers[0].run(&format!(
         "{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1);"
     ));
+
     let sql = "SELECT ROUND(9.9) d, FROM_UNIXTIME(-70000000000000) t FROM totals;";
     let forwarded = || {
         servers
@@ -116,6 +123,7 @@ fn a_forwarded_pull_query_returns_the_same_row_as_a_local_one() {
             .map(|server| server.metric("ottla_sql_forwarded_pull_queries_total"))
             .collect::<Vec<_>>()
     };
+
     eventually("the row through both servers", || {
         let before = forwarded();
         let is_same = servers
@@ -165,9 +173,11 @@ fn termination_ends_all_servers_and_deletes_only_results() {
             .status,
         200
     );
+
     for server in &mut servers {
         assert!(eventually("the end", || server.process.try_wait().unwrap()).success());
     }
+
     assert_eq!(
         broker.tool("topics --list --exclude-internal", ""),
         "clicks\n"
@@ -189,6 +199,7 @@ fn two_servers_may_run_the_same_script_at_once() {
             servers[1].run(&create);
         });
     }
+
     assert_eq!(
         servers[0]
             .listed("topics", "name")
@@ -212,6 +223,7 @@ fn another_service_at_the_address_of_a_dead_server_gives_no_rows() {
             && stays.metric("ottla_sql_forwarded_pull_queries_total") > before)
             .then_some(())
     });
+
     let listeners = format!("listeners={}", dies.url);
     drop(dies);
     let other = broker.server(&[&listeners, "ksql.service.id=other"]);
@@ -227,12 +239,14 @@ fn another_service_at_the_address_of_a_dead_server_gives_no_rows() {
 #[ignore = "slow"]
 fn a_scan_streams_more_rows_than_a_server_would_buffer() {
     const ROWS: usize = 140;
+
     let broker = Broker::start();
     let servers = [
         broker.server(&SHORT_SESSIONS[1..]),
         broker.server(&SHORT_SESSIONS[1..]),
     ];
     servers[0].run(&format!("{CLICKS} {TOTALS}"));
+
     let records: String = (0..ROWS)
         .map(|key| format!("{key}\t{{\"N\":1}}\n"))
         .collect();
@@ -240,12 +254,14 @@ fn a_scan_streams_more_rows_than_a_server_would_buffer() {
         "console-producer --topic clicks --reader-property parse.key=true",
         &records,
     );
+
     let forwarded = || servers[0].metric("ottla_sql_forwarded_pull_queries_total");
     eventually("rows from both servers", || {
         let before = forwarded();
         let rows = servers[0].rows("SELECT name FROM totals;").ok()?;
         (rows.as_array()?.len() == ROWS && forwarded() > before).then_some(())
     });
+
     let sizes = |width: usize| {
         let reply = servers[0].query(&format!(
             "SELECT LPAD('', {width}, LPAD('', 1000, 'x')) FROM totals;"
@@ -256,6 +272,7 @@ fn a_scan_streams_more_rows_than_a_server_would_buffer() {
             .map(|line| line.unwrap().len() - r#"[""]"#.len())
     };
     assert_eq!(sizes(25_000).collect::<Vec<_>>(), [25_000; ROWS]);
+
     // The other server has about 100 MB of rows. They must arrive first, before it has sent them
     // all.
     assert_eq!(sizes(1_500_000).take(2).collect::<Vec<_>>(), [1_500_000; 2]);

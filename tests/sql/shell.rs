@@ -44,6 +44,7 @@ impl TestEnv {
             .args(services.iter().map(|service| format!("--with={service}=0")))
             .args(options)
             .current_dir(home.path());
+
         let (node, brokers) = Process::start(&mut command, "ottla ready on ");
         let urls: BTreeMap<&str, String> = services
             .iter()
@@ -55,6 +56,7 @@ impl TestEnv {
                 )
             })
             .collect();
+
         let url = |name: &str| urls.get(name).cloned().unwrap_or_default();
         TestEnv {
             brokers,
@@ -150,6 +152,7 @@ fn the_commands_of_the_guides_print_what_they_show() {
     .concat()
     .replace("http://localhost:8088", &place.server);
     let blocks: Vec<&str> = page.split("```").skip(1).step_by(2).collect();
+
     for (index, block) in blocks.iter().enumerate() {
         let Some(commands) = block.strip_prefix("sh\n") else {
             continue;
@@ -199,6 +202,7 @@ fn the_functions_of_ad_hoc_queries_are_listed() {
             .all(|name| listed.contains(name)),
         "{listed}"
     );
+
     let round = place.rows("DESCRIBE FUNCTION round").concat();
     assert!(
         round.contains("away from zero")
@@ -234,6 +238,7 @@ fn a_filter_with_many_rows_fetches_its_topic_once() {
     let place = TestEnv::start_with(&[]);
     let records = vec![format!(r#"{{"n": 1, "note": "{}"}}"#, "x".repeat(500)); 21_000];
     place.topic("t", 1, &records);
+
     // The broker reads from its log what it sends.
     let read = || {
         place
@@ -245,6 +250,7 @@ fn a_filter_with_many_rows_fetches_its_topic_once() {
             .parse::<usize>()
             .unwrap()
     };
+
     let (before, size) = (read(), records.concat().len());
     assert_eq!(place.rows("SELECT n FROM t").len(), records.len());
     let fetched = read() - before;
@@ -284,11 +290,13 @@ fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
         .collect();
     place.topic("wide", 1, &records);
     place.topic("one", 1, &[r#"{"same": 1}"#]);
+
     let ask = |query: &str| {
         place.run(&format!(
             "ottla sql --max-memory 1 --output json 'SELECT {query}'"
         ))
     };
+
     for (query, rows) in [
         ("text, COUNT(*) FROM wide GROUP BY text", 2_000),
         (
@@ -303,6 +311,7 @@ fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
             "{query}: {}",
             ran.err
         );
+
         let ran = ask(&format!("{query} EMIT CHANGES"));
         assert!(
             ran.code == Some(1)
@@ -311,6 +320,7 @@ fn a_query_that_outgrows_its_memory_spills_unless_it_follows_its_topics() {
             "{query}: {ran:?}"
         );
     }
+
     assert_eq!(
         ask("same, MAX(text) FROM wide GROUP BY same")
             .out
@@ -347,17 +357,20 @@ fn an_unknown_field_of_protobuf_is_warned_of() {
         "echo 'message M { optional uint64 n = 1; }' >m.proto; ottla schemas register m.proto \
          --subject t-value",
     );
+
     // The record has the largest uint64, and then a field 2.
     let record = r"\0\0\0\0\1\0\10\377\377\377\377\377\377\377\377\377\1\20\1";
     place.ok(&format!(
         "kafka-topics --create --topic t; printf '{record}\\n' | kafka-console-producer --topic t"
     ));
+
     let asked = place.run("ottla sql 'SELECT n FROM t'");
     assert!(
         asked.out.contains("18446744073709551615")
             && asked.err.contains("fields that its schema lacks"),
         "{asked:?}"
     );
+
     let printed = place.run("ottla sql $SERVER 'PRINT t FROM BEGINNING LIMIT 1'");
     assert!(
         printed
@@ -381,11 +394,13 @@ fn a_continuous_ad_hoc_query_reads_new_partitions() {
         .lines()
         .map_while(Result::ok);
     assert!(lines.next().is_some());
+
     place.ok(
         "kafka-topics --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --alter --topic grows \
          --partitions 8",
     );
     place.ok(r#"for n in 1 2 3 4 5 6 7 8; do echo "k$n|{\"n\": $n}"; done | ottla produce grows -f '%k|%s'"#);
+
     let mut rows: Vec<String> = lines.collect();
     rows.sort();
     assert_eq!(
@@ -405,6 +420,7 @@ fn a_filter_or_projection_keeps_its_meaning_with_emit_changes() {
             r#"{"m": {"site": "DE"}, "d": 5, "l": [1, 2]}"#,
         ],
     );
+
     for (query, rows) in [
         (
             "SELECT d FROM a.b WHERE d NOT IN (1) AND ROWTIME > NOW() - INTERVAL '1 day'",
@@ -425,6 +441,7 @@ fn a_filter_or_projection_keeps_its_meaning_with_emit_changes() {
             rows
         );
     }
+
     assert!(
         place
             .ask("SELECT d FROM a.b ORDER BY d EMIT CHANGES")
@@ -449,8 +466,10 @@ fn a_query_that_bypasses_the_server_keeps_its_piped_output_and_warns_of_deleted_
         "echo ottla.sql.url=$SERVER >p; ottla profile create p --bootstrap-server \
          $KAFKA_BOOTSTRAP_SERVERS --command-config p",
     );
+
     let with = "WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON')";
     place.ok(&format!(r#"ottla sql $SERVER "CREATE STREAM s (n INT) {with}; CREATE SOURCE TABLE u (k STRING PRIMARY KEY, n INT) {with}""#));
+
     for query in [
         "'SELECT n FROM s'",
         "'SELECT n FROM s LIMIT 1'",
@@ -461,11 +480,13 @@ fn a_query_that_bypasses_the_server_keeps_its_piped_output_and_warns_of_deleted_
             place.ok(&format!("ottla sql $SERVER {query}"))
         );
     }
+
     assert!(
         place
             .ok("ottla sql --profile p 'SELECT COUNT(*) FROM s'")
             .ends_with("|\n")
     );
+
     let warnings = || place.run("ottla sql --profile p 'SELECT * FROM u'").err;
     assert_eq!(warnings(), "");
     place.ok(r#"echo '{"partitions": [{"topic": "t", "partition": 0, "offset": 1}]}' >d; kafka-delete-records --offset-json-file d"#);
@@ -591,6 +612,7 @@ fn piped_results_keep_their_names_and_values_whole() {
             .ok("ottla sql 'SELECT * FROM t'")
             .contains(&format!("|=a\\n{long}|"))
     );
+
     let csv = place
         .ok("ottla sql --keep-case --output csv 'SELECT orderid, lines, note AS myNote FROM t'");
     assert_eq!(
@@ -644,6 +666,7 @@ fn a_query_skips_aborted_records_and_reports_an_open_transaction() {
         .unwrap();
     let producer = runtime.block_on(Producer::connect(&config)).unwrap();
     runtime.block_on(producer.init_transactions()).unwrap();
+
     let begin = |count: usize| {
         runtime.block_on(async {
             producer.begin_transaction().unwrap();
@@ -659,12 +682,14 @@ fn a_query_skips_aborted_records_and_reports_an_open_transaction() {
         });
     };
     begin(510);
+
     runtime.block_on(producer.abort_transaction()).unwrap();
     place.ok(r#"echo '{"n": 1}' | ottla produce paid"#);
     begin(510);
     runtime.block_on(producer.abort_transaction()).unwrap();
     begin(1);
     place.ok(r#"echo '{"n": 2}' | ottla produce paid"#);
+
     let ran = place.ask("SELECT n FROM paid");
     assert_eq!(ran.out, "{\"N\":1}\n", "{ran:?}");
     assert!(
@@ -707,6 +732,7 @@ fn a_field_of_a_protobuf_key_is_read_beside_the_value_of_its_name() {
         )
         .unwrap();
     }
+
     let produce =
         "ottla produce keyed --create -f '%k|%s' --key-schema k.proto --value-schema v.proto";
     place.ok(&format!(
@@ -857,6 +883,7 @@ fn a_query_is_read_only_and_complete_regardless_of_time_or_partitioning() {
             r#"d|{"u": 3, "t": 8}"#,
         ],
     );
+
     place.topic(
         "users",
         2,
@@ -865,12 +892,14 @@ fn a_query_is_read_only_and_complete_regardless_of_time_or_partitioning() {
             r#"y|{"id": 2, "name": "bob"}"#,
         ],
     );
+
     let schema =
         r#"{"type": "record", "name": "Visit", "fields": [{"name": "page", "type": "string"}]}"#;
     place.ok(&format!(
         r#"ottla topics create visits; echo '{{"page": "home"}}' >one
         kafka-avro-console-producer --topic visits --property value.schema='{schema}' <one"#
     ));
+
     let cluster = || place.ok("kafka-topics --list; kafka-groups --list; ottla schemas");
     let before = cluster();
 
@@ -884,6 +913,7 @@ fn a_query_is_read_only_and_complete_regardless_of_time_or_partitioning() {
             "{U:3,NAME:null}"
         ]
     );
+
     let timed = "CREATE STREAM c (u INT, t BIGINT) WITH (KAFKA_TOPIC='clicks', \
                  VALUE_FORMAT='JSON', TIMESTAMP='t');";
     let counted = place.rows(&format!(
@@ -903,6 +933,7 @@ fn a_query_is_read_only_and_complete_regardless_of_time_or_partitioning() {
         ["{PAGE:home,N:1}"]
     );
     assert_eq!(place.rows("SELECT u FROM clicks LIMIT 3").len(), 3);
+
     for refused in [
         "CREATE STREAM copy AS SELECT * FROM clicks;",
         "CREATE STREAM fresh (a INT) WITH (KAFKA_TOPIC='fresh', PARTITIONS=1, \
@@ -912,6 +943,7 @@ fn a_query_is_read_only_and_complete_regardless_of_time_or_partitioning() {
     ] {
         assert_eq!(place.ask(refused).code, Some(1), "{refused}");
     }
+
     place.rows("CREATE STREAM other (a INT) WITH (KAFKA_TOPIC='users', VALUE_FORMAT='AVRO');");
     assert_eq!(cluster(), before);
 
@@ -1026,6 +1058,7 @@ fn beside_a_secure_broker_the_server_admits_only_the_administrator_and_reaches_i
             .join("certificates/users/admin/client.properties"),
     )
     .unwrap();
+
     let password = client
         .split_once("password=\"")
         .and_then(|(_, rest)| rest.split('"').next())
@@ -1037,6 +1070,7 @@ fn beside_a_secure_broker_the_server_admits_only_the_administrator_and_reaches_i
             .err
             .contains("needs a login")
     );
+
     let script =
         "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='s', PARTITIONS=1, VALUE_FORMAT='AVRO');
         INSERT INTO s VALUES (7); SHOW CONNECTORS; SHOW PROPERTIES; SELECT n FROM s;";
@@ -1069,9 +1103,11 @@ mod on_a_terminal {
     impl Terminal {
         fn start(place: &TestEnv, line: &str) -> Terminal {
             use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+
             let outside =
                 openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
             grantpt(&outside).and_then(|()| unlockpt(&outside)).unwrap();
+
             let inside = File::options()
                 .read(true)
                 .write(true)
@@ -1087,6 +1123,7 @@ mod on_a_terminal {
                 },
             )
             .unwrap();
+
             let stream = || Stdio::from(inside.try_clone().unwrap());
             let program = Process::spawn(
                 place
@@ -1095,6 +1132,7 @@ mod on_a_terminal {
                     .stdout(stream())
                     .stderr(stream()),
             );
+
             let [rows, columns] = [99, 60].map(|cells| NonZeroU16::new(cells).unwrap());
             let keyboard = File::from(outside);
             let screen = Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0)));

@@ -24,6 +24,7 @@ fn an_invalid_statement_reports_its_position_and_changes_nothing() {
     );
     assert_eq!(server.listed("ALL topics", "name"), json!([COMMANDS]));
     assert_eq!(server.listed("streams", "name"), json!([]));
+
     for name in [
         "bootstrap.servers",
         "ksql.streams.state.dir",
@@ -35,6 +36,7 @@ fn an_invalid_statement_reports_its_position_and_changes_nothing() {
                 .contains("prohibited")
         );
     }
+
     let error = server
         .try_run("CREATE SINK CONNECTOR c WITH ('password'='hunter2');")
         .unwrap_err()
@@ -53,11 +55,13 @@ fn a_restart_keeps_queries_and_state_and_reuses_no_query_id() {
         "{CLICKS} {TOTALS} INSERT INTO clicks VALUES ('a', 1); INSERT INTO clicks VALUES ('a', 2);"
     ));
     server.await_rows("SELECT * FROM totals;", &json!([["a", 3]]));
+
     let ids = server.listed("queries", "id");
     server.run("PAUSE ALL; INSERT INTO clicks VALUES ('a', 4);");
     drop(server);
     let server = broker.server(&[]);
     assert_eq!(server.listed("queries", "id"), ids);
+
     eventually("the paused query", || {
         (server.listed("queries", "state") == json!(["PAUSED"])).then_some(())
     });
@@ -66,6 +70,7 @@ fn a_restart_keeps_queries_and_state_and_reuses_no_query_id() {
     server.await_rows("SELECT total FROM totals WHERE name = 'a';", &json!([[7]]));
     server.run(&format!("DROP TABLE totals DELETE TOPIC; {TOTALS}"));
     assert_ne!(server.listed("queries", "id"), ids);
+
     server.await_rows("SELECT * FROM totals;", &json!([["a", 7]]));
     let insert = "INSERT INTO copy WITH (QUERY_ID='mine') SELECT * FROM clicks;";
     server.run(&format!(
@@ -91,6 +96,7 @@ fn a_drop_deletes_what_the_query_has_made_and_nothing_else() {
     server.run("INSERT INTO clicks VALUES ('a', 1);");
     server.await_rows("SELECT * FROM by_n;", &json!([[1, 1]]));
     assert!(broker.dir.path().join("state").join(&application).exists());
+
     server.run("DROP TABLE by_n;");
     eventually("the group to go", || {
         (!broker.tool("groups --list", "").contains(&application)).then_some(())
@@ -107,6 +113,7 @@ fn a_drop_deletes_what_the_query_has_made_and_nothing_else() {
         ])
     );
     assert!(!broker.dir.path().join("state").join(&application).exists());
+
     broker.tool("topics --delete --topic clicks", "");
     assert!(
         server
@@ -122,6 +129,7 @@ fn a_command_topic_that_is_gone_or_foreign_is_refused_and_left_alone() {
     server.run(&format!("{CLICKS} {TOTALS}"));
     broker.tool(&format!("topics --delete --topic {COMMANDS}"), "");
     assert!(server.refusal("CREATE TYPE t AS INT;").contains("DEGRADED"));
+
     server.run("INSERT INTO clicks VALUES ('a', 1);");
     server.await_rows("SELECT * FROM totals;", &json!([["a", 1]]));
     assert!(
@@ -130,6 +138,7 @@ fn a_command_topic_that_is_gone_or_foreign_is_refused_and_left_alone() {
             .contains("would inherit that state")
     );
     assert!(!broker.tool("topics --list", "").contains(COMMANDS));
+
     let theirs = "_confluent-ksql-java_command_topic";
     broker.tool(
         &format!("console-producer --topic {theirs}"),
@@ -178,6 +187,7 @@ fn an_unreadable_record_is_counted_logged_and_kept_or_it_stops_the_query() {
         "a\tnonsense\na\t{\"N\":5}\n",
     );
     server.await_rows("SELECT * FROM totals;", &json!([["a", 5]]));
+
     let described =
         || server.run("DESCRIBE totals EXTENDED;")["sourceDescription"]["errorStats"].to_string();
     eventually("the count", || {
@@ -194,6 +204,7 @@ fn an_unreadable_record_is_counted_logged_and_kept_or_it_stops_the_query() {
         ),
         "nonsense\n"
     );
+
     let created = server.run(
         "SET 'ksql.fail.on.deserialization.error'='true'; CREATE STREAM strict AS SELECT * FROM \
          clicks;",
@@ -221,6 +232,7 @@ fn a_queries_file_runs_without_a_port_and_a_wrong_one_changes_nothing() {
             .contains("the statement at line 2")
     );
     assert_eq!(broker.tool("topics --list", "").trim(), "");
+
     std::fs::write(
         &file,
         format!(
@@ -229,6 +241,7 @@ fn a_queries_file_runs_without_a_port_and_a_wrong_one_changes_nothing() {
         ),
     )
     .unwrap();
+
     let _server = Process::start(&mut broker.server_command(&[&property]), "sql runs");
     broker.tool("console-producer --topic clicks", "{\"N\":4}\n");
     assert_eq!(
@@ -238,6 +251,7 @@ fn a_queries_file_runs_without_a_port_and_a_wrong_one_changes_nothing() {
         ),
         "{\"N\":8}\n"
     );
+
     let queries = "CREATE STREAM new AS SELECT * FROM clicks; CREATE STREAM twice AS SELECT name, \
                    n * 2 n FROM clicks;";
     std::fs::write(&file, format!("{CLICKS} {queries}")).unwrap();
@@ -270,6 +284,7 @@ fn an_insert_of_a_queries_file_does_not_take_the_group_of_another() {
         ),
     )
     .unwrap();
+
     let _server = Process::start(&mut broker.server_command(&[&property]), "sql runs");
     broker.tool("console-producer --topic a", "x\n");
     assert_eq!(
@@ -279,6 +294,7 @@ fn an_insert_of_a_queries_file_does_not_take_the_group_of_another() {
         ),
         "x\n"
     );
+
     std::fs::write(
         &file,
         format!("{streams} INSERT INTO merged SELECT * FROM b;"),
@@ -302,18 +318,21 @@ fn beside_a_broker_the_server_finds_the_registry_and_connect() {
         "--with",
         "all,connect",
     ]);
+
     let server = Server::start(command.env("TMPDIR", dir.path()));
     server.run(&format!(
         "{} INSERT INTO clicks VALUES ('a', 1);",
         CLICKS.replace("JSON", "AVRO")
     ));
     server.run("ASSERT SCHEMA SUBJECT 'clicks-value'; ASSERT TOPIC clicks WITH (PARTITIONS=4);");
+
     let printed = server.query("PRINT clicks FROM BEGINNING LIMIT 1;").text();
     assert!(
         printed.starts_with("Key format: KAFKA_STRING\nValue format: AVRO\nrowtime: ")
             && printed.contains("key: a, value: {\"N\":"),
         "{printed}"
     );
+
     let class = "org.apache.kafka.connect.file.FileStreamSinkConnector";
     let create = format!(
         "CONNECTOR `a b` WITH ('connector.class'='{class}', 'topics'='none', 'file'='{}/out');",
@@ -328,6 +347,7 @@ fn beside_a_broker_the_server_finds_the_registry_and_connect() {
         server.run(&format!("CREATE SINK {create}"))["info"]["config"]["topics"],
         "[hidden]"
     );
+
     eventually("the connector", || {
         (server.listed("connectors", "state") == json!(["RUNNING (1/1 tasks RUNNING)"]))
             .then_some(())
@@ -340,6 +360,7 @@ fn beside_a_broker_the_server_finds_the_registry_and_connect() {
         server.run("DROP CONNECTOR `a b`; DROP CONNECTOR IF EXISTS `a b`;")["@type"],
         "warning_entity"
     );
+
     let datagen = "'connector.class'='io.confluent.kafka.connect.datagen.DatagenConnector', 'quickstart'='STORES', 'maxInterval'='10'";
     server.run(&format!(
         "CREATE SOURCE CONNECTOR stores WITH ({datagen}, 'kafka.topic'='stores'); ASSERT TOPIC \
@@ -351,6 +372,7 @@ fn beside_a_broker_the_server_finds_the_registry_and_connect() {
             .text()
             .contains("store_id")
     );
+
     server.run(
         "CREATE STREAM configs (a INT) WITH (KAFKA_TOPIC='ottla-connect-configs', \
          VALUE_FORMAT='JSON');",
@@ -395,6 +417,7 @@ fn a_property_is_applied_or_rejected_under_each_alias() {
             .server_startup_error(&["auto.offset.reset=erliest"])
             .contains("earliest, latest")
     );
+
     let server = broker
         .server(&["ksql.properties.overrides.denylist=max.request.size,cache.max.bytes.buffering"]);
     for name in [
@@ -408,6 +431,7 @@ fn a_property_is_applied_or_rejected_under_each_alias() {
             "{name}"
         );
     }
+
     let names = [
         "auto.offset.reset",
         "ksql.variable.substitution.enable",
@@ -419,6 +443,7 @@ fn a_property_is_applied_or_rejected_under_each_alias() {
         names.map(|name| server.get(&format!("/is_valid_property/{name}")) == true),
         [true, true, false, false, false]
     );
+
     let shown = server.run(
         "DEFINE a='1'; SET 'ksql.variable.substitution.enable'='false'; DEFINE b='${a}'; SHOW \
          VARIABLES;",

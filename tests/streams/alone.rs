@@ -12,6 +12,7 @@ use crate::fixture::{Fixture, WORDS, assert_contains, run_until_error, start_and
 async fn it_repartitions_in_memory_stops_at_the_end_and_leaves_nothing() {
     let kafka = Fixture::new(3).await;
     kafka.say("a bb c dd eee f").await;
+
     let (sender, mut results) = mpsc::unbounded_channel();
     let by_length = |app: &Topology| {
         let counts = app
@@ -22,6 +23,7 @@ async fn it_repartitions_in_memory_stops_at_the_end_and_leaves_nothing() {
             .changes()
             .for_each(move |length, count, _| sender.send((length, count)).expect("a receiver"));
     };
+
     let app = kafka
         .streams(by_length)
         .until_end()
@@ -30,6 +32,7 @@ async fn it_repartitions_in_memory_stops_at_the_end_and_leaves_nothing() {
         .await
         .expect("started");
     app.ended().await.expect("the end");
+
     let mut results = Vec::from_iter(std::iter::from_fn(|| results.try_recv().ok()));
     results.sort();
     assert_eq!(
@@ -129,6 +132,7 @@ async fn merged_counts(kafka: &Fixture, max_task_idle_ms: u32) -> Vec<i64> {
             .changes()
             .for_each(move |word, count, _| sender.send((word, count)).expect("a receiver"));
     };
+
     let app = kafka
         .streams(merged)
         .until_end()
@@ -167,9 +171,11 @@ async fn a_stream_does_not_overtake_a_table_that_is_repartitioned_in_memory() {
     kafka.create("other", 3, &[]).await;
     let words = Vec::from_iter((0..3000).map(|number| format!("w{number}")));
     kafka.say(&words.join(" ")).await;
+
     // Wait, so that every stream record is newer than all table rows.
     tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     kafka.send_words_to("other", &words[2990..].join(" ")).await;
+
     let (sender, mut results) = mpsc::unbounded_channel();
     let joined = |app: &Topology| {
         let rows = app
@@ -184,6 +190,7 @@ async fn a_stream_does_not_overtake_a_table_that_is_repartitioned_in_memory() {
         );
         found.for_each(move |_, is_found, _| sender.send(is_found).expect("a receiver"));
     };
+
     kafka
         .streams(joined)
         .until_end()

@@ -21,6 +21,7 @@ async fn a_changelog_never_gets_ahead_of_the_results() {
     kafka
         .create("firsts", 1, &[("max.message.bytes", "200")])
         .await;
+
     let firsts = |app: &Topology| {
         let seen = app.store::<String, bool>("seen");
         let firsts = app
@@ -34,6 +35,7 @@ async fn a_changelog_never_gets_ahead_of_the_results() {
             });
         firsts.to(Topic::new("firsts"));
     };
+
     kafka.say("a").await;
     let app = at_least_once(&kafka, firsts)
         .start()
@@ -50,6 +52,7 @@ async fn a_changelog_never_gets_ahead_of_the_results() {
             .to_string(),
         "max.message.bytes is 200",
     );
+
     kafka.configure("firsts", "max.message.bytes", "1000").await;
     let _app = start_and_wait(at_least_once(&kafka, firsts)).await;
     assert_eq!(kafka.texts("firsts", 1).await, ["a".repeat(300)]);
@@ -103,6 +106,7 @@ async fn a_standby_keeps_a_window_until_its_end_is_committed() {
     let first = start_and_wait(instance()).await;
     kafka.send_words_at(&first, &[("a", 1), ("a", 2)]).await;
     let second = start_and_wait(instance()).await;
+
     // Simulate changelog records that the first process wrote for a commit it never finished.
     let key = [&b"b"[..], &100_i64.to_be_bytes(), &[0; 4]].concat();
     let row = ProducerRecord {
@@ -112,6 +116,7 @@ async fn a_standby_keeps_a_window_until_its_end_is_committed() {
         ..Default::default()
     };
     kafka.send([row]).await;
+
     let has_followed = |app: &RunningStreams| {
         app.tasks()
             .iter()
@@ -141,8 +146,10 @@ async fn a_session_is_not_deleted_before_the_one_that_has_merged_it_is_logged() 
         };
         at_least_once(&kafka, sessions).property("topic.max.message.bytes", limit)
     };
+
     let app = start_and_wait(streams(1000)).await;
     kafka.send_words_at(&app, &[("a", 1), ("a", 2)]).await;
+
     let bytes = Some(&b"a"[..]);
     kafka
         .send([ProducerRecord {
@@ -163,6 +170,7 @@ async fn a_session_is_not_deleted_before_the_one_that_has_merged_it_is_logged() 
         app.counters().processed == 1
     })
     .await;
+
     let sessions = app
         .store::<String, String>("counts")
         .expect("restored")

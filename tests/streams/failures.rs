@@ -78,6 +78,7 @@ async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
             .await,
         );
     }
+
     wait_until_async("a task each", async || {
         apps.iter().all(|app| app.tasks().len() == 1)
     })
@@ -88,11 +89,13 @@ async fn a_member_asks_for_the_endpoints_again_after_a_heartbeat_has_failed() {
         apps[0].tasks().len() + apps[1].tasks().len() == 3
     })
     .await;
+
     // Simulate a new coordinator that has reached the same epoch as the old one.
     for next in [Fault::Heartbeats, Fault::Nothing] {
         tokio::time::sleep(Duration::from_millis(500)).await;
         *loses.lock().expect("a lock") = next;
     }
+
     wait_until_async("the new owner", async || {
         let mut owners = apps[..2]
             .iter()
@@ -128,6 +131,7 @@ async fn without_transactions_a_late_answer_does_not_prove_that_a_member_has_its
 async fn a_task_that_cannot_fetch_is_not_idle() {
     let loses = Arc::new(Mutex::new(Fault::Nothing));
     let kafka = Fixture::from_broker(broker_behind_proxy(Arc::clone(&loses)), 1).await;
+
     let cuts = Arc::clone(&loses);
     let is_first = AtomicBool::new(true);
     let final_counts = move |app: &Topology| {
@@ -138,6 +142,7 @@ async fn a_task_that_cannot_fetch_is_not_idle() {
                     *cuts.lock().expect("a lock") = Fault::Fetches;
                 }
             });
+
         let counts = words
             .group_by_key()
             .window(Tumbling::of(10.millis()).close_after_idle(1.second()))
@@ -149,6 +154,7 @@ async fn a_task_that_cannot_fetch_is_not_idle() {
             .key_by_with_key(|window, _| window.key)
             .to(COUNTS);
     };
+
     let app = start_and_wait(
         kafka
             .streams(final_counts)
@@ -156,8 +162,10 @@ async fn a_task_that_cannot_fetch_is_not_idle() {
     )
     .await;
     kafka.send_words_at(&app, &[("a", 1)]).await;
+
     // Wait longer than the idle time. The second record arrives while the task cannot fetch it.
     tokio::time::sleep(Duration::from_millis(1500)).await;
+
     kafka
         .send([ProducerRecord {
             topic: "words",
@@ -167,6 +175,7 @@ async fn a_task_that_cannot_fetch_is_not_idle() {
             ..Default::default()
         }])
         .await;
+
     *loses.lock().expect("a lock") = Fault::Nothing;
     assert_eq!(kafka.counts(1).await, "a2");
 }
@@ -225,6 +234,7 @@ async fn without_transactions_a_member_that_was_stuck_logs_no_old_rows() {
     kafka.say("wait").await;
     wait_until_async("the closure", async || is_waiting.load(Ordering::SeqCst)).await;
     kafka.say("wait wait").await;
+
     let other = at_least_once(kafka.streams(count_by_key))
         .start()
         .await
@@ -233,6 +243,7 @@ async fn without_transactions_a_member_that_was_stuck_logs_no_old_rows() {
     other.stop().await.expect("stopped");
     drop(go_on);
     kafka.say("z").await;
+
     let count = |word: &str| {
         stuck
             .store::<String, i64>("counts")
@@ -255,6 +266,7 @@ async fn a_transaction_that_times_out_under_a_slow_closure_is_repeated() {
     let _app = start_and_wait(streams).await;
     kafka.say("a").await;
     kafka.counts(1).await;
+
     // Results this large are sent before the commit, so they open the transaction early.
     let long = "x".repeat(300_000);
     kafka.say(&long).await;
@@ -395,6 +407,7 @@ async fn a_property_that_would_be_ignored_or_would_loop_is_refused() {
 async fn an_unreachable_dependency_is_retried_until_the_task_timeout() {
     let kafka = Fixture::new(1).await;
     kafka.say("a").await;
+
     let is_down = Arc::new(AtomicBool::new(true));
     let streams = |stays_down: bool| {
         let is_down = Arc::clone(&is_down);
@@ -410,10 +423,12 @@ async fn an_unreachable_dependency_is_retried_until_the_task_timeout() {
                 .to(COUNTS)
         })
     };
+
     assert_contains(
         &run_until_error(streams(true).property("task.timeout.ms", 0)).await,
         "longer than task.timeout.ms: the registry is down",
     );
+
     let _app = streams(false).start().await.expect("started");
     assert_eq!(kafka.counts(1).await, "a1");
 }
@@ -427,11 +442,13 @@ async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_erro
         .args(["--user", "alice"])
         .output();
     assert!(made.expect("it runs").status.success());
+
     let file = |name: &str| folder.path().join("certs").join(name);
     let mut server = ottla::common::properties::parse(
         &std::fs::read_to_string(file("server/server.properties")).expect("a file"),
     )
     .expect("properties");
+
     server.retain(|key, _| {
         [
             "ssl.",
@@ -443,6 +460,7 @@ async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_erro
         .iter()
         .any(|it| key.starts_with(it))
     });
+
     let secured = free_address().port();
     let listeners = format!("PLAINTEXT://127.0.0.1:0,SASL_SSL://localhost:{secured}");
     let own = [
@@ -467,10 +485,12 @@ async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_erro
         &run_until_error(of("alice")).await.to_lowercase(),
         "authoriz",
     );
+
     let wrong = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="not-this";"#;
     let error = run_until_error(of("admin").property("sasl.jaas.config", wrong)).await;
     assert_contains(&error, "password");
     assert!(!error.contains("not-this"));
+
     let _app = start_and_wait(of("admin")).await;
     kafka.say("a a").await;
     assert_eq!(kafka.counts(2).await, "a1 a2");

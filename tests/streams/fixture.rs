@@ -103,6 +103,7 @@ impl Fixture {
             .await
             .into_values()
             .for_each(|created| drop(created.expect("created")));
+
         let partition = TopicPartition::new(name, partitions - 1);
         wait_until_async("a leader", async || {
             self.admin.cluster().leader(&partition).await.is_ok()
@@ -250,6 +251,7 @@ impl Fixture {
         let config = config
             .property("isolation.level", "read_committed")
             .property("auto.offset.reset", "earliest");
+
         let consumer = Consumer::new(
             &config
                 .property("fetch.max.wait.ms", "20")
@@ -258,6 +260,7 @@ impl Fixture {
         )
         .await
         .expect("connected");
+
         let partitions = consumer
             .partitions_for(topic)
             .await
@@ -265,6 +268,7 @@ impl Fixture {
             .partitions
             .len() as i32;
         consumer.assign((0..partitions).map(|partition| TopicPartition::new(topic, partition)));
+
         let mut records = Vec::new();
         wait_until_async(format!("{count} records in {topic}"), async || {
             records.extend(
@@ -280,6 +284,7 @@ impl Fixture {
                     .all(|partition| consumer.current_lag(partition) == Some(0))
         })
         .await;
+
         records
     }
 

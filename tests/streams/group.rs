@@ -113,6 +113,7 @@ async fn a_restore_waits_for_an_open_transaction_refuses_queries_and_can_be_revo
     kafka.say("a d").await;
     kafka.counts(2).await;
     app.stop().await.expect("stopped");
+
     // Simulate a zombie: a former task owner that is still running.
     let config = ClientConfig::builder(ClientKind::Producer)
         .property("bootstrap.servers", kafka.broker.address());
@@ -126,6 +127,7 @@ async fn a_restore_waits_for_an_open_transaction_refuses_queries_and_can_be_revo
     .expect("connected");
     zombie.init_transactions().await.expect("started");
     zombie.begin_transaction().expect("begun");
+
     for key in [b"a", b"d"] {
         let record = ProducerRecord {
             topic: CHANGELOG,
@@ -141,6 +143,7 @@ async fn a_restore_waits_for_an_open_transaction_refuses_queries_and_can_be_revo
             .await
             .expect("delivered");
     }
+
     kafka.say("a d").await;
 
     let first = kafka.streams(count_by_key).start().await.expect("started");
@@ -157,6 +160,7 @@ async fn a_restore_waits_for_an_open_transaction_refuses_queries_and_can_be_revo
             .to_string(),
         "is being restored",
     );
+
     let second = kafka.streams(count_by_key).start().await.expect("started");
     wait_until_async("one restore each", async || {
         [&first, &second]

@@ -190,6 +190,7 @@ async fn the_copy_of_the_offsets_also_tells_which_partitions_were_added() {
             .count("seen");
         copy(app);
     }
+
     let kafka = fixture_with_output(1).await;
     kafka.create("known", 1, &[]).await;
     let app = start_and_wait(streams_from_latest(&kafka, copy_with_store)).await;
@@ -200,6 +201,7 @@ async fn the_copy_of_the_offsets_also_tells_which_partitions_were_added() {
             .contains_key(&TopicPartition::new("words", 0))
     })
     .await;
+
     app.stop().await.expect("stopped");
     delete_group(&kafka).await;
     grow(&kafka, "words").await;
@@ -293,6 +295,7 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
     let app = start_and_wait(kafka.streams(copy)).await;
     kafka.send_words_at(&app, &[("old", 1)]).await;
     app.stop().await.expect("stopped");
+
     wait_until_async("the offset", async || {
         kafka
             .committed()
@@ -301,6 +304,7 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
             .any(|committed| committed.offset == 1)
     })
     .await;
+
     let offsets = kafka.committed().await;
     let partitions = Vec::from_iter(offsets.keys().cloned());
     wait_until_async("no offset", async || {
@@ -308,6 +312,7 @@ async fn a_change_of_topology_keeps_a_first_offset_whose_transaction_is_still_op
         kafka.committed().await.is_empty()
     })
     .await;
+
     let config = ClientConfig::builder(ClientKind::Producer)
         .property("bootstrap.servers", kafka.broker.address());
     let slow = Producer::connect(

@@ -48,10 +48,12 @@ pub(crate) enum Fault {
 pub(crate) fn broker_behind_proxy(loses: Arc<Mutex<Fault>>) -> TemporaryBroker {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let announced = format!("PLAINTEXT://{}", listener.local_addr().expect("an address"));
+
     // Port 0 would not work, because the broker only reports its advertised (proxy) address.
     let target = free_address();
     let listeners = format!("PLAINTEXT://{target}");
     listener.set_nonblocking(true).expect("a listener");
+
     let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
@@ -61,6 +63,7 @@ pub(crate) fn broker_behind_proxy(loses: Arc<Mutex<Fault>>) -> TemporaryBroker {
             });
         }
     });
+
     TemporaryBroker::start_with(
         &[
             &FAST_REBALANCE[..],
@@ -91,6 +94,7 @@ async fn forward_traffic(
         let request = frame(&mut client).await?;
         let key = i16::from_be_bytes([request[4], request[5]]);
         let version = i16::from_be_bytes([request[6], request[7]]);
+
         let lost = match (key, &mut *loses.lock().expect("a lock")) {
             (END_TXN, loses) => *loses,
             (FETCH, Fault::Fetches) | (STREAMS_GROUP_HEARTBEAT, Fault::Heartbeats) => {
@@ -105,6 +109,7 @@ async fn forward_traffic(
         if lost == Fault::Requests {
             return Ok(());
         }
+
         broker.write_all(&request).await?;
         let mut response = frame(&mut broker).await?;
         if lost == Fault::Responses
@@ -113,6 +118,7 @@ async fn forward_traffic(
         {
             return Ok(());
         }
+
         let is_late = match (key, &mut *loses.lock().expect("a lock")) {
             (OFFSET_COMMIT, Fault::Time(count)) => {
                 *count += 1;
@@ -120,6 +126,7 @@ async fn forward_traffic(
             }
             _ => false,
         };
+
         if is_late {
             tokio::time::sleep(DELAY).await;
         }
@@ -147,14 +154,17 @@ fn should_drop_heartbeat(
         *loses = Fault::Repetitions;
         return true;
     }
+
     if *loses == Fault::Repetitions && !is_joining {
         body.active_tasks = None;
         body.standby_tasks = None;
         body.warmup_tasks = None;
     }
+
     if *loses == Fault::Endpoints {
         body.partitions_by_user_endpoint = None;
     }
+
     response.truncate(HEADER_BYTES);
     response.extend_from_slice(&body.to_bytes(version).expect("encoded"));
     let size = response.len() as u32 - 4;

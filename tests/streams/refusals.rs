@@ -112,6 +112,7 @@ async fn each_topic_limit_reports_the_source_record_to_the_error_handler() {
         (("cleanup.policy", "compact"), ("keyless", now_ms())),
         (("max.message.bytes", "1000"), (large.as_str(), now_ms())),
     ];
+
     for (guarantee, (config, odd)) in GUARANTEES
         .into_iter()
         .flat_map(|guarantee| cases.map(|case| (guarantee, case)))
@@ -152,6 +153,7 @@ async fn a_broker_side_rejection_loses_no_other_record() {
         let kafka = Fixture::new(1).await;
         kafka.create("out", 1, &[]).await;
         kafka.create("dead", 1, &[]).await;
+
         // The results are unique, so that reprocessing could not reproduce them.
         let unique = |app: &Topology| {
             let words = app.stream(Topic::<Option<String>, String>::new("words"));
@@ -167,8 +169,10 @@ async fn a_broker_side_rejection_loses_no_other_record() {
             .property("production.exception.handler", "resume")
             .property("errors.dead.letter.queue.topic.name", "dead");
         let app = start_and_wait(streams).await;
+
         kafka.say("0").await;
         await_commit(&app, 1).await;
+
         // The application has read the topic's configs by now.
         kafka.configure("out", "cleanup.policy", "compact").await;
         let words = Vec::from_iter((1..=2000).map(|at| {
@@ -178,6 +182,7 @@ async fn a_broker_side_rejection_loses_no_other_record() {
                 at.to_string()
             }
         }));
+
         send_timestamped(
             &kafka,
             &Vec::from_iter(words.iter().map(|word| (word.as_str(), now_ms()))),
@@ -187,6 +192,7 @@ async fn a_broker_side_rejection_loses_no_other_record() {
 
         assert_eq!(app.counters().unwritten, 200, "{guarantee}");
         assert_eq!(kafka.read("dead", 200).await.len(), 200, "{guarantee}");
+
         let written = kafka.texts("out", 1801).await;
         let mut written = Vec::from_iter(
             written
@@ -196,6 +202,7 @@ async fn a_broker_side_rejection_loses_no_other_record() {
         if guarantee == "at_least_once" {
             written.sort();
         }
+
         assert_eq!(
             written,
             Vec::from_iter((0..=2000).filter(|at| at % 10 != 3)),
@@ -265,6 +272,7 @@ async fn the_broker_judges_the_size_of_compressed_results() {
             .create("out", 1, &[("max.message.bytes", "1000")])
             .await;
         kafka.say("1 5000 900000 2 900000 900000 3").await;
+
         let long = |app: &Topology| {
             app.stream(WORDS)
                 .map(|size| "x".repeat(size.parse().unwrap_or(0)))

@@ -117,6 +117,7 @@ async fn a_query_by_key_finds_the_partition_that_a_partitioner_has_chosen() {
             .to(COUNTS.partitioner(&by_length));
     }))
     .await;
+
     kafka.say("a bb ccc dddd").await;
     for record in kafka.read("counts", 4).await {
         let word = String::from_utf8_lossy(&record.key.expect("a key")).into_owned();

@@ -88,6 +88,7 @@ async fn a_hanging_commit_is_reported_as_a_stall_with_its_lag() {
             .metrics_listener(&address),
     )
     .await;
+
     *loses.lock().expect("a lock") = Fault::Responses;
     kafka.say("a a").await;
     wait_until_async("the stall", async || {
@@ -99,6 +100,7 @@ async fn a_hanging_commit_is_reported_as_a_stall_with_its_lag() {
         "503 a commit has been waiting",
     );
     assert_eq!(get(&address, "/health").await, "200 ok");
+
     *loses.lock().expect("a lock") = Fault::Nothing;
     wait_until_async("the stall's end", async || {
         app.state() == StreamsState::Running && app.lag() == 0

@@ -63,6 +63,7 @@ async fn a_damaged_file_is_restored_from_the_changelog() {
     let kafka = Fixture::new(1).await;
     let word = "a-word-that-can-be-found-in-the-file";
     run_with_words(&kafka, disk_backed_word_count(&kafka), word, 1).await;
+
     let damages: [fn(&mut Vec<u8>); 4] = [
         |bytes| bytes.truncate(bytes.len() / 2),
         Vec::clear,
@@ -75,6 +76,7 @@ async fn a_damaged_file_is_restored_from_the_changelog() {
             places.into_iter().for_each(|at| bytes[at] = b'b');
         },
     ];
+
     for (count, damage) in (2..).zip(damages) {
         let mut bytes = fs::read(kafka.file("0_0")).expect("a file");
         damage(&mut bytes);
@@ -130,6 +132,7 @@ async fn a_table_is_restored_from_its_source_only_up_to_the_committed_offset() {
             .count("counts")
             .to(COUNTS);
     };
+
     let streams = || {
         kafka
             .streams(table)
@@ -139,12 +142,14 @@ async fn a_table_is_restored_from_its_source_only_up_to_the_committed_offset() {
         run_with_words(&kafka, streams(), "a b", 2).await,
         "all1 all2"
     );
+
     streams().clean_up().expect("deleted");
     kafka.say("c").await;
     assert_eq!(
         run_with_words(&kafka, streams(), "", 3).await,
         "all1 all2 all3"
     );
+
     // Now the file is ahead of the committed offset, and `c` must count as a new row again.
     let back = BTreeMap::from([(TopicPartition::new("words", 0), 2.into())]);
     kafka
@@ -201,11 +206,13 @@ async fn sessions_are_restored_without_those_that_were_merged_or_have_expired() 
             .streams(sessions)
             .property("statestore.memory.max.bytes", memory)
     };
+
     let rounds = [
         (1, &[("a", 1), ("b", 50), ("b", 55)][..]),
         (1, &[("b", 60)]),
         (1 << 20, &[("b", 62), ("c", 100)]),
     ];
+
     for (memory, words) in rounds {
         streams(memory).clean_up().expect("deleted");
         let app = start_and_wait(streams(memory)).await;
@@ -239,6 +246,7 @@ async fn state_of_many_times_the_memory_is_restored_and_read_in_order() {
         3000,
     )
     .await;
+
     streams().clean_up().expect("deleted");
     let app = start_and_wait(streams()).await;
     kafka.say(&word(1999)).await;
@@ -247,6 +255,7 @@ async fn state_of_many_times_the_memory_is_restored_and_read_in_order() {
     (0..3000)
         .chain([1999])
         .for_each(|number| *wanted.entry(word(number)).or_default() += 1);
+
     let rows = app
         .store::<String, i64>("counts")
         .expect("restored")
@@ -275,6 +284,7 @@ async fn a_restart_keeps_the_open_windows_that_their_changelog_has_deleted_for_t
                 .streams(windows)
                 .property("processing.guarantee", guarantee)
         };
+
         let app = start_and_wait(streams()).await;
         kafka.send_words_at(&app, &[("a", 1)]).await;
         kafka.send_words_at(&app, &[("a", 2)]).await;
@@ -290,6 +300,7 @@ async fn a_restart_keeps_the_open_windows_that_their_changelog_has_deleted_for_t
                 offsets,
             )]))
             .await;
+
         assert_eq!(
             kafka.offset(CHANGELOG, 0, OffsetSpec::Earliest).await,
             offsets
@@ -381,8 +392,10 @@ async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
         &[("log.dirs", logs.to_str().expect("text"))],
     ]
     .concat();
+
     // Each broker restart starts a new leader epoch.
     let broker = || TemporaryBroker::start_with(&properties).expect("a broker");
+
     let known_after = async |kafka: Fixture, words: &str| {
         kafka.say(words).await;
         let streams = kafka.streams(|app| {
@@ -403,16 +416,19 @@ async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
         app.stop().await.expect("stopped");
         known
     };
+
     let first = Fixture::from_broker(broker(), 1).await;
     first.create("out", 1, &[]).await;
     assert_eq!(known_after(first, "a").await, "a");
     fs::create_dir(&copy).expect("created");
+
     for file in fs::read_dir(logs.join("words-0"))
         .expect("listed")
         .flatten()
     {
         fs::copy(file.path(), copy.join(file.file_name())).expect("copied");
     }
+
     assert!(
         Command::new("cp")
             .arg("-R")
@@ -425,6 +441,7 @@ async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
         known_after(Fixture::without_topics(broker()).await, "b c").await,
         "abc"
     );
+
     fs::remove_dir_all(logs.join("words-0"))
         .and_then(|()| fs::rename(&copy, logs.join("words-0")))
         .expect("replaced");
@@ -432,6 +449,7 @@ async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
         known_after(Fixture::without_topics(broker()).await, "x y z").await,
         "axyz"
     );
+
     // A broker restored from a backup has never seen the leader epoch stored in the state file.
     fs::remove_dir_all(&logs)
         .and_then(|()| fs::rename(&backup, &logs))

@@ -93,6 +93,7 @@ async fn a_late_commit_skips_no_record_of_a_recreated_topic() {
     )
     .await;
     kafka.send_words_at(&app, &[("old", 1)]).await;
+
     // The committed offset becomes visible only after the transaction marker is written.
     wait_until_async("the offset", async || !kafka.committed().await.is_empty()).await;
     let offsets = kafka.committed().await;
@@ -108,6 +109,7 @@ async fn a_late_commit_skips_no_record_of_a_recreated_topic() {
     .await;
     kafka.create("words", 1, &[]).await;
     kafka.say("a b c").await;
+
     // Simulate a slow commit by the application itself.
     let config = ClientConfig::builder(ClientKind::Producer)
         .property("bootstrap.servers", kafka.broker.address());
@@ -124,6 +126,7 @@ async fn a_late_commit_skips_no_record_of_a_recreated_topic() {
     late.send_offsets_to_transaction(&offsets, &ConsumerGroupMetadata::new("app"))
         .await
         .expect("sent");
+
     late.commit_transaction().await.expect("committed");
 
     gate.store(true, Ordering::SeqCst);
@@ -171,6 +174,7 @@ async fn a_grown_input_gets_more_tasks_unless_state_is_partitioned_by_it() {
     )
     .await;
     grow(&kafka, "words").await;
+
     kafka
         .send([ProducerRecord {
             topic: "words",
@@ -213,6 +217,7 @@ async fn latest_skips_nothing_of_a_partition_that_is_added_while_the_application
 async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
     let kafka = Fixture::new(1).await;
     kafka.say("old").await;
+
     // The start position chosen by `latest` is committed before any record arrives.
     let app = start_and_wait(
         kafka
@@ -220,6 +225,7 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
             .property("auto.offset.reset", "latest"),
     )
     .await;
+
     let committed = async || {
         kafka
             .admin
@@ -231,6 +237,7 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
             .flatten()
             .next()
     };
+
     wait_until_async("the commit", async || {
         committed().await.is_some_and(|it| it.offset == 1)
     })
@@ -242,6 +249,7 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
         .admin
         .delete_records(&BTreeMap::from([(TopicPartition::new("words", 0), 2)]))
         .await;
+
     let error = run_until_error(
         kafka
             .streams(count_by_key)
@@ -252,6 +260,7 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
         &error,
         "the committed offset 1 of words-0 is outside its offsets 2 to 3",
     );
+
     let _app = start_and_wait(kafka.streams(count_by_key)).await;
     assert_eq!(kafka.counts(1).await, "kept1");
 }

@@ -31,6 +31,7 @@ async fn startup_error(streams: Streams) -> String {
 #[tokio::test]
 async fn changelog_retention_grows_with_the_window_and_never_shrinks() {
     const DAY_MS: u64 = 86_400_000;
+
     let kafka = Fixture::new(1).await;
     for (grace, kept) in [(0, 2), (9, 11), (1, 11)] {
         let windows = Tumbling::of(1.day()).grace(grace.days());
@@ -44,6 +45,7 @@ async fn changelog_retention_grows_with_the_window_and_never_shrinks() {
         }))
         .await;
         app.stop().await.expect("stopped");
+
         let wanted = (kept * DAY_MS).to_string();
         wait_until_async("the retention", async || {
             kafka.config(CHANGELOG, "retention.ms").await == wanted
@@ -67,11 +69,13 @@ async fn a_window_that_a_longer_grace_opens_again_has_its_old_records() {
         });
         streams.property("statestore.memory.max.bytes", 1)
     };
+
     let app = start_and_wait(streams(0)).await;
     kafka
         .send_words_at(&app, &[("a", 1), ("a", 2), ("b", 100)])
         .await;
     app.stop().await.expect("stopped");
+
     let app = start_and_wait(streams(1000)).await;
     kafka.send_words_at(&app, &[("a", 3)]).await;
     let windows = app
@@ -111,8 +115,10 @@ async fn startup_fails_if_the_changelog_cannot_retain_the_store_history() {
 #[tokio::test]
 async fn a_changelog_that_deletes_what_its_store_needs_gets_a_warning() {
     let kafka = Fixture::new(1).await;
+
     // Create the changelog with default configs, as if a consumer had auto-created it.
     kafka.create(CHANGELOG, 1, &[]).await;
+
     let streams = kafka.streams(|app| {
         let words = app.stream(TEXTS).group_by_key();
         words.count("counts");
@@ -121,6 +127,7 @@ async fn a_changelog_that_deletes_what_its_store_needs_gets_a_warning() {
             .window(Tumbling::of(10.millis()))
             .count(Store::named("kept").retention(100_000.days()));
     });
+
     let app = start_and_wait(streams.property("repartition.purge.interval.ms", 20)).await;
     kafka.send_words_at(&app, &[("a", 1)]).await;
     let warnings = || {
@@ -130,6 +137,7 @@ async fn a_changelog_that_deletes_what_its_store_needs_gets_a_warning() {
             .collect::<Vec<_>>()
     };
     wait_until_async("the warnings", async || warnings().len() >= 2).await;
+
     let [table, windows] = &warnings()[..] else {
         panic!("{:?}", warnings())
     };
@@ -146,6 +154,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
     let kafka = Fixture::new(1).await;
     let app = start_and_wait(kafka.streams(word_count)).await;
     app.stop().await.expect("stopped");
+
     // The group has no offset for this record's partition.
     kafka.send_words_to(REPARTITION, "a").await;
     assert_contains(
@@ -156,6 +165,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
     let app = start_and_wait(kafka.streams(word_count)).await;
     assert_eq!(kafka.counts(1).await, "a1");
     app.stop().await.expect("stopped");
+
     // An aborted record and its marker count as lag, but need no processing.
     let config = ClientConfig::builder(ClientKind::Producer)
         .property("bootstrap.servers", kafka.broker.address());
@@ -169,6 +179,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
     .expect("connected");
     zombie.init_transactions().await.expect("started");
     zombie.begin_transaction().expect("begun");
+
     let record = ProducerRecord {
         topic: REPARTITION,
         key: Some(b"a"),
@@ -182,11 +193,13 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
         .wait()
         .await
         .expect("delivered");
+
     zombie.abort_transaction().await.expect("aborted");
     wait_until_async("the marker", async || {
         kafka.offset(REPARTITION, 0, OffsetSpec::Latest).await == 3
     })
     .await;
+
     let _app = start_and_wait(kafka.streams(count_by_key)).await;
     kafka.say("a").await;
     assert_eq!(kafka.counts(2).await, "a1 a2");
@@ -226,6 +239,7 @@ async fn a_row_that_outgrows_its_changelog_is_named_and_higher_limits_let_it_go_
             rows.map(|row| row.len() as i64).to(COUNTS);
         })
     };
+
     kafka.say("big big").await;
     let larger = || streams().property("max.request.size", 2_000_000);
     for streams in [streams(), larger()] {
@@ -239,6 +253,7 @@ async fn a_row_that_outgrows_its_changelog_is_named_and_higher_limits_let_it_go_
             assert_contains(&error, words);
         }
     }
+
     let _app = start_and_wait(larger().property("topic.max.message.bytes", 2_000_000)).await;
     assert_eq!(kafka.counts(2).await, "big600000 big1200000");
 }
@@ -249,6 +264,7 @@ async fn the_handler_skips_exactly_the_results_that_the_topic_refuses_now() {
     kafka
         .create("small", 1, &[("max.message.bytes", "1000")])
         .await;
+
     let streams = kafka.streams(|app| {
         app.stream(WORDS)
             .map(|size| "x".repeat(size.parse().unwrap_or(0)))
@@ -263,6 +279,7 @@ async fn the_handler_skips_exactly_the_results_that_the_topic_refuses_now() {
         .await;
         assert_eq!(app.error(), None);
     };
+
     // The batch overhead for a value of this size is 70 bytes.
     say("930 931", 2).await;
     kafka.configure("small", "max.message.bytes", "2000").await;

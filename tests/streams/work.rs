@@ -23,6 +23,7 @@ async fn counts_go_on_after_a_restart_with_either_guarantee() {
             .property("processing.guarantee", guarantee)
             .property("num.stream.threads", 2)
     };
+
     for (round, guarantee) in ["exactly_once_v2", "at_least_once", "exactly_once_v2"]
         .into_iter()
         .enumerate()
@@ -36,6 +37,7 @@ async fn counts_go_on_after_a_restart_with_either_guarantee() {
             (StreamsState::Stopped, 6)
         );
     }
+
     assert_eq!(kafka.counts(9).await, "a1 a2 a3 a4 a5 a6 d1 d2 d3");
     assert_eq!(
         kafka.topics().await,
@@ -65,6 +67,7 @@ async fn processed_records_of_a_repartition_topic_are_deleted() {
             >= 3
     })
     .await;
+
     assert_eq!(kafka.counts(3).await, "a1 b1 c1");
     assert_eq!(kafka.offset("words", 0, OffsetSpec::Earliest).await, 0);
     wait_until_async("no lag", async || {
@@ -79,7 +82,9 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
     for topic in ["other", "empty", "out"] {
         kafka.create(topic, 1, &[]).await;
     }
+
     let numbers: Vec<String> = (0..3000).map(|number| number.to_string()).collect();
+
     // Use long runs from one topic, so that the other topic's fetch responses stay buffered.
     let topic = |number: usize| {
         if (number / 700).is_multiple_of(2) {
@@ -88,6 +93,7 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
             "other"
         }
     };
+
     for (time, chunk) in numbers
         .chunks(100)
         .enumerate()
@@ -104,12 +110,14 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
             }))
             .await;
     }
+
     let merged = |app: &Topology| {
         app.stream(WORDS)
             .merge(&app.stream(Topic::new("other")))
             .merge(&app.stream(Topic::new("empty")))
             .to(OUT)
     };
+
     // Each fetch returns one batch, and a fetch of the empty topic would block for minutes.
     let streams = kafka
         .streams(merged)
@@ -125,6 +133,7 @@ async fn a_record_does_not_overtake_a_row_that_was_written_while_the_task_was_no
     for topic in ["known", "out"] {
         kafka.create(topic, 1, &[]).await;
     }
+
     let joined = |app: &Topology| {
         let known = app.table(Topic::<String, String>::new("known"));
         let found = app.stream(TEXTS).left_join("joined", &known, |word, row| {
@@ -132,16 +141,20 @@ async fn a_record_does_not_overtake_a_row_that_was_written_while_the_task_was_no
         });
         found.to(Topic::new("out"));
     };
+
     let app = start_and_wait(kafka.streams(joined)).await;
+
     // Warm up the task, so that it processes records in larger batches.
     kafka.say(&"x ".repeat(100)).await;
     kafka.read("out", 100).await;
     app.pause();
+
     for (topic, word) in [("known", "a"), ("known", "b"), ("words", "b")] {
         kafka.send_words_to(topic, word).await;
         // The table's first response is still buffered, so the reader fetches only the stream.
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
+
     app.resume();
     assert_eq!(kafka.texts("out", 101).await[100], "b true");
 }
@@ -191,6 +204,7 @@ async fn a_global_table_is_complete_before_the_first_record_and_stays_up_to_date
 async fn results_of_asynchronous_calls_keep_their_order_and_a_stop_waits_for_them() {
     let kafka = Fixture::new(1).await;
     kafka.create("out", 1, &[]).await;
+
     let (begun, mut has_begun) = tokio::sync::mpsc::unbounded_channel();
     let slow = |app: &Topology| {
         let call = move |word: String| {
@@ -202,11 +216,13 @@ async fn results_of_asynchronous_calls_keep_their_order_and_a_stop_waits_for_the
         };
         app.stream(WORDS).map_async(4, call).to(OUT);
     };
+
     kafka.say("150 1 60").await;
     let app = start_and_wait(kafka.streams(slow)).await;
     for _ in 0..3 {
         has_begun.recv().await;
     }
+
     app.stop().await.expect("stopped");
     assert_eq!(kafka.texts("out", 3).await, ["150", "1", "60"]);
 }
@@ -215,6 +231,7 @@ async fn results_of_asynchronous_calls_keep_their_order_and_a_stop_waits_for_the
 async fn applications_in_a_pool_read_one_topic_independently() {
     let kafka = Fixture::new(1).await;
     kafka.create("out", 1, &[]).await;
+
     let properties = [
         ("bootstrap.servers", kafka.broker.address()),
         ("state.dir", &kafka.state.path().display().to_string()),
@@ -230,12 +247,15 @@ async fn applications_in_a_pool_read_one_topic_independently() {
         });
         streams.pool(&pool).property("fetch.max.wait.ms", 600_000)
     };
+
     let mut apps = Vec::new();
     for number in 0..4 {
         apps.push(start_and_wait(copy(number)).await);
     }
+
     kafka.say("a").await;
     kafka.read("out", 4).await;
+
     // Stopping one application must not close resources that the others use.
     apps.remove(0).stop().await.expect("stopped");
     kafka.say("b").await;
@@ -286,6 +306,7 @@ async fn a_short_run_without_records_commits_its_offsets_again() {
             .property("processing.guarantee", "at_least_once")
             .property("repartition.purge.interval.ms", 50)
     };
+
     let app = start_and_wait(streams()).await;
     kafka.say("a").await;
     wait_until_async("the commit of both tasks", async || {
@@ -293,6 +314,7 @@ async fn a_short_run_without_records_commits_its_offsets_again() {
     })
     .await;
     app.stop().await.expect("stopped");
+
     // Strip the offset metadata, which only the application's own commits add.
     let bare = kafka
         .committed()

@@ -93,6 +93,7 @@ impl Call {
             self.line,
             String::from_utf8_lossy(&output.stdout)
         );
+
         // Omit the trailing exception line, which the `recognition` tests cover.
         for line in String::from_utf8_lossy(&output.stderr)
             .lines()
@@ -104,9 +105,11 @@ impl Call {
                 .unwrap_or(line.len());
             text.push_str(&format!("! {}\n", &line[..end]));
         }
+
         if let Some(code) = output.status.code().filter(|code| *code != 0) {
             text.push_str(&format!("exit code {code}\n"));
         }
+
         text
     }
 }

@@ -76,10 +76,12 @@ impl Cluster {
         let voters: Vec<String> = (1..=3)
             .map(|id| format!("{id}@127.0.0.1:{}", ports[id + 2]))
             .collect();
+
         let node = |id: u16| {
             let port = ports[usize::from(id) - 1];
             let controller_port = ports[usize::from(id) + 2];
             let properties = dir.path().join(format!("{id}.properties"));
+
             let data = dir.path().join(format!("data-{id}"));
             let text = format!(
                 "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={}\nlog.dirs={}\n\
@@ -98,6 +100,7 @@ impl Cluster {
                 process: None,
             }
         };
+
         let nodes = (1..=3).map(node).collect();
         Cluster {
             dir,
@@ -220,6 +223,7 @@ impl Cluster {
                     .expect("connects"),
             );
         }
+
         let client_software_name = "test".to_owned();
         let client_software_version = "1".to_owned();
         let request = ApiVersionsRequest {
@@ -227,6 +231,7 @@ impl Cluster {
             client_software_version,
             ..Default::default()
         };
+
         // The finalized features epoch equals the broker's metadata offset.
         let offset = async |broker: &Connection| {
             broker
@@ -235,10 +240,12 @@ impl Cluster {
                 .expect("a response")
                 .finalized_features_epoch
         };
+
         let mut newest = -1;
         for broker in &brokers {
             newest = newest.max(offset(broker).await);
         }
+
         for broker in &brokers {
             wait_until_async("every broker has the metadata", async || {
                 offset(broker).await >= newest
@@ -261,6 +268,7 @@ impl Cluster {
             else {
                 return false;
             };
+
             leaders = found
                 .partitions
                 .iter()
@@ -269,6 +277,7 @@ impl Cluster {
             leaders.is_some()
         })
         .await;
+
         self.await_same_metadata().await;
         leaders.expect("checked")
     }

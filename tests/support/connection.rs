@@ -112,6 +112,7 @@ impl Connection {
             configs: configs.collect(),
             ..Default::default()
         };
+
         let request = CreateTopicsRequest {
             topics: vec![topic],
             timeout_ms: 30_000,

@@ -34,6 +34,7 @@ pub fn http(
         .filter(|line| !is_replaced(line))
         .chain(headers.iter().copied())
         .collect();
+
     stream
         .write_all(
             format!(
@@ -43,6 +44,7 @@ pub fn http(
             .as_bytes(),
         )
         .ok()?;
+
     let mut response = String::new();
     stream.read_to_string(&mut response).ok()?;
     let (head, body) = response.split_once("\r\n\r\n")?;

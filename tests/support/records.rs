@@ -29,12 +29,14 @@ pub fn values(data: &PartitionData) -> Vec<(i64, String)> {
         .cloned()
         .unwrap_or_default();
     let mut all = Vec::new();
+
     for batch in Batches::new(&bytes) {
         let batch = match batch {
             Err(BatchError::Truncated { .. }) => break,
             batch => batch.expect("a whole batch"),
         };
         batch.verify_crc().expect("an intact batch");
+
         for record in batch.records() {
             let record = record.expect("a record");
             if record.offset >= 0 {
@@ -45,6 +47,7 @@ pub fn values(data: &PartitionData) -> Vec<(i64, String)> {
             }
         }
     }
+
     all
 }
 
@@ -69,6 +72,7 @@ pub async fn write_transaction(
     .expect("connected");
     producer.init_transactions().await.expect("initialized");
     producer.begin_transaction().expect("begun");
+
     let record = ProducerRecord {
         topic,
         partition: Some(0),
@@ -76,6 +80,7 @@ pub async fn write_transaction(
         value: Some(value.as_bytes()),
         ..Default::default()
     };
+
     producer
         .send(record)
         .await
@@ -83,6 +88,7 @@ pub async fn write_transaction(
         .wait()
         .await
         .expect("stored");
+
     match commits {
         Some(true) => producer.commit_transaction().await.expect("committed"),
         Some(false) => producer.abort_transaction().await.expect("aborted"),

@@ -96,22 +96,26 @@ impl CompactedTopic {
                 if let Some(wanted) = &mut topic.replication_factor {
                     *wanted = service_replicas(&admin, &name, *wanted).await?;
                 }
+
                 topic.num_partitions = Some(1);
                 topic
                     .configs
                     .insert("cleanup.policy".to_owned(), "compact".to_owned());
+
                 if topic.replication_factor == Some(1) {
                     topic
                         .configs
                         .entry("flush.messages".to_owned())
                         .or_insert_with(|| "1".to_owned());
                 }
+
                 match admin.create_topics(&[topic], false).await.remove(&name) {
                     Some(Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => {
                         return Err(error);
                     }
                     created => is_new = matches!(created, Some(Ok(_))),
                 }
+
                 // Brokers learn of a new topic a moment after the controller.
                 let mut attempts = cluster.attempts("finding the new topic");
                 loop {
@@ -122,6 +126,7 @@ impl CompactedTopic {
                     }
                 }
             }
+
             let found = found?;
             let partitions = found.partitions.len();
             let replication_factor = found.partition(0).map_or(0, |it| it.replicas.len());
@@ -193,6 +198,7 @@ impl CompactedTopic {
                 ..Default::default()
             };
             let data = self.fetch(Use::Fetch, wanted, wait).await?;
+
             if data.error_code != 0 && position.next.is_none() {
                 // The end stays unknown until the next read.
                 let first = self.first_offset().await?;
@@ -201,15 +207,18 @@ impl CompactedTopic {
                 position.end = i64::MAX;
                 return Ok(());
             }
+
             if data.error_code != 0 || data.diverging_epoch.end_offset >= 0 {
                 return Err(ReadError::Broken(format!(
                     "has lost records: it no longer continues at offset {}",
                     position.offset()
                 )));
             }
+
             position.next = Some(position.offset());
             position.start = data.log_start_offset;
             position.end = data.high_watermark;
+
             apply_batches(
                 &data
                     .records
@@ -262,6 +271,7 @@ impl CompactedTopic {
     ) -> Result<PartitionData, ReadError> {
         let name = &self.partition.topic;
         let (leader, current_leader_epoch) = self.cluster.leader(&self.partition).await?;
+
         if !self.id.is_zero()
             && self
                 .cluster
@@ -273,6 +283,7 @@ impl CompactedTopic {
                 "was deleted and created again".to_owned(),
             ));
         }
+
         let connection = self.cluster.connection(leader, use_).await?;
         let newest = if self.id.is_zero() {
             MAX_TOPIC_NAME_VERSION
@@ -292,6 +303,7 @@ impl CompactedTopic {
             last_fetched_epoch,
             ..wanted
         }];
+
         let topic = match version > MAX_TOPIC_NAME_VERSION {
             true => FetchTopic {
                 topic_id: self.id,
@@ -304,6 +316,7 @@ impl CompactedTopic {
                 ..Default::default()
             },
         };
+
         let max_wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
         let request = FetchRequest {
             max_wait_ms,
@@ -316,6 +329,7 @@ impl CompactedTopic {
             .map_err(ClientError::from)?;
         let response = pending.answer().await.map_err(ClientError::from)?;
         ApiError::check(response.error_code, None)?;
+
         // A broker that throttles a client leaves the partition out.
         let data = response
             .responses
@@ -323,6 +337,7 @@ impl CompactedTopic {
             .flat_map(|topic| topic.partitions)
             .next();
         let data = data.ok_or(ClientError::from(ErrorCode::ThrottlingQuotaExceeded))?;
+
         match ErrorCode::from_code(data.error_code) {
             ErrorCode::None | ErrorCode::OffsetOutOfRange => Ok(data),
             code => Err(ClientError::from(code).into()),
@@ -344,6 +359,7 @@ fn apply_batches(
         if header.next_offset() <= position.offset() {
             continue;
         }
+
         batch.verify_crc()?;
         let mut records = if header.is_control() {
             Vec::new()
@@ -353,10 +369,12 @@ fn apply_batches(
         records.retain(|record| record.offset >= position.offset());
         apply(header, &records);
         position.next = Some(header.next_offset());
+
         // A broker may have dropped the epochs of old batches, and would then report divergence.
         position.epoch = position
             .is_at_end()
             .then_some(header.partition_leader_epoch);
     }
+
     Ok(())
 }

@@ -19,6 +19,7 @@ pub(super) async fn resolve(
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, port)]);
     }
+
     match timeout(limit, tokio::net::lookup_host((host, port))).await {
         Err(_) => Err(ConnectError::Resolve(format!(
             "no answer within {} ms",

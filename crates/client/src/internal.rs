@@ -113,17 +113,20 @@ pub async fn matches_networks(admin: &Admin, acls: &[AclBinding]) -> Result<bool
 /// Returns a topic's replication factor, without the replicas that a reassignment is adding.
 pub async fn replication_factor(admin: &Admin, topic: &TopicDescription) -> usize {
     const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+
     // A reassignment ends once all replicas are in sync. Otherwise the smallest partition is the
     // best estimate for a user who may not list reassignments.
     let settled = topic
         .partitions
         .iter()
         .find(|it| it.isr.len() == it.replicas.len());
+
     let Some(partition) =
         settled.or_else(|| topic.partitions.iter().min_by_key(|it| it.replicas.len()))
     else {
         return 0;
     };
+
     let wanted = [TopicPartition::new(
         topic.name.as_str(),
         partition.partition,
@@ -141,6 +144,7 @@ pub async fn replication_factor(admin: &Admin, topic: &TopicDescription) -> usiz
             .len()
             .saturating_sub(moving.adding_replicas.len());
     }
+
     partition.replicas.len()
 }
 

@@ -136,6 +136,7 @@ impl Metadata {
             names: HashMap::new(),
             incarnation: self.incarnation,
         };
+
         for broker in &response.brokers {
             let rack = broker.rack.clone();
             next.brokers.insert(
@@ -148,6 +149,7 @@ impl Metadata {
                 },
             );
         }
+
         let fetched = Instant::now();
         for topic in &response.topics {
             let Some(name) = topic.name.clone() else {
@@ -165,6 +167,7 @@ impl Metadata {
                 }
                 continue;
             }
+
             let old = self
                 .topics
                 .get(&name)
@@ -174,6 +177,7 @@ impl Metadata {
                 Arc::new(topic_metadata(name, topic, version, old, fetched)),
             );
         }
+
         next.names = next
             .topics
             .values()
@@ -313,6 +317,7 @@ fn topic_metadata(
     let mut partitions: Vec<PartitionMetadata> =
         topic.partitions.iter().map(partition_metadata).collect();
     partitions.shared_sort_by_key(|partition| partition.partition);
+
     for partition in &mut partitions {
         if version < RELIABLE_EPOCHS_VERSION {
             partition.leader_epoch = None;
@@ -324,6 +329,7 @@ fn topic_metadata(
             *partition = old.clone();
         }
     }
+
     // Without an id, the topic may have been recreated with fewer partitions.
     if let Some(old) = old.filter(|old| !old.id.is_zero()) {
         let last = partitions.last().map_or(-1, |last| last.partition);
@@ -334,6 +340,7 @@ fn topic_metadata(
                 .cloned(),
         );
     }
+
     TopicMetadata {
         name,
         id: topic.topic_id,
@@ -402,6 +409,7 @@ mod tests {
             partition_index: 1,
             ..Default::default()
         });
+
         let metadata = Metadata::default().updated(&grown, 12, false);
         let mut answer = response(5, 1);
         assert_eq!(
@@ -410,6 +418,7 @@ mod tests {
                 .len(),
             2
         );
+
         answer.topics[0].topic_id = Uuid::from_u128(8);
         assert_eq!(
             metadata.updated(&answer, 12, false).topics["t"]

@@ -117,6 +117,7 @@ impl NodeConnections {
                 failures: vec![failure],
             })
         })?;
+
         match connect_any(std::slice::from_ref(&server), &self.options, &credentials).await {
             Ok((connection, _)) => {
                 self.unreachable.succeeded((&server.0, server.1));

@@ -101,6 +101,7 @@ impl Slots {
             let Some((connection, earlier)) = slot else {
                 continue;
             };
+
             contact.timed_out_at = contact
                 .timed_out_at
                 .max(earlier)
@@ -111,6 +112,7 @@ impl Slots {
                     .map(|connection| (use_, connection)),
             );
         }
+
         contact
     }
 }
@@ -235,19 +237,23 @@ impl Pool {
         check: impl FnOnce(Connection, Duration) -> F,
     ) -> Result<Connection, ConnectFailures> {
         let of_slot = self.attempts(broker, use_);
+
         // Hold the lock while connecting, so that concurrent callers share one attempt.
         let mut attempts = of_slot.lock().await;
         if let Some(connection) = self.open(broker, use_, host, port.into()) {
             return Ok(connection);
         }
+
         if let Some(at) = attempts.not_before {
             sleep_until(at).await;
         }
+
         let server = (host.to_owned(), port);
         let options = ConnectionOptions {
             setup_timeout: self.setup_timeouts.base(attempts.timeouts),
             ..self.options.clone()
         };
+
         let outcome = match connect_any(std::slice::from_ref(&server), &options, &self.credentials)
             .await
         {
@@ -263,6 +269,7 @@ impl Pool {
             },
             Err(failures) => Err(failures),
         };
+
         match outcome {
             Ok(connection) => {
                 *attempts = ConnectAttempts::default();
@@ -278,6 +285,7 @@ impl Pool {
                     .iter()
                     .any(|failure| matches!(failure.error, ConnectError::TimedOut(_)));
                 attempts.timeouts = if timed_out { attempts.timeouts + 1 } else { 0 };
+
                 if timed_out {
                     self.slots
                         .lock()
@@ -285,11 +293,13 @@ impl Pool {
                         .or_default()
                         .timed_out_at = Some(Instant::now());
                 }
+
                 // If the pool was closed meanwhile, the broker may belong to a replaced cluster.
                 if Arc::ptr_eq(&of_slot, &self.attempts(broker, use_)) {
                     self.outages
                         .broker_lost(&format_address(&server), &failures.failures);
                 }
+
                 Err(failures)
             }
         }
@@ -432,6 +442,7 @@ pub(super) fn connect_any_except<'a>(
         let start = Instant::now();
         let limit = options.setup_timeout;
         let mut failures = Vec::new();
+
         let mut lookups = JoinSet::new();
         for (index, (host, port)) in servers
             .iter()
@@ -440,6 +451,7 @@ pub(super) fn connect_any_except<'a>(
         {
             lookups.spawn(async move { (index, resolve(&host, port, limit).await) });
         }
+
         // The addresses still to try, ordered by server and then by address.
         let mut waiting = BTreeSet::new();
         let mut attempts = JoinSet::new();
@@ -528,6 +540,7 @@ pub(super) async fn await_address(
             }
         });
     }
+
     first_success(lookups)
         .await
         .map_err(|failures| ConnectFailures { failures })

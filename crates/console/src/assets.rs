@@ -25,6 +25,7 @@ pub(crate) fn file(path: &str) -> Option<(&'static str, Bytes)> {
     let (_, media_type) = MEDIA_TYPES
         .iter()
         .find(|(ending, _)| name.ends_with(ending))?;
+
     // This variable serves the files from disk, so that they can be edited without recompiling.
     #[cfg(debug_assertions)]
     if let Some(folder) = std::env::var_os("OTTLA_CONSOLE_ASSETS") {
@@ -35,6 +36,7 @@ pub(crate) fn file(path: &str) -> Option<(&'static str, Bytes)> {
             .then(|| std::fs::read(std::path::Path::new(&folder).join(name)).ok())?
             .map(|bytes| (*media_type, bytes.into()));
     }
+
     FILES
         .iter()
         .find(|(known, _)| *known == name)

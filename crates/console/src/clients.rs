@@ -58,6 +58,7 @@ pub(crate) fn registry_client(
         (URL.to_owned(), service.url.clone()),
         ("max.retries".to_owned(), "1".to_owned()),
     ]);
+
     if let Some(Credentials { user, password }) = login {
         properties.insert(
             "basic.auth.credentials.source".to_owned(),
@@ -68,6 +69,7 @@ pub(crate) fn registry_client(
             format!("{user}:{}", password.expose()),
         );
     }
+
     Ok(Registry::new(RegistryConfig::new(&properties)?, None))
 }
 
@@ -181,6 +183,7 @@ impl Clients {
                     }
                     Err(error) => error,
                 };
+
             match error.authentication() {
                 Some(AuthenticationError::Login(_)) => {
                     refusal = Some(
@@ -195,6 +198,7 @@ impl Clients {
                 _ => return Err(error.into()),
             }
         }
+
         Err(refusal.unwrap_or_else(|| {
             Cause::Login.because("the brokers do not support password authentication")
         }))
@@ -224,6 +228,7 @@ impl Clients {
             let _ = tokio::time::timeout(LOGIN_CHECK_TIMEOUT, check).await;
             *checked = Instant::now();
         }
+
         if self.is_revoked() {
             Err(Cause::Login.because("the brokers no longer accept your password"))
         } else {

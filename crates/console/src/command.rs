@@ -108,6 +108,7 @@ pub fn command() -> Command {
              kafka:9092 --schema-registry http://kafka:8081 --connect http://kafka:8083\n  ottla \
              ui --profile prod --listen 0.0.0.0:8443 --login --tls-config tls.properties",
         );
+
     let help = "Use a saved connection. Repeat it for several clusters; the console opens on the \
                 last, and each connection option then takes NAME=VALUE [default: KAFKA_PROFILE, or \
                 the current profile]";
@@ -129,6 +130,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
 fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     let mut words = args::args_to_utf8(words)?;
     session.redact_secrets_in(&words);
+
     // Changes are confirmed in the browser, not on this terminal.
     words.insert(0, "--yes".to_owned());
     let options = Options::parse(command(), &words, false)?;
@@ -140,16 +142,20 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     if options.has("version") {
         return version(session);
     }
+
     if let Some(word) = options.stray().first() {
         return Err(Usage(format!("unexpected argument '{word}'")).into());
     }
+
     for notice in options.notices() {
         session.warn(notice);
     }
+
     session.warn_of_secrets(&options);
     session.set_wait_limit(options.wait_limit()?);
     ottla_security::allow_commands();
     loggers::start(LogFormat::Text, std::io::stderr).map_err(anyhow::Error::msg)?;
+
     let mut others = Vec::new();
     for words in args_per_cluster(session, &options, words)? {
         let own = Options::parse(command(), &words, false)?;
@@ -163,6 +169,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
             .map_err(|error| Usage(error.to_string()))?;
         others.push(settings);
     }
+
     let settings = others.pop().context("no cluster is configured")?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -171,6 +178,7 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
         .context("cannot start the runtime")?;
     let result = runtime.block_on(serve(settings, others, options.has("until-stdin-ends")));
     runtime.shutdown_background();
+
     result
         .map(|()| Exit::SUCCESS)
         .map_err(|error| match error.downcast_ref() {
@@ -204,6 +212,7 @@ fn args_per_cluster(
     words: Vec<String>,
 ) -> Result<Vec<Vec<String>>, Usage> {
     const VARIABLE: &str = "KAFKA_SCHEMA_REGISTRY_URL";
+
     let named = options.values("profile");
     let profiles: Vec<&str> = (0..named.len())
         .filter(|at| !named[at + 1..].contains(&named[*at]))
@@ -212,6 +221,7 @@ fn args_per_cluster(
     if profiles.len() < 2 {
         return Ok(vec![words]);
     }
+
     // One registry URL cannot serve several clusters, because schema ids differ between them.
     if session
         .variable(VARIABLE)
@@ -222,6 +232,7 @@ fn args_per_cluster(
              PROFILE=URL"
         )));
     }
+
     let of_one = [
         &[
             "bootstrap-server",
@@ -234,6 +245,7 @@ fn args_per_cluster(
         &SQL_FLAGS,
     ]
     .concat();
+
     let mut lines: Vec<Vec<String>> = profiles
         .iter()
         .map(|name| vec![format!("--profile={name}")])
@@ -257,6 +269,7 @@ fn args_per_cluster(
             _ => lines.iter_mut().for_each(|line| line.push(word.clone())),
         }
     }
+
     Ok(lines)
 }
 
@@ -274,8 +287,10 @@ fn read_settings(
             "schema-registry-user",
         ],
     )?;
+
     options.conflict("listen", &["port"])?;
     options.conflict("read-only", &["allow-connectors"])?;
+
     let listen = match options.value("listen")? {
         Some(address)
             if address.contains("://")
@@ -291,6 +306,7 @@ fn read_settings(
             options.parsed::<u16>("port")?.unwrap_or(DEFAULT_PORT)
         ),
     };
+
     let tls = options
         .value("tls-config")?
         .map(|path| connect::properties_file(session, path))
@@ -298,6 +314,7 @@ fn read_settings(
     if tls.as_ref().is_some_and(Properties::is_empty) {
         return Err(Usage::new("the --tls-config file has no properties").into());
     }
+
     let Profile {
         name,
         properties: client,
@@ -308,6 +325,7 @@ fn read_settings(
         .profiles
         .remove(&name)
         .unwrap_or_default();
+
     let registry = match schema_registry::find(session, options, &Properties::new())? {
         None => None,
         Some(own) => {
@@ -318,15 +336,18 @@ fn read_settings(
             if trust.is_empty() && options.has("login") {
                 trust = settings::truststore_properties(&client, "schema.registry.");
             }
+
             let url = own.urls();
             if let Some(service) = ProfileService::from_properties(&client, "schema-registry")
                 .filter(|it| trust.is_empty() && it.is_at(&url))
             {
                 trust = settings::truststore_properties(&service.tls()?, "");
             }
+
             Some((own, Service::new(&url, trust, None)?))
         }
     };
+
     Ok(Settings {
         endpoint: settings::endpoint(&listen, tls.unwrap_or_default())?,
         login: match (options.has("login"), options.has("no-login")) {
@@ -375,6 +396,7 @@ fn read_service_options(
     for flag in [user, password, authority] {
         options.require_used_with(flag, &[url])?;
     }
+
     let Some(address) = options.value(url)? else {
         let Some(service) = profile::service(session, options, url)? else {
             return Ok(None);
@@ -395,6 +417,7 @@ fn read_service_options(
         )
         .map(Some);
     };
+
     let login = match (options.value(user)?, options.value(password)?) {
         (None, None) => None,
         (Some(user), Some(path)) => Some(Credentials {
@@ -408,6 +431,7 @@ fn read_service_options(
             .into());
         }
     };
+
     let trust = options
         .value(authority)?
         .into_iter()
@@ -415,12 +439,14 @@ fn read_service_options(
     let trust: Properties = trust
         .map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned()))
         .collect();
+
     if !trust.is_empty() && !address.starts_with("https://") {
         return Err(Usage(format!(
             "--{authority} needs a URL that begins with https://"
         ))
         .into());
     }
+
     Ok(Some(
         Service::new(address, trust, login).with_context(|| format!("--{url}"))?,
     ))

@@ -83,11 +83,13 @@ fn parse(route: &Route, body: &[u8]) -> Result<Value> {
             route.body_bytes
         )));
     }
+
     let body: Value = serde_json::from_slice(body)
         .map_err(|error| Cause::Invalid.because(format!("the request is not JSON: {error}")))?;
     let fields = body
         .as_object()
         .ok_or_else(|| Cause::Invalid.because("the request is not an object"))?;
+
     match fields
         .keys()
         .find(|field| !route.fields().any(|known| known == *field))
@@ -142,14 +144,17 @@ impl Dispatcher {
         {
             caller.set_user(&login.user);
         }
+
         if let Handler::Entry = route.handler {
             return self.entry(sessions, route, &request, visitor).await;
         }
+
         let visitor = visitor.ok_or_else(|| not_logged_in(sessions))?;
         visitor.sampler.clients.check_login().await?;
         let call = ApiCall::new(parse(route, request.body())?, visitor.sampler);
         let taker = permit_owner(&call, &caller, request.headers());
         drop(request);
+
         if let Handler::Stream(stream) = route.handler {
             let permits = if call.body["from"] == "live" || route.name == "sql/query" {
                 &self.live_views
@@ -166,6 +171,7 @@ impl Dispatcher {
                     (HeaderName::from_static("x-accel-buffering"), "no"),
                 ],
             );
+
             let events = EventStream(continue_body(&mut response));
             self.work.start(Box::new(move || {
                 Box::pin(async move {
@@ -183,6 +189,7 @@ impl Dispatcher {
                         () = events.0.closed() => Ok(()),
                         Some(_) = logged_out => Err(Cause::Login.because("the session has ended")),
                     };
+
                     if let Err(mut problem) = ended {
                         // The brokers close a removed user's connections, and deny the next one.
                         if problem.cause == Cause::Denied {
@@ -193,14 +200,17 @@ impl Dispatcher {
                     }
                 })
             }));
+
             return Ok(response);
         }
+
         let permit = tokio::time::timeout(QUEUE_TIMEOUT, self.requests.wait_for(&taker)).await;
         let permit = permit
             .or_else(|_| self.requests.take(&taker))
             .map_err(|problem| problem.advise("try again"))?;
         let (mut answer, answered) = oneshot::channel();
         let is_change = matches!(route.handler, Handler::Change(_));
+
         let make = Box::new(move || -> LocalFuture<'static, ()> {
             Box::pin(async move {
                 let _permit = permit;
@@ -211,11 +221,13 @@ impl Dispatcher {
                 let _ = answer.send(result);
             })
         });
+
         if is_change {
             self.work.start_uncancellable(make)
         } else {
             self.work.start(make)
         }
+
         answered.await.unwrap_or_else(|_| {
             Err(Cause::Failed
                 .because("the console has cancelled the request")
@@ -263,11 +275,13 @@ impl Dispatcher {
                 String::new()
             }
         };
+
         let login = match settings.login {
             Login::Token => "token",
             Login::Password => "password",
             Login::None => "none",
         };
+
         json!({
             "login": login,
             "isLoggedIn": is_in,
@@ -337,6 +351,7 @@ async fn run(route: &Route, call: &ApiCall, caller: &Caller) -> Result<Response<
                     &file.is_cut.to_string(),
                 ),
             ];
+
             Ok(response(file.content, &headers))
         }
         Handler::Change(plan) => {
@@ -370,17 +385,20 @@ async fn preview_or_apply(
         pins::add(call, &plan.topics, &mut effect["pinned"]).await?;
         return Ok(effect);
     }
+
     pins::check_topics(call, &plan.topics).await?;
     if let Some(name) = plan.confirm.filter(|name| call.body["confirm"] != **name) {
         return Err(Cause::Invalid
             .because("this change needs a confirmation")
             .advise(format!("type '{name}'")));
     }
+
     let done = plan.apply.await;
     let principal = call.clients().login.as_ref().map_or_else(
         || "the console's principal".to_owned(),
         |it| format!("User:{}", it.user),
     );
+
     // Log only the plan's description, as commands and errors may contain records or secrets.
     let outcome = done.as_ref().map_or_else(
         |problem| format!("failed ({:?})", problem.cause),
@@ -398,6 +416,7 @@ async fn preview_or_apply(
         caller.address()
     );
     tracing::info!("{}", escape::line(&line));
+
     call.sampler.mark_changed().await;
     effect["sentences"] = json!([done?]);
     effect["warnings"] = json!([]);

@@ -53,6 +53,7 @@ pub(crate) fn paginate<'a, T>(
     {
         rows.retain(|row| matches!(key(row, "name"), Some(SortKey::Text(name)) if name.to_lowercase().contains(&search)));
     }
+
     let is_descending = call.flag("descending")?;
     if let Some(field) = call.maybe_text("sort")? {
         let keyed = rows
@@ -60,6 +61,7 @@ pub(crate) fn paginate<'a, T>(
             .map(|row| Some((key(row, field)?, *row)))
             .collect::<Option<Vec<_>>>();
         let mut keyed = keyed.ok_or_else(|| invalid_field("sort", "a column of the list"))?;
+
         keyed.shared_sort_by(|(one, _), (other, _)| {
             let order = one.partial_cmp(other).unwrap_or(Ordering::Equal);
             (*one == SortKey::Unknown)
@@ -74,6 +76,7 @@ pub(crate) fn paginate<'a, T>(
     } else if is_descending {
         rows.reverse();
     }
+
     let offset = call.count("offset", 0, usize::MAX)?;
     let limit = call.count("limit", DEFAULT_ROWS, MAX_ROWS)?;
     Ok(Page {

@@ -57,6 +57,7 @@ impl Permits {
             } else {
                 *most
             };
+
             if own >= most_own
                 || all
                     >= most
@@ -72,8 +73,10 @@ impl Permits {
             } else {
                 held.insert(taker.clone(), own + 1);
             }
+
             false
         });
+
         refusal.map_or_else(
             || Ok(Permit(Arc::clone(&self.held), taker.clone())),
             |refusal| Err(Cause::Limit.because(refusal)),

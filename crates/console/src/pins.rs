@@ -47,6 +47,7 @@ async fn fetch_topic_ids(
     if valid.is_empty() {
         return Ok(ids);
     }
+
     for (name, described) in call.admin().await?.describe_topics(&valid).await {
         match described.map_err(Problem::from) {
             Ok(topic) => ids[&name] = topic.topic_id.to_string().into(),
@@ -57,6 +58,7 @@ async fn fetch_topic_ids(
             Err(problem) => return Err(problem),
         }
     }
+
     Ok(ids)
 }
 
@@ -101,6 +103,7 @@ pub(crate) async fn check_topics(call: &ApiCall, topics: &BTreeSet<String>) -> R
             "the change would now touch topic '{other}', which its preview did not"
         )));
     }
+
     match fetch_topic_ids(call, shown.keys())
         .await?
         .iter()

@@ -146,6 +146,7 @@ impl From<ClientError> for Problem {
                 .because(format!("the brokers refuse the connection: {text}"))
                 .advise("check the login and the certificates");
         }
+
         match (&error, error.code()) {
             (ClientError::Request(RequestError::Guarded { reason, .. }), _) => {
                 Cause::ReadOnly.because(reason)

@@ -100,6 +100,7 @@ impl RestClient {
                     .advise("give it a password file with the users who may use it")),
             }
         };
+
         self.checks_logins.get_or_try_init(probe).await.copied()
     }
 
@@ -145,8 +146,10 @@ impl RestClient {
             if status.is_success() && (answer.is_ok() || response.body().is_empty()) {
                 return Ok(answer.unwrap_or_default());
             }
+
             let answer = answer.unwrap_or_default();
             retries += 1;
+
             if status != StatusCode::CONFLICT
                 || str_or_empty(&answer["message"]).contains("already exists")
                 || retries > REBALANCE_RETRIES
@@ -194,12 +197,14 @@ impl RestClient {
             .await
             .map_err(|error| self.unreachable(&error))?;
         let (status, body) = (response.status(), response.into_body());
+
         if status.is_success() {
             return Ok(LineStream {
                 body,
                 rest: Vec::new(),
             });
         }
+
         let text = timeout(
             LIMITS.connect_timeout,
             Limited::new(body, 1 << 20).collect(),
@@ -207,6 +212,7 @@ impl RestClient {
         .await
         .ok()
         .and_then(|body| body.ok());
+
         Err(self.refusal(
             status,
             &text
@@ -228,18 +234,21 @@ impl LineStream {
             let Ok(data) = frame.map_err(broken)?.into_data() else {
                 continue;
             };
+
             let before = self.rest.len();
             self.rest.extend_from_slice(&data);
             if let Some(end) = data.iter().rposition(|byte| *byte == b'\n') {
                 let rest = self.rest.split_off(before + end + 1);
                 return Ok(Some(std::mem::replace(&mut self.rest, rest)));
             }
+
             if self.rest.len() > LIMITS.response_bytes {
                 return Err(Cause::Limit
                     .because("a row is larger than 16 MB")
                     .advise("select fewer columns"));
             }
         }
+
         Ok(Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_empty()))
     }
 }

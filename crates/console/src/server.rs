@@ -41,6 +41,7 @@ pub(crate) async fn start(
     )
     .await?;
     settings.endpoint.port = socket.local_addr()?.port();
+
     let settings = Arc::new(settings);
     let work = ThreadSpawner::default();
     let token = token
@@ -57,6 +58,7 @@ pub(crate) async fn start(
         socket,
         tls: settings.endpoint.tls.clone(),
     };
+
     let options = options(&settings);
     let console = Arc::new(Console {
         dispatcher: Dispatcher::new(sessions, work.clone()),
@@ -74,6 +76,7 @@ pub(crate) async fn start(
         work.stop().await;
         let _ = serving.await;
     });
+
     Ok(RunningService::until_stopped(
         ReadyInfo {
             line,
@@ -136,6 +139,7 @@ fn create_sessions(
         other.endpoint.port = first.endpoint.port;
         Arc::new(other)
     });
+
     for settings in [Arc::clone(first)].into_iter().chain(others) {
         let sessions = check_client(&settings).and_then(|()| {
             Sessions::new(
@@ -145,6 +149,7 @@ fn create_sessions(
                 all.len(),
             )
         });
+
         let profile = if is_alone {
             String::new()
         } else {
@@ -152,6 +157,7 @@ fn create_sessions(
         };
         all.push(sessions.map_err(|problem| anyhow::anyhow!("{profile}{}", problem.message))?);
     }
+
     Ok(all)
 }
 
@@ -175,6 +181,7 @@ impl Console {
             .headers()
             .get(header::CONTENT_TYPE)
             .and_then(|it| it.to_str().ok()?.split(';').next());
+
         match routes::find(request.method(), path) {
             Ok(route) if media_type == Some("application/json") => {
                 return self.dispatcher.answer(route.handler, request).await;
@@ -184,6 +191,7 @@ impl Console {
             }
             Err(NoRoute::Path) => {}
         }
+
         let (media_type, content) = assets::file(path)
             .filter(|_| matches!(*request.method(), Method::GET | Method::HEAD))
             .ok_or_else(not_found)?;
@@ -216,6 +224,7 @@ fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
         header::CONTENT_SECURITY_POLICY,
         policy.unwrap_or(HeaderValue::from_static("default-src 'none'")),
     );
+
     for (name, value) in [
         ("cache-control", "no-store"),
         ("cross-origin-opener-policy", "same-origin"),
@@ -225,6 +234,7 @@ fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
     ] {
         headers.insert(name, HeaderValue::from_static(value));
     }
+
     response
 }
 

@@ -158,6 +158,7 @@ impl Sessions {
 
     pub(crate) async fn log_in(&self, request: &Value, caller: &Caller) -> Result<LoginTokens> {
         let text = |name: &str| request[name].as_str().unwrap_or_default();
+
         // Ignore `user` in token mode, or varying it would bypass the login throttle.
         let (user, secret) = if self.own.is_some() {
             ("", text("token"))
@@ -167,6 +168,7 @@ impl Sessions {
         if !user.is_empty() {
             caller.set_user(user);
         }
+
         let admitted = self
             .throttle
             .attempt(
@@ -175,6 +177,7 @@ impl Sessions {
                 self.admit(request),
             )
             .await;
+
         let sampler = admitted.inspect_err(|problem| caller.refused(&problem.message))?;
         let session = Session {
             cookie: random_secret()?,
@@ -183,6 +186,7 @@ impl Sessions {
             sampler,
             alive: watch::Sender::new(()),
         };
+
         let ticket = LoginTokens {
             set_cookie: self.cookie(session.cookie.expose()),
             key: session.key.expose().to_owned(),
@@ -191,9 +195,11 @@ impl Sessions {
                 session: Some(session.alive.subscribe()),
             },
         };
+
         let mut open = self.open.lock();
         open.retain(Session::holds);
         open.shared_sort_by_key(|session| session.used);
+
         let own: Vec<usize> = (0..open.len())
             .filter(|at| open[*at].user() == session.user())
             .collect();
@@ -211,6 +217,7 @@ impl Sessions {
             }
             _ => {}
         }
+
         open.push(session);
         Ok(ticket)
     }
@@ -226,11 +233,13 @@ impl Sessions {
                 .because("this link's token is not valid for this console")
                 .advise("open the link that ottla printed at its last start"));
         }
+
         let login = Credentials {
             user: request.name("user")?.to_owned(),
             password: Secret::new(request.name("password")?),
         };
         let clients = Clients::log_in(&self.settings, &login).await?;
+
         let is_same = |other: &Credentials| {
             other.user == login.user && other.password.matches(login.password.expose().as_bytes())
         };

@@ -131,6 +131,7 @@ impl Settings {
                 self.endpoint.url()
             );
         }
+
         let services = self
             .registry
             .iter()
@@ -138,6 +139,7 @@ impl Settings {
             .chain(&self.connect)
             .chain(&self.sql);
         let instances = services.flat_map(|service| split_urls(&service.url));
+
         for instance in instances.filter(|_| self.login == Login::Password) {
             let url: Uri = instance.parse()?;
             if url.scheme_str() != Some("https") && !is_loopback(url.host().unwrap_or_default()) {
@@ -147,6 +149,7 @@ impl Settings {
                 );
             }
         }
+
         Ok(())
     }
 }

@@ -61,6 +61,7 @@ pub fn command() -> Command {
     let file = Arg::new("file")
         .value_name("FILE")
         .help("Confluent schema-registry.properties file. Options take precedence");
+
     Command::new(NAME)
         .about("Run a Schema Registry for a Kafka cluster")
         .long_about(
@@ -158,12 +159,14 @@ fn run(matches: &ArgMatches) -> anyhow::Result<()> {
         std::io::stderr,
     )
     .map_err(anyhow::Error::msg)?;
+
     open_files::raise_limit();
     let config = Config::new(
         properties(matches)?,
         matches.contains_id("file") || matches.get_flag("from-environment"),
         None,
     )?;
+
     // One runtime thread is enough, because slow work is offloaded to other threads.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -203,9 +206,11 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
             .for_each(|warning| tracing::warn!("{}: {warning}", path.display()));
         all = file.properties;
     }
+
     if matches.get_flag("from-environment") {
         securing::overlay(&mut all, variables::properties(ENV_PREFIX))?;
     }
+
     securing::overlay(&mut all, securing::java_option_properties(|_| false)?)?;
     let on_port = matches
         .get_one::<u16>("port")
@@ -217,10 +222,12 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
             .or(on_port)
             .map(|urls| ("listeners".to_owned(), urls)),
     );
+
     let servers = matches
         .get_one::<String>("bootstrap-server")
         .map(|servers| ottla_client::internal::with_default_port(servers));
     all.extend(servers.map(|servers| (BOOTSTRAP_SERVERS.to_owned(), servers)));
+
     for text in matches.get_many::<String>("override").into_iter().flatten() {
         let (key, value) = text
             .split_once('=')
@@ -228,9 +235,11 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
             .context("--override takes KEY=VALUE")?;
         securing::overlay(&mut all, [(key.trim().to_owned(), value.to_owned())].into())?;
     }
+
     if !matches.get_flag("from-environment") {
         securing::check_unread_variables(ENV_PREFIX, &all, "add --from-environment")?;
     }
+
     Ok(all)
 }
 
@@ -242,6 +251,7 @@ async fn start_colocated(context: ServiceContext) -> anyhow::Result<RunningServi
         ),
         ("listeners".to_owned(), context.listener()),
     ]);
+
     if let Some(security) = context.security.clone() {
         all.extend(
             security
@@ -251,6 +261,7 @@ async fn start_colocated(context: ServiceContext) -> anyhow::Result<RunningServi
         );
         all.extend(security.tls);
     }
+
     for above in [
         context.variables(NAME, ENV_PREFIX)?,
         securing::java_option_properties(|_| false)?,
@@ -258,5 +269,6 @@ async fn start_colocated(context: ServiceContext) -> anyhow::Result<RunningServi
     ] {
         securing::overlay(&mut all, above)?;
     }
+
     server::start(Config::new(all, false, context.users()?)?).await
 }

@@ -194,6 +194,7 @@ impl Candidate {
             group_instance_id,
             ..Default::default()
         }];
+
         cluster
             .send_to(
                 coordinator,

@@ -87,6 +87,7 @@ impl Instance {
         if let Some(broken) = self.topic.broken() {
             return Err(WriteError::Failed(broken));
         }
+
         let deadline = Instant::now() + WRITE_LOCK_TIMEOUT;
         let mut leader = self.leader.clone();
         let elected = timeout_at(
@@ -94,6 +95,7 @@ impl Instance {
             leader.wait_for(|leader| *leader != Leader::Pending),
         )
         .await;
+
         let term = match elected
             .ok()
             .and_then(Result::ok)
@@ -107,6 +109,7 @@ impl Instance {
                 return Err(WriteError::UnknownLeader);
             }
         };
+
         let mut writer = timeout_at(deadline, self.writer.lock())
             .await
             .map_err(|_| WriteError::Timeout)?;
@@ -141,6 +144,7 @@ impl Instance {
         if let Some(topic) = self.topic_header() {
             request.headers_mut().insert(TOPIC_HEADER, topic);
         }
+
         let path = request
             .uri()
             .path_and_query()
@@ -149,10 +153,12 @@ impl Instance {
         let mut url = url.to_owned();
         let mut leader = self.leader.clone();
         let deadline = Instant::now() + WRITE_LOCK_TIMEOUT;
+
         loop {
             *request.uri_mut() = format!("{url}{path}")
                 .parse()
                 .map_err(|_| format!("the leader's URL {url:?} is not valid"))?;
+
             match self.client.send(request.clone()).await {
                 Ok(mut response) => {
                     HOP_BY_HOP_HEADERS
@@ -167,9 +173,11 @@ impl Instance {
                     return Err(format!("{url}: {error}"));
                 }
             }
+
             if let Ok(Err(_)) = timeout(FORWARD_BACKOFF, leader.changed()).await {
                 return Err("this instance has left the group".to_owned());
             }
+
             match &*leader.borrow_and_update() {
                 Leader::This { .. } => url.clone_from(&self.url),
                 Leader::Other { url: other } => url.clone_from(other),

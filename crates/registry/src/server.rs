@@ -38,11 +38,13 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
         .warnings
         .iter()
         .for_each(|warning| warn!("{warning}"));
+
     // Bind the ports first, so that a failed start creates no topic.
     let mut listeners = Vec::new();
     for endpoint in &mut config.listeners {
         let socket = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
         endpoint.port = socket.local_addr()?.port();
+
         if config.http.logins.is_none()
             && !endpoint.requires_certificates()
             && !socket.local_addr()?.ip().is_loopback()
@@ -53,11 +55,13 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
                 endpoint.url()
             );
         }
+
         listeners.push(Listener {
             socket,
             tls: endpoint.tls.clone(),
         });
     }
+
     let urls: Vec<String> = config.listeners.iter().map(Endpoint::url).collect();
     let topics = BTreeMap::from([(config.topic.name.clone(), "kafkastore.topic".to_owned())]);
     report_bound(&urls[0], topics.clone());
@@ -72,6 +76,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
         is_eligible: config.is_eligible,
         is_leader: false,
     };
+
     let schemas = topic.store.read().counts().schemas;
     let plural = if schemas == 1 { "" } else { "s" };
     let line = format!(
@@ -96,6 +101,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
         url: identity.url(),
         cluster_id: cluster.metadata().cluster_id.clone().unwrap_or_default(),
     });
+
     let candidate = Candidate::new(identity, config.group, config.is_sticky, elected);
     let api = Arc::new(Registry {
         router: rest::Router::new(instance.clone()),
@@ -111,6 +117,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
     ));
     let (leave, left) = oneshot::channel::<()>();
     let electing = tokio::spawn(candidate.run(cluster.clone(), Box::pin(async { _ = left.await })));
+
     // If this task fails, the instance leaves the group so that another can become leader.
     let following = tokio::spawn(async move {
         let _leave = leave;
@@ -119,6 +126,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
             () = instance.renew() => {}
         }
     });
+
     let stop = Box::pin(async move {
         drop(stop_serving);
         let _ = serving.await;
@@ -220,6 +228,7 @@ impl MonitoredServer for Registry {
             "The schema ids in all contexts.",
             counts.schemas as f64,
         );
+
         out.value(
             "schema_registry_subjects",
             "The subjects, with soft-deleted ones.",
@@ -235,17 +244,20 @@ impl MonitoredServer for Registry {
             "1 if the last fetch from the topic has succeeded.",
             f64::from(is_readable),
         );
+
         out.value(
             "schema_registry_topic_offset",
             "The offset up to which this instance has read the topic.",
             offset as f64,
         );
+
         let skipped = topic.skipped.load(Ordering::Relaxed) as f64;
         out.count(
             "schema_registry_skipped_records",
             "The records of the topic that could not be applied.",
             skipped,
         );
+
         let responses = ["2xx", "3xx", "4xx", "5xx"]
             .into_iter()
             .zip(&self.responses);

@@ -91,6 +91,7 @@ impl Topic {
                     error.to_string().trim_end_matches('.')
                 )
             })?;
+
         if log.is_new {
             info!(
                 "created the topic {name} with the replication factor {}; ids begin at 1",
@@ -99,6 +100,7 @@ impl Topic {
         } else if config.validates_topic {
             check_topic_config(&log).await?;
         }
+
         if let Some(wanted) = config
             .topic
             .replication_factor
@@ -112,6 +114,7 @@ impl Topic {
                 _ => warn!("{text}; kafka-reassign-partitions adds replicas"),
             }
         }
+
         let store = RwLock::new(Store::new(config.settings.clone()));
         let caught_up = Mutex::new((Instant::now(), false));
         let topic = Topic {
@@ -122,6 +125,7 @@ impl Topic {
             skipped: AtomicU64::new(0),
             caught_up,
         };
+
         let mut position = ReadPosition::default();
         let mut attempts = topic.cluster.attempts("reading");
         while !position.is_at_end() {
@@ -134,9 +138,11 @@ impl Topic {
                 Err(broken) => bail!("the topic {name} {broken}"),
             }
         }
+
         if position.start() > 0 {
             topic.warn_of_deletion(position.start());
         }
+
         Ok((topic, position))
     }
 
@@ -232,6 +238,7 @@ impl Topic {
                 warn!("{}: {skip}", self.name());
             }
         }
+
         drop(store);
         self.progress.send_modify(|progress| {
             progress.offset = header.next_offset();
@@ -249,6 +256,7 @@ impl Topic {
                 if progress.batches.len() == REMEMBERED_BATCHES {
                     progress.batches.pop_front();
                 }
+
                 progress
                     .batches
                     .push_back((header.base_offset, digest(contents)));
@@ -307,6 +315,7 @@ async fn check_topic_config(log: &CompactedTopic) -> anyhow::Result<()> {
             log.partitions
         );
     }
+
     let policy = log.cleanup_policy().await.with_context(|| {
         format!("cannot read the config of the topic {name} (it needs DescribeConfigs)")
     })?;
@@ -318,5 +327,6 @@ async fn check_topic_config(log: &CompactedTopic) -> anyhow::Result<()> {
             shell_word(name)
         );
     }
+
     Ok(())
 }

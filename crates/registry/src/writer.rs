@@ -123,6 +123,7 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
         value: None,
     }];
     let mut stamp = topic.progress.borrow().next_stamp;
+
     loop {
         let known = topic.progress.borrow().next_stamp;
         match append(topic, stamp, &noop, limit).await? {
@@ -136,6 +137,7 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
                 }
             }
         }
+
         let next = topic.progress.borrow().next_stamp;
         let exhausted =
             || WriteError::Failed("the topic's producer epochs are exhausted".to_owned());
@@ -164,6 +166,7 @@ async fn append(
         if let Some(broken) = topic.broken() {
             return Err(WriteError::Failed(broken));
         }
+
         let error = match produce(topic, batch.clone(), limit).await {
             Ok(offset) => break offset,
             Err(error) => error,
@@ -190,13 +193,16 @@ async fn append(
                 )));
             }
         }
+
         sleep(topic.cluster.backoff().pause(failures)).await;
         failures += 1;
     };
     topic.wait_for_offset(offset + 1).await;
+
     if let Some(broken) = topic.broken() {
         return Err(WriteError::Failed(broken));
     }
+
     let own = (
         offset,
         digest(
@@ -205,6 +211,7 @@ async fn append(
                 .map(|record| (record.key.as_slice(), record.value.as_deref())),
         ),
     );
+
     Ok(if topic.progress.borrow().batches.contains(&own) {
         AppendOutcome::Written
     } else {
@@ -236,6 +243,7 @@ async fn produce(topic: &Topic, batch: Bytes, limit: Duration) -> Result<i64, Cl
         records: Some(batch.into()),
         ..Default::default()
     }];
+
     let data = match version > LAST_PRODUCE_WITH_NAMES {
         true => TopicProduceData {
             topic_id: topic.log.id,
@@ -248,6 +256,7 @@ async fn produce(topic: &Topic, batch: Bytes, limit: Duration) -> Result<i64, Cl
             ..Default::default()
         },
     };
+
     let timeout_ms = i32::try_from(limit.as_millis()).unwrap_or(i32::MAX);
     let response = connection
         .send_at(
@@ -260,6 +269,7 @@ async fn produce(topic: &Topic, batch: Bytes, limit: Duration) -> Result<i64, Cl
             version,
         )
         .await?;
+
     let partition = response
         .responses
         .into_iter()

@@ -23,6 +23,7 @@ fn command() -> Command {
             .value_parser(value_parser!(u64))
             .help(help)
     };
+
     let path = |name: &'static str, help: &'static str| {
         Arg::new(name)
             .long(name)
@@ -30,12 +31,14 @@ fn command() -> Command {
             .value_parser(value_parser!(PathBuf))
             .help(help)
     };
+
     let flag = |name: &'static str, help: &'static str| {
         Arg::new(name)
             .long(name)
             .action(ArgAction::SetTrue)
             .help(help)
     };
+
     Command::new("ottla-simulator")
         .about(env!("CARGO_PKG_DESCRIPTION"))
         .args([
@@ -124,6 +127,7 @@ pub fn run() -> Result<bool> {
         }
         _ => {}
     }
+
     let matches = command().get_matches_from(arguments);
     let number = |name: &str| matches.get_one::<u64>(name).copied();
     let simulator = std::env::current_exe()?;
@@ -142,6 +146,7 @@ pub fn run() -> Result<bool> {
     } else {
         TieredRuns::EveryThird
     };
+
     if matches.contains_id("ottla") && !supports_tiered_storage(&ottla)? {
         ensure!(
             !needs_tiers,
@@ -155,6 +160,7 @@ pub fn run() -> Result<bool> {
         )?;
         tiered = TieredRuns::Never;
     }
+
     let seeds = match matches.get_many("seeds") {
         Some(seeds) => Seeds::Listed(seeds.copied().collect()),
         None => Seeds::Consecutive {
@@ -164,6 +170,7 @@ pub fn run() -> Result<bool> {
                 .unwrap_or_else(runs_for_all_fault_pairs),
         },
     };
+
     runs::run(&Options {
         programs: Programs {
             ottla,

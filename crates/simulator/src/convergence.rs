@@ -26,6 +26,7 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         world.run_until(4 * SECOND, |world| world.triggers.is_empty())?;
         world.triggers.clear();
     }
+
     world.run_until(LONG_OUTAGE_NS, |world| {
         world
             .machines
@@ -33,11 +34,14 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
             .flat_map(|it| &it.life)
             .all(|life| life.wakes_at_ns.is_none())
     })?;
+
     for index in 0..world.machines.len() {
         (0..world.machines[index].disks.len()).for_each(|place| world.repair_disk(index, place));
     }
+
     retire_duplicate_nodes(world);
     world.undo_damage(|_, _, damage| damage.part == FileKind::Metadata)?;
+
     for index in active_machines(world) {
         // A log directory that has failed comes back only with a restart, as in Kafka. One that
         // was hung or full must recover by itself.
@@ -50,14 +54,17 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         }
         start_with_readable_logs(world, index)?;
     }
+
     world.log_event("cure", "all faults have ended");
     world.checker.reset_client_progress();
+
     let deadline_ns = world.kernel.now_ns + RECOVERY_TIMEOUT_NS;
     while let Some((invariant, detail)) = pending_violation(world)? {
         if world.kernel.now_ns > deadline_ns {
             world.checker.check_suspected_violations()?;
             return Err(Violation { invariant, detail }.into());
         }
+
         let is_idle = world.tools.values().all(|(end, _)| end.is_some());
         let image = world.checker.image();
         if let Some(topic) = TOPICS
@@ -70,6 +77,7 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         {
             world.create(topic)?;
         }
+
         if is_idle
             && active_machines(world)
                 .iter()
@@ -79,10 +87,12 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         }
         world.run_for(100 * MILLISECOND)?;
     }
+
     // Before the clients begin, the logs must stay empty for `set_log_start`.
     if !world.clients.is_empty() {
         service::probe_availability(world, &[], 0)?;
     }
+
     world.log_event("cure", "the cluster is calm");
     check_invariants(world)?;
     world.undo_damage(|_, _, _| true)?;
@@ -92,11 +102,13 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         .iter_mut()
         .filter_map(|machine| machine.life.as_mut())
         .for_each(|life| life.converged_image = Some(image.clone()));
+
     // Delete the large topic, whose many partitions would slow down the rest of the run.
     if image.topics.topic(WIDE_TOPIC).is_some() {
         let tool = world.delete(WIDE_TOPIC)?;
         world.wait_for_tool_error(tool)?;
     }
+
     Ok(())
 }
 
@@ -116,6 +128,7 @@ fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, Stri
     world.undo_damage(|world, index, damage| {
         damage.part.is_segment() && all_run && !world.can_repair(index, damage, |_| true)
     })?;
+
     for index in active_machines(world) {
         if world.machines[index]
             .life
@@ -126,6 +139,7 @@ fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, Stri
             start_with_readable_logs(world, index)?;
         }
     }
+
     let mut damage = world.machines.iter().flat_map(|machine| &machine.damage);
     let left = damage
         .find(|damage| damage.part.is_segment() && damage.is_still_on_disk())
@@ -174,6 +188,7 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
             ));
         }
     }
+
     if world
         .checker
         .voters()
@@ -181,6 +196,7 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
     {
         return Some("a voter is missing".to_owned());
     }
+
     for topic in image.topics.iter() {
         for (index, partition) in &topic.partitions {
             if !partition.has_leader()
@@ -191,12 +207,14 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
             }
         }
     }
+
     if let Some(throttle) = find_throttle(&image) {
         return Some(format!("the balancer keeps {throttle}"));
     }
     if let Some((_, (_, output))) = world.tools.iter().find(|(_, (end, _))| end.is_none()) {
         return Some(format!("a tool has not ended: {output}"));
     }
+
     let is_written = world
         .clients
         .iter()
@@ -212,6 +230,7 @@ pub(crate) fn why_not_converged(world: &World<'_>) -> Option<String> {
             return Some(format!("{} acknowledges nothing", topic.name));
         }
     }
+
     let is_shared = world
         .clients
         .iter()

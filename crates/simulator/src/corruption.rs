@@ -56,6 +56,7 @@ impl World<'_> {
         let Some(key) = image.topics.topic(topic).map(|topic| (topic.id, partition)) else {
             return Ok(false);
         };
+
         let mut replicas = machine
             .log_dirs()
             .into_iter()
@@ -68,11 +69,13 @@ impl World<'_> {
         let Some(directory) = directory else {
             return Ok(false);
         };
+
         let with = |extension| {
             list_dir(&directory)
                 .into_iter()
                 .filter(move |path| has_extension(path, &[extension]))
         };
+
         let mut files: Vec<PathBuf> = match part {
             // Corrupt one replica only: with two, repairability depends on the node's logic.
             _ if part.is_segment() && self.damaged_segment(key).is_some() => Vec::new(),
@@ -100,10 +103,12 @@ impl World<'_> {
                 .chain(with("checkpoint").next_back())
                 .collect(),
         };
+
         files.retain(|path| {
             path.metadata().is_ok_and(|it| it.len() > 0)
                 && machine.damage.iter().all(|damage| damage.path != *path)
         });
+
         let log: Vec<u8> = with("log")
             .flat_map(|path| std::fs::read(path).unwrap_or_default())
             .collect();
@@ -114,6 +119,7 @@ impl World<'_> {
             } else {
                 self.choose_damage(part, key, path, &log)?
             };
+
             if let Some(damage) = damage {
                 let offsets = damage.offsets.as_ref().map(|(_, offsets)| offsets);
                 self.log_event(
@@ -123,6 +129,7 @@ impl World<'_> {
                         damage.path.display()
                     ),
                 );
+
                 self.disk_with(&damage.path)?
                     .overwrite(&damage.path, &damage.damaged)?;
                 self.checker.record_coverage(if is_unreadable {
@@ -131,12 +138,14 @@ impl World<'_> {
                     "damaged files"
                 });
                 self.was_damaged = true;
+
                 let machine = &mut self.machines[index];
                 machine.damage.push(Rc::new(damage));
                 machine
                     .life
                     .iter_mut()
                     .for_each(|life| life.damage.extend(machine.damage.last().cloned()));
+
                 if part == FileKind::Metadata {
                     self.checker.stopped_cleanly.remove(&machine.id());
                 } else if part.is_segment() {
@@ -146,6 +155,7 @@ impl World<'_> {
                 return Ok(true);
             }
         }
+
         Ok(false)
     }
 
@@ -170,6 +180,7 @@ impl World<'_> {
         } else if part == FileKind::Index {
             offsets = segment_offset_range(&path.with_extension("log")).map(|all| (key, all));
         }
+
         let is_committed = offsets
             .as_ref()
             .is_none_or(|(_, offsets)| self.checker.is_committed(key, *offsets.end()));
@@ -201,12 +212,14 @@ impl World<'_> {
             };
             offsets = Some(*first.1.start()..=*last.1.end());
         }
+
         if offsets
             .as_ref()
             .is_some_and(|offsets| !self.checker.is_committed(key, *offsets.end()))
         {
             return Ok(None);
         }
+
         let bad_block = Some(self.disk_with(&path)?.add_bad_block(&path, start as u64)?);
         Ok(Some(Damage {
             part,
@@ -250,6 +263,7 @@ impl World<'_> {
         else {
             return false;
         };
+
         let image = self.checker.image();
         let Some(partition) = image
             .topics
@@ -258,6 +272,7 @@ impl World<'_> {
         else {
             return false;
         };
+
         let machine = &self.machines[index];
         let is_served = machine
             .log_dirs()
@@ -286,6 +301,7 @@ impl World<'_> {
                 .cloned()
                 .partition(|it| is_chosen(self, index, it));
             self.machines[index].damage = left;
+
             for damage in chosen.iter().filter(|damage| damage.is_still_on_disk()) {
                 self.log_event("cure", &format!("{} is put back", damage.path.display()));
                 self.disk_with(&damage.path)?
@@ -296,11 +312,13 @@ impl World<'_> {
                     .iter_mut()
                     .for_each(|life| life.needs_restart |= needs_restart);
             }
+
             chosen
                 .iter()
                 .flat_map(|damage| &damage.bad_block)
                 .for_each(|block| block.clear());
         }
+
         Ok(())
     }
 }

@@ -78,6 +78,7 @@ impl Damage {
             .into_iter()
             .take(intact)
             .filter(|(bytes, _)| bytes.start >= block.position as usize + BLOCK_BYTES);
+
         // Recovery cannot always tell one batch from a record's value.
         last.as_ref() == Some(&self.path) && later.count() < 2
     }
@@ -140,6 +141,7 @@ pub(crate) fn corrupt(
             }
         }
     }
+
     damaged
 }
 
@@ -190,12 +192,14 @@ mod tests {
                 .expect("appended");
             batch.finish_vec().expect("a batch")
         };
+
         let sound: Vec<u8> = (0..10).flat_map(batch).collect();
         let spoiled = (0..500).map(|seed| corrupt(&sound, &sound, true, &mut Random::new(seed)));
         let made: Vec<_> = spoiled
             .filter_map(|content| Some((damaged_range(&sound, &content)?, content)))
             .collect();
         assert!(made.len() > 300, "{}", made.len());
+
         for ((end, offsets), mut content) in made {
             let valid = Batches::new(&content)
                 .map_while(Result::ok)
@@ -205,6 +209,7 @@ mod tests {
                 .take_while(|(offset, batch)| batch.header().base_offset == *offset)
                 .count();
             assert_eq!(in_order as i64, *offsets.start());
+
             let path = PathBuf::from("0.log");
             let damaged = content[..end].to_vec();
             let damage = Damage {

@@ -275,6 +275,7 @@ impl FaultRound {
         } else {
             self.victim
         };
+
         // Only the active controller can have an uncommitted metadata tail to truncate, and only a
         // controller can bootstrap another cluster.
         if matches!(
@@ -285,6 +286,7 @@ impl FaultRound {
         {
             index = active_controller(world).unwrap_or(index);
         }
+
         // Target the leader, since only it writes to the object store.
         if let Fault::Ambush(work @ (NodeActivity::Upload | NodeActivity::Expiry)) = fault {
             index = leader_of(
@@ -293,6 +295,7 @@ impl FaultRound {
             )
             .unwrap_or(index);
         }
+
         let host = world.machines[index].host;
         let node_id = world.machines[index].node_id;
         world.log_event(
@@ -302,9 +305,11 @@ impl FaultRound {
                 self.topic, self.partition
             ),
         );
+
         let mut everybody = active_machines(world);
         world.random.shuffle(&mut everybody);
         everybody.shared_sort_by_key(|&other| other == index);
+
         let client = world.random.below(world.clients.len() as u64) as usize;
         let topic = if may_delete_records(self.topic) {
             self.topic
@@ -384,9 +389,11 @@ impl FaultRound {
             Fault::Damage(part) => self.damage(world, index, part, false)?,
             Fault::BadBlock => {
                 use FileKind::{Checkpoint, CoordinatorSegment, Index, ProducerSnapshot, Segment};
+
                 if world.random.one_in(3) {
                     self.bring_down(world, Fault::Kill, index)?;
                 }
+
                 let part = pick(
                     &mut world.random,
                     &[
@@ -438,11 +445,13 @@ impl FaultRound {
                         TRANSACTIONS_TOPIC,
                     ],
                 );
+
                 let topic = if world.plan.tiering.is_some() && world.random.one_in(6) {
                     REMOTE_METADATA
                 } else {
                     topic
                 };
+
                 world.reassign(
                     topic,
                     if topic == self.topic {
@@ -519,6 +528,7 @@ impl FaultRound {
             }
             Fault::LongAbsence => self.keep_replica_away(world)?,
         }
+
         Ok(())
     }
 
@@ -617,6 +627,7 @@ impl FaultRound {
         world.assign(topic, partition, &pair)?;
         world.set(topic, "min.insync.replicas=1")?;
         world.run_for(2 * SECOND)?;
+
         let image = world.checker.image();
         let machines: Vec<usize> = pair
             .iter()
@@ -625,6 +636,7 @@ impl FaultRound {
         let [mut stale, mut fresh] = machines[..] else {
             return Ok(());
         };
+
         for _ in 0..=world.random.below(2) {
             self.lag_behind_remote_storage(world, stale)?;
             self.bring_down(world, Fault::Kill, fresh)?;
@@ -638,6 +650,7 @@ impl FaultRound {
             })?;
             (stale, fresh) = (fresh, stale);
         }
+
         world
             .set(topic, &format!("min.insync.replicas={MIN_INSYNC_REPLICAS}"))
             .map(drop)
@@ -683,6 +696,7 @@ impl FaultRound {
                 (topic, partition) = pick(&mut world.random, &all);
             }
         }
+
         let Some(state) = image
             .topics
             .topic(topic)
@@ -690,6 +704,7 @@ impl FaultRound {
         else {
             return Ok(());
         };
+
         let machine_of = |id: &i32| find_registered_machine(&world.machines, &image, *id);
         let leader = machine_of(&state.leader);
         let heir = state
@@ -704,19 +719,23 @@ impl FaultRound {
             .chain([index])
             .collect();
         candidates.extend(state.replicas.iter().filter_map(machine_of));
+
         for index in candidates {
             if world.machines[index].is_retired
                 || !world.damage(index, part, is_unreadable, topic, partition)?
             {
                 continue;
             }
+
             self.reverts
                 .extend((part == FileKind::Metadata).then_some(RevertAction::Restore(index)));
+
             // Read right away, or startup or the scrubber would nearly always find the corruption
             // first.
             if part.is_segment() && leader == Some(index) && !world.random.one_in(3) {
                 self.watch(world, 0)?;
             }
+
             return match (
                 leader.filter(|&leader| hands_over && leader != index),
                 world.random.below(6),
@@ -734,6 +753,7 @@ impl FaultRound {
                 }
             };
         }
+
         Ok(())
     }
 
@@ -750,10 +770,12 @@ impl FaultRound {
                     .leader,
             )
         };
+
         if leader(world).is_none() {
             world.crowd(world.machines[index].node_id)?;
             world.run_until(2 * SECOND, |world| leader(world).is_some())?;
         }
+
         self.watch(world, 0)?;
         match leader(world)
             .and_then(|id| find_registered_machine(&world.machines, &world.checker.image(), id))
@@ -784,6 +806,7 @@ impl FaultRound {
     fn trigger(&mut self, world: &mut World<'_>, index: usize, work: NodeActivity) -> Result<()> {
         let trigger = FaultTrigger::new(index, work, &mut world.random);
         world.triggers.push(trigger);
+
         match work {
             NodeActivity::Start | NodeActivity::Stop => {
                 let how = if work == NodeActivity::Stop {
@@ -805,6 +828,7 @@ impl FaultRound {
                     world.machines.iter().map(|machine| machine.host).collect(),
                     true,
                 );
+
                 // The leader chooses between truncating a divergent tail and a snapshot.
                 if work == NodeActivity::Truncation {
                     world.triggers.push(FaultTrigger::new(
@@ -813,6 +837,7 @@ impl FaultRound {
                         &mut world.random,
                     ));
                 }
+
                 if world.random.one_in(4) {
                     world.toggle_large_topic()?;
                 } else {
@@ -842,6 +867,7 @@ impl FaultRound {
             | NodeActivity::Deletion
             | NodeActivity::Upload => {}
         }
+
         Ok(())
     }
 
@@ -869,6 +895,7 @@ impl FaultRound {
                     .count()
                     == 1
         };
+
         let Some(index) = [index]
             .into_iter()
             .chain(active_machines(world))
@@ -876,10 +903,12 @@ impl FaultRound {
         else {
             return Ok(());
         };
+
         if replaces {
             self.pause(world, world.machines[index].process());
             world.run_for(4 * SECOND)?;
         }
+
         world
             .checker
             .note_data_loss(world.machines[index].id(), DataLoss::Noticed);
@@ -925,6 +954,7 @@ impl FaultRound {
         let disk = machine.disks[place];
         let id = machine.id();
         let is_whole = (1..machine.disks.len()).all(|place| machine.data_disks.contains(&place));
+
         // Raft cannot tolerate a voter losing its state, so only `replace_voter` may wipe one.
         let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
         let is_possible = match fault {
@@ -936,9 +966,11 @@ impl FaultRound {
         if !is_possible || !is_whole || !world.bad_disks(index).is_empty() {
             return Ok(());
         }
+
         let how = pick(&mut world.random, &[Fault::Stop, Fault::Stop, Fault::Kill]);
         world.triggers.retain(|trigger| trigger.machine != index);
         self.bring_down(world, how, index)?;
+
         match fault {
             Fault::MissingDisk => {
                 // Sometimes unmount all disks, which is harder for a node to detect than one
@@ -948,6 +980,7 @@ impl FaultRound {
                 } else {
                     place..place + 1
                 };
+
                 for place in places {
                     let disk = &mut world.kernel.disks[world.machines[index].disks[place]];
                     self.reverts
@@ -989,6 +1022,7 @@ impl FaultRound {
                 }
             }
         }
+
         if world.random.one_in(3) {
             Ok(())
         } else {
@@ -1018,6 +1052,7 @@ impl FaultRound {
         };
         let only_controllers = world.random.one_in(3);
         let mut chosen = world.kernel.network.connections();
+
         chosen.retain(|connection| match fault {
             Fault::LateAnswers
                 if world
@@ -1036,12 +1071,14 @@ impl FaultRound {
             }
             _ => [connection.from, connection.to].contains(&host) && world.random.one_in(3),
         });
+
         let until_ns = if fault == Fault::SilentConnections {
             u64::MAX
         } else {
             world.kernel.now_ns + world.random.below(12 * SECOND)
         };
         world.checker.store_was_disturbed |= chosen.iter().any(|connection| connection.to == STORE);
+
         for connection in &chosen {
             if fault != Fault::LateAnswers {
                 world.kernel.network.stall(connection.client, until_ns);
@@ -1050,6 +1087,7 @@ impl FaultRound {
                 world.kernel.network.stall(connection.server, until_ns);
             }
         }
+
         if fault == Fault::LateAnswers && world.random.one_in(2) {
             self.reverts.push(RevertAction::Reset(chosen));
         }
@@ -1059,6 +1097,7 @@ impl FaultRound {
         if self.reverts.is_empty() {
             return Ok(());
         }
+
         match self
             .reverts
             .swap_remove(world.random.below(self.reverts.len() as u64) as usize)
@@ -1099,6 +1138,7 @@ impl FaultRound {
                         world.machines[index].host
                     ),
                 );
+
                 world.machines[index].data_disks.push(place);
                 world.machines[index].data_disks.sort_unstable();
                 world
@@ -1127,6 +1167,7 @@ impl FaultRound {
                 .into_iter()
                 .for_each(|connection| world.kernel.network.reset(connection)),
         }
+
         Ok(())
     }
 
@@ -1138,6 +1179,7 @@ impl FaultRound {
         if voters.len() < 3 || !voters.contains(&world.machines[index].node_id) {
             return Ok(());
         }
+
         world.log_event(
             "fault",
             &format!("the voter {} gets new disks", world.machines[index].host),
@@ -1145,6 +1187,7 @@ impl FaultRound {
         world
             .checker
             .note_data_loss(world.machines[index].id(), DataLoss::Noticed);
+
         if world.random.one_in(2) {
             world.log_event("fault", "all nodes crash first");
             let everybody = active_machines(world);
@@ -1154,6 +1197,7 @@ impl FaultRound {
                 .filter(|&other| other != index)
                 .try_for_each(|other| world.start(other))?;
         }
+
         let is_mistaken = world.plan.dynamic_quorum.is_some() && world.random.one_in(2);
         for format in [FormatMode::Standalone, FormatMode::Joining]
             .into_iter()
@@ -1171,6 +1215,7 @@ impl FaultRound {
             world.start(index)?;
             world.run_for(6 * SECOND)?;
         }
+
         Ok(())
     }
 }
@@ -1184,6 +1229,7 @@ fn pause_storage(world: &mut World<'_>) -> Result<()> {
             (31 * SECOND, 15 * SECOND),
         ],
     );
+
     let duration_ns = least_ns + world.random.below(spread_ns);
     let health = |world: &World<'_>, (index, place): (usize, usize)| {
         world.kernel.disks[world.machines[index].disks[place]].health
@@ -1199,12 +1245,15 @@ fn pause_storage(world: &mut World<'_>) -> Result<()> {
     disks
         .iter()
         .for_each(|&(index, place)| world.fail_disk(index, place, Health::Hung));
+
     world.run_for(duration_ns)?;
+
     // A crash point may have failed a disk meanwhile.
     disks.retain(|&disk| health(world, disk) == Health::Hung);
     for (index, place) in disks {
         world.repair_disk(index, place);
     }
+
     world.log_event("cure", "the storage works again");
     world.checker.record_coverage(if duration_ns > 30 * SECOND {
         "long pauses of all disks"

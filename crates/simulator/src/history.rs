@@ -51,12 +51,14 @@ pub(crate) fn run_simulation(
         .collect();
     let answers_late = world.random.one_in(3);
     let absence_round = world.random.below(rounds);
+
     for number in 0..rounds {
         let mut round = FaultRound::new(world, old_disks.clone());
         if world.random.one_in(12) {
             round.replace_voter(world)?;
             recover_and_verify(world)?;
         }
+
         // A stride coprime to the number of fault pairs visits every pair, in a scattered order.
         let pair = ((seed % (1 << 32) * ROUNDS + number) * 2081) as usize % FAULTS.len().pow(2);
         let mut faults = vec![FAULTS[pair / FAULTS.len()], FAULTS[pair % FAULTS.len()]];
@@ -65,27 +67,33 @@ pub(crate) fn run_simulation(
         } else {
             (world.random.below(4), FAULTS)
         };
+
         for _ in 0..count {
             faults.insert(
                 world.random.below(faults.len() as u64 + 1) as usize,
                 pick(&mut world.random, more),
             );
         }
+
         if let Some(fault) = focus.filter(|&fault| fault != Fault::LongAbsence) {
             faults.insert(world.random.below(faults.len() as u64 + 1) as usize, fault);
         }
+
         // An absence comes first, because the others can commit nothing amid many faults.
         let is_absence_due = number == absence_round || focus == Some(Fault::LongAbsence);
         if world.plan.has_absences() && is_absence_due {
             faults.insert(0, Fault::LongAbsence);
         }
+
         for fault in faults {
             if answers_late {
                 round.inject(world, Fault::LateAnswers)?;
                 world.run_for(SECOND)?;
             }
+
             round.inject(world, fault)?;
             wait_random_time(world)?;
+
             match fault {
                 // Probe for longer, because threads pile up on a hung disk gradually until a
                 // timeout fires.
@@ -97,6 +105,7 @@ pub(crate) fn run_simulation(
                 _ if world.random.one_in(4) => round.watch(world, 0)?,
                 _ => {}
             }
+
             for &habit in &habits {
                 if world.random.one_in(2) {
                     round.inject(world, habit)?;
@@ -104,10 +113,12 @@ pub(crate) fn run_simulation(
                     world.run_for(pause_ns)?;
                 }
             }
+
             if world.random.one_in(4) {
                 round.revert_one(world)?;
             }
         }
+
         while !round.reverts.is_empty() {
             // Prefer long network partitions, because an isolated node serves stale data, and long
             // object store faults, which must outlast retention and grace periods.
@@ -122,15 +133,18 @@ pub(crate) fn run_simulation(
             {
                 world.run_for(LONG_OUTAGE_NS)?;
             }
+
             round.revert_one(world)?;
             wait_random_time(world)?;
         }
+
         recover_and_verify(world)?;
         if let Some(broker) = round.absent_broker {
             absence::make_leader(world, broker)?;
             recovery::check_stable_offsets(world)?;
             recover_and_verify(world)?;
         }
+
         if world.random.one_in(2) {
             old_disks = copy_disks(world)?;
         }
@@ -140,6 +154,7 @@ pub(crate) fn run_simulation(
     if world.random.one_in(3) {
         recovery::cut_all_power(world)?;
     }
+
     recovery::run(world)?;
     final_checks(world)
 }
@@ -161,8 +176,10 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
     for host in hosts {
         world.add_machine(host, host)?;
     }
+
     recover_and_verify(world)?;
     recovery::configure_share_groups(world)?;
+
     if world.plan.first_offset > 0 {
         for index in active_machines(world) {
             world.kill(index);
@@ -181,6 +198,7 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
             }
         }
     }
+
     let roles = world.plan.clients.clone();
     let starts_at_ns = Some(world.kernel.now_ns);
     world
@@ -191,8 +209,10 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
             process: None,
             starts_at_ns,
         }));
+
     recover_and_verify(world)?;
     world.run_for(3 * SECOND)?;
+
     for topic in world
         .plan
         .tiering
@@ -205,6 +225,7 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
         let failure = world.wait_for_tool_error(tool)?;
         ensure!(failure.is_none(), "{topic} cannot be tiered: {failure:?}");
     }
+
     Ok(())
 }
 
@@ -246,6 +267,7 @@ fn verify_bucket(world: &mut World<'_>) -> Result<()> {
 fn drain_input(world: &mut World<'_>) -> Result<()> {
     world.kill_client(0);
     world.run_for(SECOND)?;
+
     if world.plan.clients.contains(&Role::Copier(1)) {
         world.run_until(RECOVERY_TIMEOUT_NS, |world| {
             world.checker.not_copied().is_none()
@@ -258,6 +280,7 @@ fn drain_input(world: &mut World<'_>) -> Result<()> {
         );
         world.run_for(SECOND)?;
     }
+
     world.run_until(RECOVERY_TIMEOUT_NS, |world| {
         world.checker.find_undelivered_share_record().is_none()
     })?;
@@ -278,6 +301,7 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
         process: None,
         starts_at_ns: Some(world.kernel.now_ns),
     }];
+
     let has_read = world.run_until(RECOVERY_TIMEOUT_NS, |world| {
         world.clients[0].process.is_none() && world.clients[0].starts_at_ns.is_none()
     })?;
@@ -304,11 +328,13 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
             (0..machine.disks.len()).map(|place| format!("host{}/disk{place}/data", machine.host)),
         );
     }
+
     let tool = world.tool(
         world.root.clone(),
         &format!("check {}", directories.join(" ")),
     )?;
     let output = world.wait_for_tool_error(tool)?.unwrap_or_default();
+
     // Tolerate offset gaps: nothing on disk shows that a topic was compacted before replication.
     let is_old_gap = |line: &str| {
         line.contains("not compacted")
@@ -317,6 +343,7 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
                 .ever_compacted()
                 .any(|it| line.contains(&format!("/{it}-")))
     };
+
     // A node that was killed while it waited for a controller may list a replica on its former
     // disk.
     let is_old_entry = |line: &str| {
@@ -331,6 +358,7 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
         is_old_gap(line) || is_old_entry(line) || is_of_loss(line) || line.starts_with("note: ")
     };
     let lines: Vec<&str> = output.lines().collect();
+
     // Skip the last line, which is only a summary count.
     let are_harmless = lines.len() > 1 && lines[..lines.len() - 1].iter().all(is_harmless);
     require!(

@@ -131,6 +131,7 @@ impl Machine {
         let present = (1..)
             .zip(["/".to_owned()].into_iter().chain(mounted))
             .map(|(id, point)| format!("{id} 1 8:{id} / {point} rw - xfs disk rw\n"));
+
         for (name, table) in [
             (FSTAB, wanted.collect::<String>()),
             (MOUNTINFO, present.collect()),
@@ -141,6 +142,7 @@ impl Machine {
                 .try_for_each(std::fs::create_dir_all)?;
             std::fs::write(path, table)?;
         }
+
         Ok(())
     }
 

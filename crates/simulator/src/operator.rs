@@ -50,6 +50,7 @@ impl World<'_> {
         let disks = (0..first + data_disks.len())
             .map(|place| self.kernel.add_disk(directory.join(format!("disk{place}"))));
         let disks = disks.collect::<Result<_>>()?;
+
         self.machines.push(Machine {
             host,
             node_id,
@@ -58,6 +59,7 @@ impl World<'_> {
             data_disks,
             ..Default::default()
         });
+
         let index = self.machines.len() - 1;
         self.configure(index)?;
         self.format(index, FormatMode::Bootstrapping)?;
@@ -97,6 +99,7 @@ impl World<'_> {
                 .iter()
                 .map(|feature| format!(" --feature {feature}")),
         );
+
         if self.plan.dynamic_quorum.is_some() && self.plan.controllers.contains(&machine.node_id) {
             command += &match format {
                 FormatMode::Bootstrapping => {
@@ -106,10 +109,12 @@ impl World<'_> {
                 FormatMode::Standalone => " --standalone".to_owned(),
             };
         }
+
         let tool = self.tool(machine.directory.clone(), &command)?;
         if let Some(output) = self.wait_for_tool_error(tool)? {
             bail!("a machine cannot be formatted: {output}");
         }
+
         Ok(())
     }
 
@@ -140,6 +145,7 @@ impl World<'_> {
             config,
         } = topic;
         let mut config = config.map_or(String::new(), |config| format!(" --config {config}"));
+
         if let Some(tiering) = self
             .plan
             .tiering
@@ -150,6 +156,7 @@ impl World<'_> {
             let (limit, value) = tiering.local_retention;
             config += &format!(" --config remote.storage.enable=true --config {limit}={value}");
         }
+
         self.ask(
             "topics",
             &format!(
@@ -285,6 +292,7 @@ impl World<'_> {
         else {
             return Ok(());
         };
+
         let offset = match self
             .checker
             .offloaded()
@@ -294,12 +302,14 @@ impl World<'_> {
             Some(offsets) => Some(random_in(&mut self.random, offsets)),
             None => self.checker.offset_after(key, of_all),
         };
+
         if let Some(offset) = offset {
             self.checker.allow_deletion(key, offset);
             let file =
                 self.file(&[json!({ "topic": topic, "partition": partition, "offset": offset })])?;
             self.ask("delete-records", &format!("--offset-json-file {file}"))?;
         }
+
         Ok(())
     }
 
@@ -334,6 +344,7 @@ impl World<'_> {
         else {
             return Ok(());
         };
+
         let file =
             self.file(&[json!({ "topic": topic, "partition": partition, "replicas": replicas })])?;
         let action = if now.is_reassigning() {
@@ -390,6 +401,7 @@ impl World<'_> {
                 .log_dirs()
                 .into_iter()
                 .find(|log_dir| !log_dir.join(format!("{topic}-{partition}")).exists())?;
+
             let log_dirs: Vec<_> = now
                 .replicas
                 .iter()
@@ -405,6 +417,7 @@ impl World<'_> {
                 json!({ "topic": topic, "partition": partition, "replicas": now.replicas, "log_dirs": log_dirs }),
             )
         };
+
         let plans: Vec<Value> = partitions.iter().filter_map(plan).collect();
         if !plans.is_empty() {
             let file = self.file(&plans)?;
@@ -413,6 +426,7 @@ impl World<'_> {
                 &format!("--reassignment-json-file {file} --execute --additional"),
             )?;
         }
+
         Ok(())
     }
 

@@ -181,10 +181,12 @@ impl ClusterPlan {
             (&[9], &[1, 2, 3]),
             (&[7, 8, 9], &[1, 2, 3]),
         ];
+
         let (controllers, brokers) = pick(random, &layouts);
         let checkpoint_ms = pick(random, &[3000, 20_000, 60_000]);
         let mut clients = CLIENTS[..pick(random, &[1, 2, 4, 4])].to_vec();
         clients.extend(random.one_in(3).then_some(Role::Sharer));
+
         ClusterPlan {
             cluster_id: Uuid::random(random),
             dynamic_quorum: random
@@ -336,6 +338,7 @@ impl ClusterPlan {
                 CONTROLLER_PORT,
             ),
         ];
+
         let roles: Vec<_> = roles
             .into_iter()
             .filter(|(ids, ..)| ids.contains(&id))
@@ -344,6 +347,7 @@ impl ClusterPlan {
             .iter()
             .map(|(_, _, name, port)| format!("{name}://{}:{port}", address_of(host)))
             .collect();
+
         let mut lines = vec![
             format!("node.id={id}"),
             format!(
@@ -361,6 +365,7 @@ impl ClusterPlan {
             format!("offsets.topic.num.partitions={OFFSETS_PARTITIONS}"),
             format!("group.share.delivery.count.limit={DELIVERY_COUNT_LIMIT}"),
         ];
+
         if self.dynamic_quorum.is_some() {
             lines.push(format!(
                 "controller.quorum.bootstrap.servers={}",
@@ -373,6 +378,7 @@ impl ClusterPlan {
         } else {
             lines.push(format!("controller.quorum.voters={}", self.voters()));
         }
+
         lines.extend(
             self.has_hang_timeout
                 .then(|| "log.dir.hang.timeout.ms=5000".to_owned()),
@@ -389,6 +395,7 @@ impl ClusterPlan {
                 .iter()
                 .map(|(name, value)| format!("{name}={value}")),
         );
+
         if let Some(tiering) = &self.tiering {
             lines.extend(
                 tiering
@@ -401,6 +408,7 @@ impl ClusterPlan {
                 address_of(STORE)
             ));
         }
+
         lines.join("\n") + SETTINGS
     }
 }

@@ -95,12 +95,14 @@ fn run_seed(seed: u64, options: &Options) -> Result<(Outcome, String)> {
             std::env::temp_dir()
         }
     });
+
     let root = tempfile::Builder::new()
         .prefix("ottla-")
         .disable_cleanup(options.keep.is_some())
         .tempdir_in(parent.canonicalize()?)?;
     let is_tiered = options.tiered == TieredRuns::Always
         || (options.tiered == TieredRuns::EveryThird && seed % 3 == 1);
+
     // The seeds 2, 3, 6, 7 and so on, so that only half of them have a balancer that acts.
     let has_absences = seed % 4 >= 2 || options.focus == Some(Fault::LongAbsence);
     let mut world = World::new(
@@ -110,6 +112,7 @@ fn run_seed(seed: u64, options: &Options) -> Result<(Outcome, String)> {
         &options.programs,
         root.path(),
     );
+
     let failure = history::run_simulation(&mut world, seed, options.rounds, options.focus)
         .err()
         .map(|error| match error.downcast::<Violation>() {
@@ -119,6 +122,7 @@ fn run_seed(seed: u64, options: &Options) -> Result<(Outcome, String)> {
     if options.keep.is_some() {
         world.store.save(&root.path().join("bucket"))?;
     }
+
     let outcome = Outcome {
         failure,
         simulated_ns: world.kernel.now_ns,
@@ -142,12 +146,14 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let next = AtomicU64::new(0);
     let is_stopped = AtomicBool::new(false);
     let outcomes = Mutex::new(BTreeMap::new());
+
     let work = |processor: usize| -> Result<()> {
         // Pin to one CPU, which is fastest because the simulator and its programs never run in
         // parallel.
         let mut only = CpuSet::new();
         only.set(processor)?;
         sched_setaffinity(Pid::from_raw(0), &only)?;
+
         while let Some(seed) = options.seeds.get(next.fetch_add(1, Ordering::Relaxed))
             && !is_stopped.load(Ordering::Relaxed)
             && started.elapsed() < options.time_limit
@@ -163,6 +169,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
                     )
                 });
             }
+
             if let Some((invariant, detail)) = &outcome.failure {
                 let failure = format!(
                     "seed {seed}, at {} s: {invariant}: {detail}\n",
@@ -178,10 +185,13 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
                     is_stopped.store(true, Ordering::Relaxed);
                 }
             }
+
             outcomes.lock().insert(seed, outcome);
         }
+
         Ok(())
     };
+
     std::thread::scope(|scope| {
         let workers: Vec<_> = processors
             .iter()
@@ -191,6 +201,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
             .into_iter()
             .try_for_each(|worker| worker.join().ok().context("the simulator has panicked")?)
     })?;
+
     summarize(&outcomes.into_inner(), started.elapsed())
 }
 
@@ -207,6 +218,7 @@ fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<boo
         sum(|it| it.records as u64),
         sum(|it| it.permitted_losses as u64),
     )?;
+
     let mut reached: BTreeMap<&str, u64> = BTreeMap::new();
     outcomes
         .values()
@@ -215,17 +227,20 @@ fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<boo
     reached
         .iter()
         .try_for_each(|(place, count)| writeln!(out, "{place}: {count}"))?;
+
     let failed: Vec<u64> = outcomes
         .iter()
         .filter(|(_, outcome)| outcome.failure.is_some())
         .map(|(&seed, _)| seed)
         .collect();
+
     if let Some(seed) = failed.first() {
         writeln!(
             out,
             "to see a history, add: --seed {seed} --histories 1 --tell"
         )?;
     }
+
     writeln!(
         out,
         "histories: {} passed, {} failed",

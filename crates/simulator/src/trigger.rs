@@ -111,12 +111,14 @@ impl FaultTrigger {
             | NodeActivity::Snapshot
             | NodeActivity::Installation => (0, pick(random, &[10, 20])),
         };
+
         let delay_ns = if random.one_in(4) {
             random.below(5000 * MILLISECOND)
         } else {
             0
         };
         let operations = random.below(most_operations);
+
         let disk = TriggerAction::Disk(pick(
             random,
             &[
@@ -126,6 +128,7 @@ impl FaultTrigger {
                 Health::Full(0),
             ],
         ));
+
         let blow = pick(
             random,
             &[TriggerAction::Kill, TriggerAction::PowerCut, disk],
@@ -139,6 +142,7 @@ impl FaultTrigger {
         } else {
             blow
         };
+
         let once = FaultTrigger {
             machine,
             work,
@@ -150,6 +154,7 @@ impl FaultTrigger {
             delay_ns,
             strikes_at_ns: None,
         };
+
         match blow {
             TriggerAction::Kill | TriggerAction::PowerCut if random.one_in(2) => FaultTrigger {
                 operations: operations.saturating_sub(MAX_REARMS),

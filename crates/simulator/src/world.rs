@@ -103,16 +103,20 @@ impl<'a> World<'a> {
         kernel.network.max_latency_ns = [1, 1, 10][random.below(3) as usize] * MILLISECOND;
         kernel.max_sync_ns = [1, 5, 40][random.below(3) as usize] * MILLISECOND;
         kernel.has_nowait = !seed.is_multiple_of(5);
+
         let (machines, clients, triggers, tools, output, started_clients) = Default::default();
         let checker = InvariantChecker::new(plan.syncs_all);
         let root = root.to_owned();
+
         if is_tiered {
             plan.add_tiering(&mut random);
             kernel.network.serve(STORE, STORE_PORT);
         }
+
         if has_absences {
             plan.add_absences(&mut random);
         }
+
         let store = Store::new(Random::new(!seed));
         World {
             kernel,
@@ -166,6 +170,7 @@ impl<'a> World<'a> {
             ("HOME", "."),
             ("AWS_EC2_METADATA_DISABLED", "true"),
         ];
+
         let mut variables: Vec<_> = variables
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
@@ -176,6 +181,7 @@ impl<'a> World<'a> {
                 directory.join("state").display().to_string(),
             )
         }));
+
         self.kernel.spawn(
             host,
             &Program {
@@ -239,8 +245,10 @@ impl<'a> World<'a> {
                 self.machines[index].host
             ),
         );
+
         self.kernel
             .set_health(self.machines[index].disks[place], health);
+
         if let Some(life) = &mut self.machines[index].life {
             life.bad_disks.insert(place);
             life.hung_disks
@@ -250,6 +258,7 @@ impl<'a> World<'a> {
             life.filled_disks
                 .extend(matches!(health, Health::Full(_)).then_some(place));
         }
+
         for life in self
             .machines
             .iter_mut()
@@ -257,6 +266,7 @@ impl<'a> World<'a> {
         {
             life.saw_full_disk |= matches!(health, Health::Full(_));
         }
+
         self.checker
             .stopped_cleanly
             .remove(&self.machines[index].id());
@@ -281,6 +291,7 @@ impl<'a> World<'a> {
         if machine.life.is_some() || machine.is_retired {
             return Ok(());
         }
+
         machine.write_mount_tables(self.plan.has_fstab)?;
         let host = machine.host;
         let directory = machine.directory.clone();
@@ -295,6 +306,7 @@ impl<'a> World<'a> {
             arguments,
             self.plan.max_open_files,
         )?;
+
         let damage = self.machines[index]
             .damage
             .iter()
@@ -314,9 +326,11 @@ impl<'a> World<'a> {
             .copied()
             .filter(|place| matches!(health(place), Health::Full(_)))
             .collect();
+
         let has_failed = |place: &usize| {
             machine.missing_disks.contains(place) || self.plan.is_disk_failure(health(place))
         };
+
         // Recovery takes a directory offline at an unreadable end of a log, as in Kafka.
         let fails_recovery = |place: &usize| {
             let root = &self.kernel.disks[machine.disks[*place]].root;
@@ -326,6 +340,7 @@ impl<'a> World<'a> {
         let mut failed_disks: BTreeSet<_> = bad_disks.iter().copied().filter(has_failed).collect();
         failed_disks.extend((0..machine.disks.len()).filter(fails_recovery));
         bad_disks.extend(&failed_disks);
+
         self.machines[index].life = Some(Incarnation {
             process,
             bad_disks,
@@ -336,6 +351,7 @@ impl<'a> World<'a> {
             started_after_offset: self.checker.image().provenance.offset,
             ..Default::default()
         });
+
         self.machines[index]
             .node()
             .iter()
@@ -398,6 +414,7 @@ impl<'a> World<'a> {
             &format!("{role:?}"),
             format!("is started as {name} on {host} {id}").trim_end(),
         );
+
         let task = ClientTask {
             role,
             name,
@@ -406,6 +423,7 @@ impl<'a> World<'a> {
             topics,
             group_protocol,
         };
+
         let arguments = vec!["load".to_owned(), serde_json::to_string(&task)?];
         self.spawn(
             host,
@@ -502,14 +520,17 @@ impl<'a> World<'a> {
                 .flatten()
                 .fold(deadline_ns, u64::min);
             let event = self.kernel.run_until(due_ns)?;
+
             if self.plan.tiering.is_some() {
                 self.checker
                     .advance_time(((WALL_OFFSET_NS + self.kernel.now_ns) / MILLISECOND) as i64);
             }
+
             // Faults begin and end only between two runs, or in a due action.
             if event.is_none() {
                 self.note_unreachable_nodes();
             }
+
             match event {
                 Some(event) => self.handle(event)?,
                 None if due_ns == deadline_ns => return Ok(()),
@@ -573,12 +594,14 @@ impl<'a> World<'a> {
         {
             let trigger = self.triggers.remove(index);
             self.log_event("fault", &format!("{trigger:?}"));
+
             match trigger.work {
                 NodeActivity::Upload => self.checker.record_coverage("crash points in uploads"),
                 NodeActivity::Expiry => self.checker.record_coverage("crash points in expiries"),
                 NodeActivity::Rebuild => self.checker.record_coverage("crash points in rebuilds"),
                 _ => {}
             }
+
             match trigger.blow {
                 TriggerAction::Pause => {
                     if let Some(life) = &mut self.machines[trigger.machine].life {
@@ -599,6 +622,7 @@ impl<'a> World<'a> {
                     return Ok(());
                 }
             }
+
             let rearm = trigger.rearm();
             let most_ns = if rearm.is_some() {
                 100 * MILLISECOND
@@ -631,6 +655,7 @@ impl<'a> World<'a> {
             self.kernel.set_paused(life.process, false);
             self.log_event("cure", "a paused process wakes up");
         }
+
         Ok(())
     }
 
@@ -653,16 +678,19 @@ impl<'a> World<'a> {
                 keys.join(" ")
             ),
         );
+
         if store_fault.is_some() {
             self.checker
                 .record_coverage("requests that met a fault of the store");
         }
+
         for key in keys
             .iter()
             .filter(|_| matches!(operation, Operation::Put | Operation::Delete))
         {
             self.checker.object_changed(key, self.store.object(key));
         }
+
         if let Some(index) = self
             .machines
             .iter()
@@ -715,6 +743,7 @@ impl<'a> World<'a> {
                         self.on_activity_start(index, NodeActivity::Installation)
                     });
                 }
+
                 let machines = &self.machines;
                 let running = |image: &MetadataImage, id| {
                     Some(&machines[find_registered_machine(machines, image, id)?])
@@ -742,6 +771,7 @@ impl<'a> World<'a> {
             } => self.on_process_output(process, is_error, line)?,
             Event::Ended { process, end } => self.on_process_exit(process, end)?,
         }
+
         Ok(())
     }
 
@@ -756,6 +786,7 @@ impl<'a> World<'a> {
         let Some(node) = machine.node() else {
             return Ok(());
         };
+
         let has_suffix = |suffix| path.to_string_lossy().ends_with(suffix);
         let is_under_mount = machine
             .missing_disks
@@ -768,6 +799,7 @@ impl<'a> World<'a> {
             machine.host,
             path.display()
         );
+
         match operation {
             _ if self.plan.tiering.is_none() => {}
             FileOperation::Write if has_suffix(".log") => self.checker.record_segment_stats(path),
@@ -782,6 +814,7 @@ impl<'a> World<'a> {
             }
             _ => {}
         }
+
         match operation {
             FileOperation::SyncAll => self.checker.record_coverage("syncs of a whole file system"),
             FileOperation::Writeback => self.checker.record_coverage("background writebacks"),
@@ -809,6 +842,7 @@ impl<'a> World<'a> {
             }
             _ => {}
         }
+
         Ok(())
     }
 
@@ -827,6 +861,7 @@ impl<'a> World<'a> {
         let who = index
             .map(|index| format!("node {}", self.machines[index].host))
             .or(role.map(|role| format!("{role:?}")));
+
         // Strip the node's timestamp, which duplicates the simulator's.
         self.log_event(
             who.as_deref().unwrap_or("tool"),
@@ -844,12 +879,14 @@ impl<'a> World<'a> {
             .filter(|_| line.contains(REBUILD_LOG_MESSAGE))
             .into_iter()
             .for_each(|index| self.on_activity_start(index, NodeActivity::Rebuild));
+
         if line.contains("another cluster with the same id") {
             self.takeover = line
                 .split(' ')
                 .find(|word| word.starts_with("remote.log.storage.takeover="))
                 .map(str::to_owned);
         }
+
         if let Some(life) = index.and_then(|index| self.machines[index].life.as_mut()) {
             life.is_ready |= line.starts_with("ottla ready");
             life.is_ending |= !life.failed_disks.is_empty()
@@ -864,6 +901,7 @@ impl<'a> World<'a> {
                 serde_json::from_str(&line).context("a client's report")?,
             )?;
         }
+
         Ok(())
     }
 
@@ -873,6 +911,7 @@ impl<'a> World<'a> {
             "nothing_spins",
             "a program loops without a system call"
         );
+
         let again_ns = Some(self.kernel.now_ns + SECOND);
         if let Some((tool, _)) = self.tools.get_mut(&process) {
             *tool = Some(end);
@@ -900,6 +939,7 @@ impl<'a> World<'a> {
                 .cluster
                 .broker(id)
                 .is_some_and(|broker| !broker.fenced);
+
             // A start must write, and so must a voter on its metadata disk.
             let needs_space = |&place: &usize| {
                 !life.is_ready || (place == 0 && self.plan.controllers.contains(&machine.node_id))
@@ -920,6 +960,7 @@ impl<'a> World<'a> {
                 }
                 ExitCause::WrongFormat => machine.is_misformatted,
             };
+
             let is_named = EXIT_MESSAGES.iter().any(|&(words, cause)| {
                 is_true(cause)
                     && life
@@ -927,6 +968,7 @@ impl<'a> World<'a> {
                         .to_lowercase()
                         .contains(&words.to_lowercase())
             });
+
             let is_named = is_named
                 || life
                     .damaged_metadata()
@@ -942,6 +984,7 @@ impl<'a> World<'a> {
                 "node {host}, {end:?}: {}",
                 life.last_error
             );
+
             machine.starts_at_ns = again_ns.filter(|_| !life.is_stopping);
             if !life.bad_disks.is_empty()
                 || life.had_damaged_metadata()
@@ -954,6 +997,7 @@ impl<'a> World<'a> {
             }
             self.log_event(&format!("node {host}"), &format!("has ended: {end:?}"));
         }
+
         Ok(())
     }
 }

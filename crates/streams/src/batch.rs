@@ -42,6 +42,7 @@ impl Batch {
     ) -> Result<Batch, StreamsError> {
         let plan = Topology::build("batch", topology)?;
         let mut settings = Settings::default();
+
         let description = plan.description.clone();
         if description.sinks.iter().any(|sink| !sink.internal)
             || description.subtopologies.iter().any(|part| part.global)
@@ -50,15 +51,18 @@ impl Batch {
                 "a batch can neither write a topic nor have a global table".into(),
             ));
         }
+
         for (name, value) in properties {
             settings.set(name, value)?;
         }
+
         let settings = Arc::new(Settings {
             cache_bytes: 0,
             logged: false,
             max_task_idle_ms: -1,
             ..settings
         });
+
         let task = |subtopology| {
             let store = Arc::new(MemoryStore::default());
             let mut task = Task::new(
@@ -72,6 +76,7 @@ impl Batch {
             task.set_async(None, thread_waker());
             (task, store)
         };
+
         Ok(Batch {
             tasks: (0..description.subtopologies.len()).map(task).collect(),
             plan,
@@ -90,6 +95,7 @@ impl Batch {
             headers,
             ..
         } = record.clone();
+
         self.deliver(
             &record.topic,
             record.partition,
@@ -101,6 +107,7 @@ impl Batch {
                 headers,
             },
         )?;
+
         self.repartition()
     }
 
@@ -176,6 +183,7 @@ impl Batch {
                     ));
                 }
             }
+
             task.outputs().clear();
             if is_done {
                 break;
@@ -183,11 +191,13 @@ impl Batch {
                 std::thread::park();
             }
         }
+
         if task.written_bytes() > BUFFERED_BYTES {
             self.stored_bytes = self
                 .stored_bytes
                 .saturating_add_signed(store.apply(task.take_writes()));
         }
+
         Ok(())
     }
 }

@@ -192,16 +192,19 @@ impl State {
         let buffer = &mut self.buffers[store];
         let size = |value: &Option<Blob>| value.as_ref().map_or(0, |value| value.len());
         self.written_bytes += size(&value);
+
         if let Some(at) = buffer.find_cached(key) {
             let value = buffer.replace(at, value);
             self.written_bytes = self.written_bytes.saturating_sub(size(&value));
             self.journal.push(Undo::Replaced { store, at, value });
             return at;
         }
+
         if buffer.slots.is_empty() {
             buffer.slots.reserve(buffer.expected);
             buffer.by_key.reserve(buffer.expected);
         }
+
         let at = buffer.slots.len();
         let slot = Slot {
             key: key.into(),
@@ -214,6 +217,7 @@ impl State {
         if let Some(ordered) = buffer.ordered.as_mut().filter(|_| slot.needs_write()) {
             ordered.insert(slot.key.clone(), at);
         }
+
         buffer.slots.push(slot);
         self.journal.push(Undo::Created { store });
         at
@@ -232,6 +236,7 @@ impl State {
         let held = slot.held.take();
         let size = |value: &Option<Blob>| value.as_ref().map_or(0, |value| value.len());
         self.held_bytes += size(&slot.value);
+
         let old = match &held {
             Some(held) => {
                 self.held_bytes = self.held_bytes.saturating_sub(size(&held.new));
@@ -243,6 +248,7 @@ impl State {
                 old
             }
         };
+
         self.order += 1;
         slot.held = Some(CachedChange {
             old,
@@ -282,6 +288,7 @@ impl State {
         if span.is_empty() {
             return Ok(page);
         }
+
         let Buffer { slots, ordered, .. } = &mut self.buffers[store];
         let ordered = ordered.get_or_insert_with(|| {
             slots
@@ -291,6 +298,7 @@ impl State {
                 .map(|(at, slot)| (slot.key.clone(), at))
                 .collect()
         });
+
         let mut range = ordered.range::<[u8], _>(bounds(&span.from, span.to.as_deref()));
         let mut written = std::iter::from_fn(|| {
             if reverse {
@@ -301,6 +309,7 @@ impl State {
         })
         .map(|(_, at)| &slots[*at])
         .peekable();
+
         let entry = |slot: &Slot| Some((slot.key.clone(), slot.value.clone()?));
         self.committed.scan(
             store,
@@ -321,12 +330,15 @@ impl State {
                     replaced = *slot.key == *key;
                     page.extend(entry(slot));
                 }
+
                 if !replaced && page.len() < limit {
                     page.push((key.into(), value.into()));
                 }
+
                 page.len() < limit
             },
         )?;
+
         let room = limit - page.len();
         page.extend(written.filter_map(entry).take(room));
         Ok(page)

@@ -252,6 +252,7 @@ impl Cx {
         if !self.settings.logged || !matches!(description.changelog, Changelog::Own(_)) {
             return Ok(());
         }
+
         let row = stored.map(split_timestamp).transpose()?;
         let mut timestamp = row.map_or(self.record.timestamp, |row| row.0);
         let mut version = None;
@@ -264,6 +265,7 @@ impl Cx {
                 }])
             });
         }
+
         let to = (
             Destination::Changelog(store),
             Placement::Exact(self.partition),
@@ -276,6 +278,7 @@ impl Cx {
             version,
             self.record.origin(),
         );
+
         Ok(())
     }
 
@@ -348,6 +351,7 @@ impl Cx {
                 timestamp,
                 ..
             } = &cx.record;
+
             let cause = match &cx.advanced_by {
                 (_, -1) => "before this task started".to_owned(),
                 (topic, offset) => format!("by offset {offset} of {topic}-{partition}"),
@@ -376,6 +380,7 @@ impl Cx {
         );
         let timestamp = self.record.timestamp;
         let headers = self.record.headers.clone();
+
         let error = match catch_unwind(AssertUnwindSafe(|| work(self))) {
             Ok(Ok(())) => {
                 return self
@@ -390,15 +395,18 @@ impl Cx {
                 |error| *error,
             ),
         };
+
         if let Some(fatal) = &self.fatal {
             return Err(fatal.clone());
         }
+
         self.state.undo(mark.0);
         self.outputs.truncate(mark.1);
         self.deferred.truncate(mark.2);
         self.calls.truncate(mark.3);
         self.record.timestamp = timestamp;
         self.record.headers = headers;
+
         match error.downcast::<DeserializeError>() {
             Ok(unreadable) => self.handle(Stage::Deserialization, row, &unreadable.0),
             Err(error) => self.handle(Stage::Processing, row, &error),
@@ -438,6 +446,7 @@ impl Cx {
         if error.is::<Unavailable>() {
             return Err(self.stop(StreamsError::Unavailable(error.to_string())));
         }
+
         let source = self.source.clone();
         let settings = self.settings.clone();
         let (key, value) = row.map_or(source.pair(), |(key, value)| (Some(key), value));
@@ -448,6 +457,7 @@ impl Cx {
             value,
             error: &**error,
         };
+
         let (handler, skipped) = match stage {
             Stage::Deserialization => (
                 &settings.on_deserialization_error,
@@ -456,6 +466,7 @@ impl Cx {
             Stage::Processing => (&settings.on_processing_error, &mut self.counters.failed),
             Stage::Production => (&settings.on_production_error, &mut self.counters.unwritten),
         };
+
         let RecordContext {
             topic,
             partition,
@@ -463,6 +474,7 @@ impl Cx {
             timestamp,
             ..
         } = self.record.clone();
+
         let message = error.to_string();
         match catch_unwind(AssertUnwindSafe(|| handler(&failure))).unwrap_or(Response::Fail) {
             Response::Resume => *skipped += 1,
@@ -476,11 +488,13 @@ impl Cx {
                 }));
             }
         }
+
         tracing::warn!(
             application = self.description.application_id,
             "cannot {stage} the record at offset {offset} of {topic}-{partition}; skipping it: {}",
             escape::line(&message)
         );
+
         if settings.dead_letter_topic.is_some() {
             let causes = std::iter::successors(Some(&**error as &dyn std::error::Error), |error| {
                 error.source()
@@ -499,6 +513,7 @@ impl Cx {
                 ("partition", partition.to_string()),
                 ("offset", offset.to_string()),
             ];
+
             let added = fields.map(|(name, text)| RecordHeader {
                 key: format!("__streams.errors.{name}").into(),
                 value: Some(text.into()),
@@ -511,6 +526,7 @@ impl Cx {
                     otherwise: self.partition,
                 },
             );
+
             self.outputs.push(
                 to,
                 key,
@@ -524,6 +540,7 @@ impl Cx {
                 self.record.origin(),
             );
         }
+
         Ok(())
     }
 }

@@ -221,9 +221,11 @@ impl Description {
                 Some(external(&topic.name))
             }
         };
+
         let mut counts: HashMap<_, _> = topics()
             .filter_map(|topic| Some((topic.name.clone(), fixed(topic)?)))
             .collect();
+
         // Sinks are in dependency order, so upstream partition counts are already known.
         for (at, topic) in self
             .sinks
@@ -241,6 +243,7 @@ impl Description {
                 .max();
             counts.insert(topic.name.clone(), count.unwrap_or(1));
         }
+
         for subtopology in &self.subtopologies {
             for group in &subtopology.copartitioned {
                 let members = || group.iter().map(|input| &subtopology.inputs[*input]);
@@ -248,6 +251,7 @@ impl Description {
                     .find_map(fixed)
                     .or(members().map(|topic| counts[&topic.name]).max())
                     .unwrap_or(1);
+
                 if members().filter_map(fixed).any(|other| other != count) {
                     let list: Vec<_> = members()
                         .filter_map(|topic| Some(format!("{} has {}", topic.name, fixed(topic)?)))
@@ -261,6 +265,7 @@ impl Description {
                 counts.extend(members().map(|topic| (topic.name.clone(), count)));
             }
         }
+
         Ok(counts)
     }
 
@@ -300,6 +305,7 @@ impl fmt::Display for Description {
                 .iter()
                 .try_for_each(|sink| writeln!(f, "  Sink: {}", self.sinks[*sink].name))?;
         }
+
         Ok(())
     }
 }

@@ -521,6 +521,7 @@ impl TestDriver {
         self.widen_patterns()?;
         let counts = description.partition_counts(|topic| self.partitions_in(topic))?;
         self.partitions.extend(counts);
+
         for (id, subtopology) in description.subtopologies.iter().enumerate() {
             let first = self.slots.len();
             for partition in 0..subtopology
@@ -545,6 +546,7 @@ impl TestDriver {
                     queues,
                 });
             }
+
             for (input, topic) in subtopology.inputs.iter().enumerate() {
                 self.topics.entry(topic.name.clone()).or_default().queues = Some(self.queues.len());
                 for task in first..first + self.partitions_in(&topic.name) {
@@ -559,6 +561,7 @@ impl TestDriver {
                 }
             }
         }
+
         Vec::from_iter(self.topics.keys().cloned())
             .iter()
             .try_for_each(|topic| self.subscribe(topic))?;
@@ -569,6 +572,7 @@ impl TestDriver {
         let description = self.plan.description.clone();
         self.uncommitted.clear();
         self.heap.clear();
+
         for at in 0..self.slots.len() {
             let TaskSlot {
                 subtopology,
@@ -582,6 +586,7 @@ impl TestDriver {
             };
             let mut task = self.new_task(subtopology, partition, &store);
             self.resubscribe(at, &mut task);
+
             for &id in &description.subtopologies[subtopology].stores {
                 let (topic, end) = match &description.stores[id].changelog {
                     Changelog::None => continue,
@@ -598,6 +603,7 @@ impl TestDriver {
                         )
                     }
                 };
+
                 for record in self
                     .records(topic)
                     .iter()
@@ -611,10 +617,12 @@ impl TestDriver {
                     )?;
                 }
             }
+
             store.apply(task.take_writes());
             self.slots[at].task = task;
             self.slots[at].store = store;
         }
+
         for at in 0..self.queues.len() {
             let queue = &mut self.queues[at];
             queue.next = queue
@@ -630,6 +638,7 @@ impl TestDriver {
                 self.offer(at);
             }
         }
+
         (0..self.slots.len()).try_for_each(|task| self.run(task))?;
         self.work()
     }
@@ -642,8 +651,10 @@ impl TestDriver {
         let Some(first) = log.queues else {
             return log.records.push(record);
         };
+
         log.records.push(record.clone());
         let at = first + partition as usize;
+
         let RawRecord {
             key,
             value,
@@ -652,6 +663,7 @@ impl TestDriver {
             offset,
             ..
         } = record;
+
         let queue = &mut self.queues[at];
         queue.records.push(Record {
             offset,
@@ -660,6 +672,7 @@ impl TestDriver {
             value,
             headers,
         });
+
         if queue.next + 1 == queue.records.len() {
             self.offer(at);
         }
@@ -736,6 +749,7 @@ impl TestDriver {
     fn collect(&mut self, at: usize) {
         let task = &mut self.slots[at].task;
         self.counters += task.take_counters();
+
         for output in task.outputs().iter() {
             let topic = match output.destination {
                 Destination::Sink(sink) => output
@@ -749,6 +763,7 @@ impl TestDriver {
                     self.settings.dead_letter_topic.clone().unwrap_or_default()
                 }
             };
+
             let partition = Some(
                 output.partition(
                     self.partitions
@@ -757,11 +772,13 @@ impl TestDriver {
                         .unwrap_or(self.default_partitions),
                 ),
             );
+
             let record = RawRecord::new(
                 output.key.map(Bytes::copy_from_slice),
                 output.value.map(Bytes::copy_from_slice),
                 output.timestamp,
             );
+
             self.uncommitted.push((
                 topic,
                 RawRecord {
@@ -771,6 +788,7 @@ impl TestDriver {
                 },
             ));
         }
+
         task.outputs().clear();
     }
 
@@ -788,6 +806,7 @@ impl TestDriver {
             }
             self.collect(at);
         }
+
         for &at in &changed {
             let slot = &mut self.slots[at];
             for offset in slot.task.offsets() {
@@ -797,12 +816,15 @@ impl TestDriver {
             }
             slot.store.apply(slot.task.take_writes());
         }
+
         self.since_commit = 0;
         for (topic, record) in std::mem::take(&mut self.uncommitted) {
             self.append(&topic, record);
         }
+
         // Resume any deferred work that the commit interrupted.
         changed.into_iter().try_for_each(|at| self.run(at))?;
+
         if self.uncommitted.is_empty() {
             Ok(())
         } else {

@@ -146,6 +146,7 @@ impl<T: 'static> Format<T> {
             out.extend(key.start.to_be_bytes());
             Ok(present)
         };
+
         let read = move |topic: &str, bytes: Option<&[u8]>| {
             let Some(bytes) = bytes else { return Ok(None) };
             let short = || format!("windowed key is too short: {} bytes", bytes.len());
@@ -160,6 +161,7 @@ impl<T: 'static> Format<T> {
             };
             Ok(read(topic, Some(rest))?.map(|key| Windowed { key, start, end }))
         };
+
         Format {
             shape,
             ..Format::with_nulls(write, read)

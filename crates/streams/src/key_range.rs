@@ -40,6 +40,7 @@ impl Order {
         let (Order::Signed(width) | Order::Float(width)) = self else {
             return vec![(from, to, false)];
         };
+
         // A null key bound serializes to empty bytes.
         let has_null = [&from, &to]
             .into_iter()
@@ -47,12 +48,14 @@ impl Order {
         if has_null || (from == Unbounded && to == Unbounded) {
             return vec![(from, to, false)];
         }
+
         let is_negative =
             |bound: &KeyBound| matches!(bound, Included(key) | Excluded(key) if key[0] >= SIGN);
         let or = |bound: KeyBound, limit: KeyBound| if bound == Unbounded { limit } else { bound };
         let starts_negative = from == Unbounded || is_negative(&from);
         let ends_negative = is_negative(&to);
         let mut parts = Vec::new();
+
         if starts_negative {
             let smallest = from.clone();
             let largest = if ends_negative { to.clone() } else { Unbounded };
@@ -64,6 +67,7 @@ impl Order {
             };
             parts.push((or(first, Included(vec![SIGN])), last, reverse));
         }
+
         if !ends_negative {
             parts.push((
                 if starts_negative { Unbounded } else { from },
@@ -71,6 +75,7 @@ impl Order {
                 false,
             ));
         }
+
         parts
     }
 }
@@ -86,6 +91,7 @@ fn to_key_range(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
             }
         }
     };
+
     let from = match from {
         Included(key) => rows(key).from,
         Excluded(key) => rows(key).to.unwrap_or_default(),

@@ -100,6 +100,7 @@ impl Description {
             .iter()
             .flat_map(|subtopology| &subtopology.inputs)
             .map(|input| (input, "reads by its name"));
+
         for (topic, use_) in inputs
             .chain(self.sinks.iter().map(|sink| (sink, "writes")))
             .filter(|(topic, _)| topic.is_fixed())
@@ -115,6 +116,7 @@ impl Description {
                 topic.name
             ));
         }
+
         for (input, _) in self.patterns() {
             if let Some(store) = self.subtopologies[input.0].stores.first() {
                 return Err(format!(
@@ -125,6 +127,7 @@ impl Description {
                 ));
             }
         }
+
         Ok(())
     }
 

@@ -114,12 +114,14 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                 "is not a key-value store; for a window store use windows or all_windows",
             ));
         }
+
         let bytes = |key: &K| self.key_bytes(key).map(Option::unwrap_or_default);
         let scan_ranges = self.key.order.scan_ranges(
             encode_bound(keys.start_bound(), bytes)?,
             encode_bound(keys.end_bound(), bytes)?,
             versioned,
         );
+
         let scans: Vec<_> = self
             .parts
             .iter()
@@ -129,6 +131,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                     .map(move |stretch| (part.clone(), stretch.clone()))
             })
             .collect();
+
         let reader = self.clone();
         Ok(Box::new(scans.into_iter().flat_map(move |((partition, part), ScanRange { span, reverse })| {
             let (reader, mut rows) = (reader.clone(), scan(part, reader.store, span, reverse).peekable());
@@ -147,6 +150,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                     if replaced || stored.is_empty() { Ok(None) } else { reader.decode(partition, &key, &stored) }
                 }))
             };
+
             std::iter::from_fn(next).filter_map(Result::transpose)
         })))
     }
@@ -200,6 +204,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
             _ => return Err(self.wrong_kind("has no windows; use get, range or all")),
         };
         let mut all = Vec::new();
+
         for (partition, part) in self.parts.clone() {
             // Filter out expired rows, which are only deleted incrementally.
             let mut newest = Ok(0);
@@ -213,6 +218,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                     false
                 },
             )?;
+
             let expired =
                 newest?.saturating_sub(self.description.stores[self.store].retention_ms.max(1));
             let reader = self.clone();
@@ -223,6 +229,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                 if time <= expired || !(first..=last).contains(&start) {
                     return Ok(None);
                 }
+
                 Ok(reader.decode(partition, &key, &stored)?.map(
                     |Entry {
                          key,
@@ -237,11 +244,13 @@ impl<K: Data, V: Data> StoreReader<K, V> {
                     },
                 ))
             };
+
             all.push(
                 scan(part, self.store, span.clone(), false)
                     .filter_map(move |row| row.and_then(&read).transpose()),
             );
         }
+
         Ok(Box::new(all.into_iter().flatten()))
     }
 
@@ -324,6 +333,7 @@ fn scan(
                 page.len() < PAGE_ROWS
             },
         );
+
         if let (Ok(()), Some((last, _))) = (&scanned, page.get(PAGE_ROWS - 1)) {
             if reverse {
                 span.to = Some(last.to_vec());
@@ -332,7 +342,9 @@ fn scan(
             }
             rest = Some(span);
         }
+
         Some(page.into_iter().map(Ok).chain(scanned.err().map(Err)))
     };
+
     std::iter::from_fn(next_page).flatten()
 }

@@ -312,6 +312,7 @@ impl Outputs {
                 source,
             });
         }
+
         self.records.push(OutputRecord {
             envelope: self.envelopes.len() - 1,
             extent,

@@ -99,6 +99,7 @@ impl Settings {
                 Err(wrong("fail, resume or one of Kafka's own handlers"))
             }
         };
+
         match name {
             "statestore.cache.max.bytes" | "cache.max.bytes.buffering" => {
                 self.cache_bytes = value.parse().map_err(|_| wrong("a number of bytes"))?;
@@ -130,6 +131,7 @@ impl Settings {
             }
             _ => return Ok(false),
         }
+
         Ok(true)
     }
 

@@ -171,9 +171,11 @@ fn expire_span(cx: &mut Cx, store: usize, span: KeyRange) -> Result<()> {
     } else {
         read_batch(cx, store, span)?
     };
+
     for (index, _) in page {
         let key = TimedKey::parse(&index)?;
         cx.state.put(store, &index, None, true);
+
         if cx.description.stores[store].kind == StoreKind::Versioned {
             // This is the oldest version that lookups can need. At most one older version remains.
             let older = time_range(&row_prefix(&key.key), 0, key.time - 1);
@@ -189,9 +191,11 @@ fn expire_span(cx: &mut Cx, store: usize, span: KeyRange) -> Result<()> {
         }
         cx.state.put(store, &key.row(), None, true);
     }
+
     if let Some(rest) = rest {
         cx.defer(false, move |cx| Ok(expire_span(cx, store, rest)?));
     }
+
     Ok(())
 }
 
@@ -265,6 +269,7 @@ impl<'a> BufferedChange<'a> {
         let offset = fields.i64()?;
         let topic = String::from_utf8_lossy(fields.sized()?.ok_or_else(malformed)?).into();
         let partition = fields.i32()?;
+
         let mut list = Vec::new();
         for _ in 0..fields.i32()? {
             let key = fields.sized()?.ok_or_else(malformed)?.to_vec().into();
@@ -273,6 +278,7 @@ impl<'a> BufferedChange<'a> {
                 value: fields.sized()?.map(|value| value.to_vec().into()),
             });
         }
+
         let prior = fields.sized()?;
         let old = if fields.0.starts_with(&OLD_IS_PRIOR.to_be_bytes()) {
             fields.sized().map(|_| prior)?
@@ -286,6 +292,7 @@ impl<'a> BufferedChange<'a> {
             timestamp,
             headers: headers(list),
         };
+
         Ok(BufferedChange {
             record,
             prior,
@@ -303,22 +310,26 @@ impl<'a> BufferedChange<'a> {
             timestamp,
             ..
         } = &self.record;
+
         let mut out = [*timestamp, *timestamp, *offset]
             .map(i64::to_be_bytes)
             .concat();
         put_sized(&mut out, Some(topic.as_bytes()));
         out.extend(partition.to_be_bytes());
         out.extend((self.record.headers().len() as i32).to_be_bytes());
+
         for header in self.record.headers() {
             put_sized(&mut out, Some(&header.key));
             put_sized(&mut out, header.value.as_deref());
         }
+
         put_sized(&mut out, self.prior);
         if self.old.is_some() && self.old == self.prior {
             out.extend(OLD_IS_PRIOR.to_be_bytes());
         } else {
             put_sized(&mut out, self.old);
         }
+
         put_sized(&mut out, self.new);
         out.extend(self.time.to_be_bytes());
         out.into()
@@ -380,6 +391,7 @@ pub(crate) fn update_buffer_totals(
                 .lower(cx.description.stores[store].oldest, row.time);
         }
     }
+
     cx.state.put(
         store,
         &TOTALS_KEY,
@@ -432,6 +444,7 @@ pub(crate) fn restore(
                 .put(store, &buffered_key(key), stored.clone(), old.is_some());
         }
     }
+
     // During a restore, only expiry defers work.
     cx.deferred
         .pop_front()

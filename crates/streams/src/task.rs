@@ -295,6 +295,7 @@ impl Task {
         let (Changelog::Own(topic) | Changelog::Source(topic)) = changelog else {
             return false;
         };
+
         let newest = self.cx.state.register(*time);
         let suggested_fix = if !kind.expires() {
             "Set its cleanup.policy to compact"
@@ -306,6 +307,7 @@ impl Task {
         } else {
             return false;
         };
+
         self.cx.warn_once(&format!("{topic} retention"), |_| {
             format!(
                 "a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms \
@@ -431,12 +433,14 @@ impl Task {
     pub(crate) fn process(&mut self, now_ms: i64, limit: usize) -> Result<usize, StreamsError> {
         let plan = self.plan.clone();
         self.cx.now_ms = now_ms;
+
         if !std::mem::replace(&mut self.started, true) {
             self.busy_at = now_ms;
             for waiting in &plan.entries[self.subtopology].waiting {
                 self.step_without_record(self.cx.stream_time, |cx| (waiting.advance)(cx, 0))?;
             }
         }
+
         // Suppression defers its changelog writes even when caching is off, so keep a limit.
         let cache_bytes = if self.cx.settings.cache_bytes == 0 {
             OUTPUT_BYTES
@@ -448,6 +452,7 @@ impl Task {
             .iter()
             .any(|timer| !timer.by_clock);
         let mut steps = 0;
+
         while steps < limit && (steps == 0 || self.cx.outputs.size_bytes() < OUTPUT_BYTES) {
             let may_have_work = !self.cx.deferred.is_empty() || !self.calls.is_empty();
             if !(may_have_work && self.continue_work()?) {
@@ -463,11 +468,13 @@ impl Task {
                     self.fire_timers(&plan, false)?;
                 }
             }
+
             steps += 1;
             if self.cx.state.held_bytes > cache_bytes {
                 self.flush_cache()?;
             }
         }
+
         self.fire_timers(&plan, true)?;
         self.advance_idle_time(&plan, steps > 0)?;
         Ok(steps + usize::from(steps == 0 && limit > 0 && !self.cx.deferred.is_empty()))
@@ -496,6 +503,7 @@ impl Task {
                     .saturating_add(self.cx.settings.max_task_idle_ms),
             )
         });
+
         timers
             .chain(idle)
             .chain(max_wait.filter(|end| has_records && *end > self.cx.now_ms))
@@ -578,6 +586,7 @@ impl Task {
                 let number = self.cx.state.register(Register(at));
                 Some((register.name.as_deref()?, number)).filter(|_| number != register.initial)
             });
+
         let numbers: Vec<_> = registers.collect();
         let offset = |(at, input): (usize, &Input)| {
             let offset = input
@@ -585,6 +594,7 @@ impl Task {
                 .first()
                 .map(|(record, _)| record.offset)
                 .or(input.position)?;
+
             // Missing stream times are recovered from the stores only once the task has started.
             let has_times = self.started || self.cx.knows_times;
             let metadata = if has_times {
@@ -598,6 +608,7 @@ impl Task {
                 metadata,
             })
         };
+
         self.inputs.iter().enumerate().filter_map(offset).collect()
     }
 
@@ -646,8 +657,10 @@ impl Task {
         if let [only] = &self.inputs[..] {
             return (!only.queue.is_empty()).then_some(0);
         }
+
         let max_wait = self.cx.settings.max_task_idle_ms;
         let now_ms = self.cx.now_ms;
+
         let mut oldest = None;
         let mut waits = false;
         for (at, input) in self.inputs.iter_mut().enumerate() {
@@ -657,6 +670,7 @@ impl Task {
                     else {
                         return record.timestamp;
                     };
+
                     let QueuedRecord {
                         offset, timestamp, ..
                     } = *record;
@@ -669,7 +683,9 @@ impl Task {
                         timestamp,
                         headers,
                     };
+
                     let read = std::panic::AssertUnwindSafe(|| read(&context, key, value));
+
                     // If timestamp extraction fails, sort the record first; processing reports the
                     // error.
                     std::panic::catch_unwind(read)
@@ -677,6 +693,7 @@ impl Task {
                         .and_then(Result::ok)
                         .unwrap_or(-1)
                 });
+
                 oldest =
                     Some(oldest.map_or((time, at), |oldest: (i64, usize)| oldest.min((time, at))));
             } else if max_wait >= 0 && input.lag.is_none_or(|lag| lag > 0) {
@@ -684,6 +701,7 @@ impl Task {
                 waits = true;
             }
         }
+
         let (_, chosen) = oldest.filter(|_| !waits)?;
         for input in self
             .inputs
@@ -696,6 +714,7 @@ impl Task {
                     .get_or_insert(now_ms)
                     .saturating_add(max_wait);
         }
+
         (!waits).then_some(chosen)
     }
 
@@ -713,39 +732,47 @@ impl Task {
         else {
             return Ok(());
         };
+
         input.head_time = None;
         let record = &mut self.cx.record;
         if !Arc::ptr_eq(&record.topic, &input.topic) {
             record.topic = Arc::clone(&input.topic);
         }
+
         record.partition = self.cx.partition;
         record.offset = offset;
         record.timestamp = timestamp;
         record.headers = headers;
+
         if input.to_sample > 0
             && let (Some(key), _) = extent.of(input.queue.front())
         {
             input.to_sample -= 1;
             check_key_partition(&mut self.cx, key, input.partitions);
         }
+
         self.cx.source.set(input.queue.front(), extent);
         self.cx.counters.processed += 1;
         self.cx.arrived = -1;
         self.changed = true;
+
         for read in &plan.entries[self.subtopology].sources[input.source].readers {
             let (key, value) = extent.of(self.inputs[at].queue.front());
             self.cx.record.timestamp = timestamp;
             self.cx.attempt(None, |cx| read(cx, key, value))?;
             self.finish_step()?;
         }
+
         let input = &mut self.inputs[at];
         input.time = input.time.max(self.cx.arrived);
         self.cx.source.unset();
+
         if input.queue.is_front_used_up() {
             // Drop this reference, so that the queue can reuse its buffer.
             self.cx.source = SourceBytes::default();
             input.trim();
         }
+
         Ok(())
     }
 
@@ -797,6 +824,7 @@ impl Task {
             calls.limit = call.limit;
             calls.waiting.push_back(call);
         }
+
         for calls in &mut self.calls {
             while calls.running.len() < calls.limit
                 && let Some(PendingAsyncCall {
@@ -817,6 +845,7 @@ impl Task {
                 });
             }
         }
+
         Ok(())
     }
 
@@ -827,6 +856,7 @@ impl Task {
             self.cx.source = SourceBytes::default();
             return self.step(deferred.work).map(|()| true);
         }
+
         for calls in &mut self.calls {
             let Some(first) = calls.running.front_mut() else {
                 continue;
@@ -837,9 +867,11 @@ impl Task {
             else {
                 continue;
             };
+
             self.cx.record = first.record.clone();
             self.cx.source = first.source.clone();
             calls.running.pop_front();
+
             let work: DeferredWork = match result.map_err(|error| error.try_into_panic()) {
                 Ok(work) => work,
                 Err(Ok(payload)) => Box::new(|_| Err(Panic::from_payload(payload).into())),
@@ -851,6 +883,7 @@ impl Task {
             };
             return self.step(work).map(|()| true);
         }
+
         Ok(false)
     }
 
@@ -869,6 +902,7 @@ impl Task {
             .filter(|(next, _)| *next <= now)
             .collect();
         due.shared_sort_by_key(|(next, _)| *next);
+
         for (next, timer) in due {
             if next < 0 {
                 self.cx
@@ -884,6 +918,7 @@ impl Task {
                 self.step_without_record(now, |cx| (timer.fire)(cx, now))?;
             }
         }
+
         Ok(())
     }
 
@@ -894,6 +929,7 @@ impl Task {
             self.idle_given.fill(0);
             return Ok(());
         }
+
         let idle_ms = self.cx.now_ms - self.busy_at;
         for (at, waiting) in plan.entries[self.subtopology].waiting.iter().enumerate() {
             let given = self.idle_given[at];
@@ -907,6 +943,7 @@ impl Task {
                 })?;
             }
         }
+
         Ok(())
     }
 
@@ -922,8 +959,10 @@ impl Task {
                     if old.is_none() && new.is_none() && kind != StoreKind::Suppression {
                         continue;
                     }
+
                     self.cx.record = held.record;
                     self.cx.log(store, &key, new)?;
+
                     if let Some(forward) = &plan.stores[store].forward {
                         let value = new
                             .map(split_timestamp)
@@ -938,6 +977,7 @@ impl Task {
                 }
             }
         }
+
         self.cx.state.held_bytes = 0;
         Ok(())
     }
@@ -949,6 +989,7 @@ fn check_key_partition(cx: &mut Cx, key: &[u8], partitions: usize) {
         key.len() >= ignored
             && partition_for_key(&key[..key.len() - ignored], partitions) == cx.partition
     };
+
     if ![0, 8, 16].into_iter().any(fits) {
         cx.counters.misplaced += 1;
         let RecordContext {
@@ -957,6 +998,7 @@ fn check_key_partition(cx: &mut Cx, key: &[u8], partitions: usize) {
             offset,
             ..
         } = cx.record.clone();
+
         cx.warn_once(&format!("{topic} placement"), |_| {
             format!(
                 "the key at offset {offset} of {topic}-{partition} belongs in partition {} by \

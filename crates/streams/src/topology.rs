@@ -253,6 +253,7 @@ impl Builder {
             time: self.durable_register(name, "store", -1),
             oldest: self.volatile_register(i64::MIN),
         };
+
         self.stores.push(StoreSpec {
             node,
             description,
@@ -260,6 +261,7 @@ impl Builder {
             problem: None,
             hooks: StoreHooks::default(),
         });
+
         self.stores.len() - 1
     }
 
@@ -286,8 +288,10 @@ impl Builder {
                     topic.name
                 ));
             }
+
             return at;
         }
+
         let node = self.node(&[]);
         self.inputs.push(Input {
             node,
@@ -303,16 +307,19 @@ impl Builder {
         if self.inputs.is_empty() {
             return Err("it reads no topic".into());
         }
+
         let stores = || self.stores.iter().filter(|store| store.used.is_set());
         let mut names = HashSet::new();
         for store in stores() {
             let name = &store.description.name;
             store.problem.clone().map_or(Ok(()), Err)?;
+
             if !names.insert(name) {
                 return Err(format!(
                     "two stores are named {name:?}; give them different names"
                 ));
             }
+
             if self
                 .inputs
                 .iter()
@@ -323,6 +330,7 @@ impl Builder {
                 ));
             }
         }
+
         let topics = self
             .inputs
             .iter()
@@ -345,6 +353,7 @@ impl Builder {
             .collect();
         leaders.sort_unstable();
         leaders.dedup();
+
         let ids: Vec<_> = (0..self.nodes.len())
             .map(|node| leaders.binary_search(&self.leader(node)).unwrap_or(0))
             .collect();
@@ -370,6 +379,7 @@ impl Builder {
             group.dedup();
             groups.extend(Some(group).filter(|group| group.len() > 1));
         }
+
         let mut entries: Vec<_> = leaders.iter().map(|_| EntryPoints::default()).collect();
         for Input {
             node,
@@ -382,6 +392,7 @@ impl Builder {
             subtopologies[ids[node]].inputs.push(topic);
             entries[ids[node]].sources.push(source);
         }
+
         self.timers
             .into_iter()
             .for_each(|(node, timer)| entries[ids[node]].timers.push(timer));
@@ -397,6 +408,7 @@ impl Builder {
             .iter()
             .enumerate()
             .for_each(|(at, (node, _))| subtopologies[ids[*node]].sinks.push(at));
+
         let mut stores = Vec::new();
         let mut hooks = Vec::new();
         for (at, mut store) in self.stores.into_iter().enumerate() {
@@ -407,6 +419,7 @@ impl Builder {
             stores.push(store.description);
             hooks.push(store.hooks);
         }
+
         let sinks = self.sinks.into_iter().map(|(_, topic)| topic).collect();
         let description = Description {
             application_id: self.application_id,

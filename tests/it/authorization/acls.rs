@@ -67,6 +67,7 @@ fn filters_find_and_delete_acls() {
         matching_resources(admin, PatternType::Prefixed, None),
         ["a+", "abc+"]
     );
+
     let filters = vec![
         DeleteAclsFilter {
             operation: Write.code(),
@@ -97,6 +98,7 @@ fn filters_find_and_delete_acls() {
             ..any_acl()
         },
     ];
+
     let results = admin
         .call(&request!(DeleteAclsRequest { filters = filters }), 3)
         .filter_results;
@@ -121,6 +123,7 @@ fn filters_find_and_delete_acls() {
 fn invalid_acls_and_too_many_at_once_are_refused() {
     let node = Node::start(AUTHORIZER);
     let admin = &mut node.connect("admin");
+
     let valid = || acl((Read, topic("t")));
     let acls = [
         acl((Read, topic(""))),
@@ -150,6 +153,7 @@ fn invalid_acls_and_too_many_at_once_are_refused() {
         },
         valid(),
     ];
+
     assert_eq!(create_acls(admin, acls), [ErrorCode::InvalidRequest; 7]);
     let many = |count: usize| {
         (0..count).map(|name| AclCreation {
@@ -215,12 +219,14 @@ fn the_audit_log_has_one_line_for_each_decision_of_its_level() {
         resources[{ resource_type = 8, resource_name: "1", configs[{ name: "kafka.authorizer.logger", value: "DEBUG" }] }]
     });
     assert_eq!(node.connect("admin").errors(&debug, 1), []);
+
     alice.fetch("t", 0, 0);
     let log = node.log();
     let lines = log
         .lines()
         .filter(|line| line.contains("kafka.authorizer.logger:"))
         .filter_map(|line| Some(line.split_once(' ')?.1));
+
     let expected = [
         " INFO kafka.authorizer.logger: Principal = User:alice is Denied operation = READ from \
          host = 127.0.0.1 on resource = Topic:LITERAL:a\\r\\nb\\x1b for request = Fetch with \

@@ -28,6 +28,7 @@ fn a_forwarded_request_is_authorized_as_its_original_principal() {
         create_acls(&mut alice, [acl((All, topic("*")))]),
         [CLUSTER_DENIED]
     );
+
     let from = |host: &str, name| AclCreation {
         host: host.to_owned(),
         ..acl((Create, topic(name)))
@@ -45,6 +46,7 @@ fn a_forwarded_request_is_authorized_as_its_original_principal() {
         alice.errors(&request!(MetadataRequest { topics[{ name: "auto" }] }), 12),
         [ErrorCode::UnknownTopicOrPartition]
     );
+
     // The broker may respond before the controller has authorized the request.
     let denial = "User:alice is Denied operation = CREATE from host = 127.0.0.1 on resource = \
                   Topic:LITERAL:auto";
@@ -67,6 +69,7 @@ fn a_broker_can_have_its_rights_from_acls() {
         ),
         []
     );
+
     let broker = Node::new_unstarted(
         controller.controller,
         "node",
@@ -74,6 +77,7 @@ fn a_broker_can_have_its_rights_from_acls() {
     )
     .run();
     broker.allow(&[(All, topic("auto"))]);
+
     let mut alice = broker.connect("alice");
     wait_until("the topic is created", || {
         alice
@@ -81,6 +85,7 @@ fn a_broker_can_have_its_rights_from_acls() {
             .is_empty()
     });
     assert_eq!(alice.produce("auto", 0, batch(&["x"]), -1).error_code, 0);
+
     broker.allow(&[]);
     assert_eq!(alice.fetch("auto", 0, 0).error_code, TOPIC_DENIED.code());
 }

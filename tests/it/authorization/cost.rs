@@ -24,6 +24,7 @@ fn a_decision_allocates_nothing() {
         };
         authorizer.insert(Uuid::from_u128(number), acl);
     }
+
     let user = Principal::user("77");
     let may_read = |topic| {
         authorizer
@@ -35,6 +36,7 @@ fn a_decision_allocates_nothing() {
             )
             .is_allowed()
     };
+
     let allocations = allocation_counter::measure(|| {
         assert_eq!(
             ["team-7778", "team-78", "other"].map(may_read),

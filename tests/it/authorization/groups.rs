@@ -12,6 +12,7 @@ fn read_group() -> Permission {
 fn lists_leave_out_hidden_groups_and_offsets() {
     let (node, mut alice) = start_with_alice_acls(&[read_group(), (Read, topic("t"))]);
     let commit = |group| request!(OffsetCommitRequest { group_id: group, topics[{ name: "t", partitions[{}] }, { name: "u", partitions[{}] }] });
+
     let offsets = |connection: &mut Connection| -> Vec<String> {
         connection
             .call(
@@ -23,6 +24,7 @@ fn lists_leave_out_hidden_groups_and_offsets() {
             .map(|it| it.name)
             .collect()
     };
+
     let mut admin = node.connect("admin");
     assert_eq!(alice.errors(&commit("g"), 9), [TOPIC_DENIED]);
     assert_eq!(offsets(&mut admin), ["t"]);
@@ -53,6 +55,7 @@ fn lists_leave_out_hidden_groups_and_offsets() {
             .collect::<Vec<_>>(),
         ["g"]
     );
+
     node.allow(&[(Describe, Resource::CLUSTER)]);
     assert_eq!(alice.call(&ListGroupsRequest::default(), 5).groups.len(), 2);
 }
@@ -64,6 +67,7 @@ fn a_regular_expression_matches_only_visible_topics() {
         group_id: "g", member_id: "m", rebalance_timeout_ms = 60_000, subscribed_topic_regex: ".*", topic_partitions = Some(Vec::new())
     });
     let mut assigned = Vec::new();
+
     wait_until("the member has an assignment", || {
         let response = alice.call(&beat, 1);
         beat.member_epoch = response.member_epoch;
@@ -110,6 +114,7 @@ fn revoking_an_acl_affects_an_open_share_session() {
             .assignment
             .is_some_and(|it| !it.topic_partitions.is_empty())
     });
+
     let open = request!(ShareFetchRequest { group_id: "g", member_id: "m", max_records = 1, topics[{ topic_id = id, partitions[{}] }] });
     let offsets =
         request!(DescribeShareGroupOffsetsRequest { groups[{ group_id: "g", topics = None }] });
@@ -139,6 +144,7 @@ fn revoking_an_acl_affects_an_open_share_session() {
         ),
         [TOPIC_DENIED]
     );
+
     let acknowledge = request!(ShareAcknowledgeRequest {
         group_id: "g", member_id: "m", share_session_epoch = 2,
         topics[{ topic_id = id, partitions[{ acknowledgement_batches[{ acknowledge_types = vec![1] }] }] }]
@@ -194,6 +200,7 @@ fn streams_internal_topics_need_the_members_permission() {
             .ends_with("; Unauthorized to CREATE on topics store.")),
         "{status:?}"
     );
+
     node.allow(&rights);
     assert!(node.topic_id("store").is_zero());
     assert_eq!(alice.errors(&join, 0), []);

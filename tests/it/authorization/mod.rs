@@ -55,6 +55,7 @@ impl Node {
              required username=\"{user}\" password=\"secret\" user_admin=\"secret\" \
              user_alice=\"secret\" user_node=\"secret\";"
         );
+
         let text = format!(
             "log.dirs={}\nlisteners=CLIENTS://127.0.0.1:0,CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
              process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\ninter.broker.listener.name=CLIENTS\n\
@@ -68,12 +69,14 @@ impl Node {
              group.consumer.assignment.interval.ms=0\n{properties}",
             dir.path().join("data").display(),
         );
+
         let node = Node {
             process: None,
             controller,
             dir,
         };
         std::fs::write(node.properties(), text).expect("written");
+
         test_support::programs::tool(
             "kafka-storage",
             &[
@@ -84,6 +87,7 @@ impl Node {
                 &node.properties(),
             ],
         );
+
         node
     }
 
@@ -115,10 +119,12 @@ impl Node {
             admin.create_topic(topic, 1);
             assert_eq!(admin.produce(topic, 0, batch(&["first"]), -1).error_code, 0);
         }
+
         let id = node.topic_id("t");
         for key_type in 0..3 {
             admin.await_coordinator(key_type, &format!("g:{id}:0"));
         }
+
         admin.await_producer_ids();
         let summary = request!(ReadShareGroupStateSummaryRequest { group_id: "g", topics[{ topic_id = id, partitions[{}] }] });
         let group = request!(DescribeGroupsRequest { groups: "g" });

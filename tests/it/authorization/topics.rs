@@ -29,6 +29,7 @@ fn records_go_only_to_and_from_allowed_topics() {
             .collect::<Vec<_>>(),
         [0, DENIED, DENIED, 0]
     );
+
     let topics = names[..3]
         .iter()
         .flat_map(|name| fetch_request(name, 0, 0).topics)
@@ -44,6 +45,7 @@ fn records_go_only_to_and_from_allowed_topics() {
         fetched.collect::<Vec<_>>(),
         [(DENIED, -1, 0), (0, 1, 1), (DENIED, -1, 0)]
     );
+
     alice.send(&produce_request("u", 0, batch(&["x"]), 0), 9);
     assert!(alice.is_closed());
     assert_eq!(node.connect("admin").everything("u").len(), 1);
@@ -61,6 +63,7 @@ fn revoking_an_acl_affects_open_connections_and_fetch_sessions() {
             12,
         )
         .session_id;
+
     let next = |epoch| request!(FetchRequest { session_id = session_id, session_epoch = epoch });
     assert_eq!(alice.produce("t", 0, batch(&["second"]), -1).error_code, 0);
     node.allow(&[]);
@@ -69,6 +72,7 @@ fn revoking_an_acl_affects_open_connections_and_fetch_sessions() {
         alice.produce("t", 0, batch(&["third"]), -1).error_code,
         DENIED
     );
+
     node.allow(&[(Read, topic("t"))]);
     assert_eq!(
         values(&only_partition(alice.call(&next(2), 12))),
@@ -82,6 +86,7 @@ fn metadata_tells_nothing_about_hidden_topics() {
     let t = node.topic_id("t");
     let u = node.topic_id("u");
     let read_and_describe = 1 << 3 | 1 << 8;
+
     let mut ask = |request: MetadataRequest| -> Vec<_> {
         let topics = alice
             .call(
@@ -92,6 +97,7 @@ fn metadata_tells_nothing_about_hidden_topics() {
                 12,
             )
             .topics;
+
         topics
             .into_iter()
             .map(|it| {
@@ -105,6 +111,7 @@ fn metadata_tells_nothing_about_hidden_topics() {
             })
             .collect()
     };
+
     let hidden = |name: Option<&str>, id| (name.map(str::to_owned), id, DENIED, 0, i32::MIN);
     assert_eq!(
         ask(request!(MetadataRequest { topics = None })),
@@ -166,6 +173,7 @@ fn each_new_topic_is_authorized_separately() {
     let results = alice
         .call(&request!(CreateTopicsRequest { topics = topics }), 7)
         .topics;
+
     let found = results.iter().map(|it| {
         (
             &*it.name,
@@ -174,6 +182,7 @@ fn each_new_topic_is_authorized_separately() {
             it.configs != Some(Vec::new()),
         )
     });
+
     let invalid = ErrorCode::InvalidRequest.code();
     assert_eq!(
         found.collect::<Vec<_>>(),
@@ -188,6 +197,7 @@ fn each_new_topic_is_authorized_separately() {
         ["a", "b", "c", "twice"].map(|name| node.topic_id(name).is_zero()),
         [false, false, true, true]
     );
+
     let twice = request!(CreatePartitionsRequest { topics[{ name: "t", count = 2, assignments = None }, { name: "t" }] });
     assert_eq!(alice.errors(&twice, 3), [ErrorCode::InvalidRequest]);
 }
@@ -214,10 +224,12 @@ fn no_form_of_deletion_reaches_a_denied_topic() {
             .collect::<Vec<_>>(),
         expected
     );
+
     let odd = request!(DeleteTopicsRequest {
         topics[{ name: "t" }, { name: "t" }, { topic_id = u }, { topic_id = u }, { name: "t", topic_id = t }, {}]
     });
     assert_eq!(alice.errors(&odd, 6), [ErrorCode::InvalidRequest; 4]);
+
     node.allow(&[(Delete, topic("u"))]);
     assert_eq!(
         alice.errors(
@@ -241,12 +253,14 @@ fn transactions_add_and_describe_only_authorized_topics() {
         alice.errors(&add, 3),
         [ErrorCode::OperationNotAttempted, TOPIC_DENIED]
     );
+
     let records = || transactional_records(producer);
     let produce = request!(ProduceRequest {
         transactional_id: "x", acks = -1,
         topic_data[{ name: "t", partition_data[{ records = records() }] }, { name: "u", partition_data[{ records = records() }] }]
     });
     assert_eq!(alice.errors(&produce, 12), [TOPIC_DENIED]);
+
     for (rights, listed, topics) in [
         (&[(Describe, id), (Describe, topic("*"))][..], 1, 1),
         (&[(Describe, id)], 1, 0),
@@ -260,6 +274,7 @@ fn transactions_add_and_describe_only_authorized_topics() {
                 .len(),
             listed
         );
+
         let described = alice.call(
             &request!(DescribeTransactionsRequest {
                 transactional_ids: "x"

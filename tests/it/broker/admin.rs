@@ -139,12 +139,14 @@ fn topics_are_created_and_deleted_at_every_version() {
             ErrorCode::TopicAlreadyExists
         );
     }
+
     for version in 1..=6 {
         let name = format!("v{}", version + 1);
         let mut request = DeleteTopicsRequest {
             timeout_ms: 30_000,
             ..Default::default()
         };
+
         match version {
             6 => request.topics.push(DeleteTopicState {
                 name: Some(name),
@@ -152,6 +154,7 @@ fn topics_are_created_and_deleted_at_every_version() {
             }),
             _ => request.topic_names.push(name),
         }
+
         assert_eq!(
             code(connection.call(&request, version).responses[0].error_code),
             ErrorCode::None
@@ -161,6 +164,7 @@ fn topics_are_created_and_deleted_at_every_version() {
             ErrorCode::UnknownTopicOrPartition
         );
     }
+
     let all = connection.call(
         &MetadataRequest {
             topics: None,
@@ -176,6 +180,7 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("a.b", 1);
+
     let with = |name: &str, value: &str| CreatableTopic {
         configs: vec![CreatableTopicConfig {
             name: name.to_owned(),
@@ -184,6 +189,7 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
         }],
         ..topic("t", 1, 1)
     };
+
     let assigned = CreatableTopic {
         assignments: vec![CreatableReplicaAssignment {
             partition_index: 0,
@@ -192,6 +198,7 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
         }],
         ..topic("t", -1, -1)
     };
+
     for (wanted, error, text) in [
         (
             topic("t", 0, 1),
@@ -243,6 +250,7 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
     ] {
         assert_eq!(create(&mut connection, wanted, 7), (error, text.to_owned()));
     }
+
     let request = CreateTopicsRequest {
         topics: vec![topic("t", 1, 1)],
         timeout_ms: 30_000,
@@ -264,6 +272,7 @@ fn partitions_only_ever_grow() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 2);
+
     let mut grow = |name: &str, count: i32| {
         let topic = CreatePartitionsTopic {
             name: name.to_owned(),
@@ -282,6 +291,7 @@ fn partitions_only_ever_grow() {
             result.error_message.unwrap_or_default(),
         )
     };
+
     assert_eq!(grow("t", 3), ok());
     assert_eq!(
         grow("t", 3),
@@ -302,6 +312,7 @@ fn partitions_only_ever_grow() {
         code(connection.produce("t", 2, batch(&["x"]), -1).error_code),
         ErrorCode::None
     );
+
     let request = DescribeTopicPartitionsRequest {
         topics: vec![TopicRequest {
             name: "t".to_owned(),
@@ -310,6 +321,7 @@ fn partitions_only_ever_grow() {
         response_partition_limit: 2,
         ..Default::default()
     };
+
     let page = connection.call(&request, 0);
     assert_eq!(page.topics[0].partitions.len(), 2);
     assert_eq!(
@@ -401,6 +413,7 @@ fn broker_configs_change_while_the_broker_runs() {
         value(&mut connection, (TOPIC, "t"), "retention.ms"),
         ("70000".to_owned(), STATIC_BROKER)
     );
+
     let large = "x".repeat(200);
     assert_eq!(
         alter(
@@ -426,10 +439,12 @@ fn broker_configs_change_while_the_broker_runs() {
         ),
         ok()
     );
+
     assert_eq!(
         code(connection.produce("t", 0, batch(&[&large]), -1).error_code),
         ErrorCode::None
     );
+
     let synonyms: Vec<_> = config(&mut connection, (BROKER, "1"), "message.max.bytes")
         .synonyms
         .into_iter()
@@ -495,6 +510,7 @@ fn producer_expiration_uses_the_current_config() {
             "producer.id.expiration.check.interval.ms=20",
         ])
     };
+
     let produce_and_forget = |broker: &Broker| {
         let mut connection = broker.connect();
         connection.await_producer_ids();
@@ -506,8 +522,10 @@ fn producer_expiration_uses_the_current_config() {
         };
         let producer = connection.call(&init, 4);
         assert_eq!(producer.error_code, 0);
+
         let mut builder = BatchBuilder::new(Compression::None);
         builder.set_producer(producer.producer_id, producer.producer_epoch, 0);
+
         // Expiry is based on the last record's timestamp, and defaults to one day.
         let since_1970 = std::time::SystemTime::now()
             .duration_since(std::time::UNIX_EPOCH)
@@ -522,6 +540,7 @@ fn producer_expiration_uses_the_current_config() {
                 .error_code,
             0
         );
+
         let topic = describe_producers_request::TopicRequest {
             name: "t".to_owned(),
             partition_indexes: vec![0],
@@ -532,6 +551,7 @@ fn producer_expiration_uses_the_current_config() {
             ..Default::default()
         };
         let deadline = std::time::Instant::now() + TIMEOUT;
+
         while !connection.call(&request, 0).topics[0].partitions[0]
             .active_producers
             .is_empty()
@@ -543,6 +563,7 @@ fn producer_expiration_uses_the_current_config() {
             std::thread::sleep(Duration::from_millis(5));
         }
     };
+
     let broker = start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
@@ -556,6 +577,7 @@ fn producer_expiration_uses_the_current_config() {
         ),
         ok()
     );
+
     produce_and_forget(&broker);
     assert_eq!(broker.terminate(), Some(0));
     produce_and_forget(&start());
@@ -580,8 +602,10 @@ fn compaction_does_not_wait_for_the_other_work_on_logs() {
         ("min.cleanable.dirty.ratio", "0.01"),
     ];
     connection.create_topic_with("t", 1, &configs);
+
     let deadline = std::time::Instant::now() + TIMEOUT;
     let mut produced = 0;
+
     // Segments roll by the time span of their records.
     let mut timestamp = 1_700_000_000_000;
     while produced < 3 || connection.everything("t").len() == produced {
@@ -597,6 +621,7 @@ fn compaction_does_not_wait_for_the_other_work_on_logs() {
                 .error_code,
             0
         );
+
         produced += 1;
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -607,6 +632,7 @@ fn legacy_alter_configs_unsets_omitted_keys() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[("retention.ms", "5000"), ("segment.ms", "6000")]);
+
     let resource = |configs: &[(&str, &str)]| alter_configs_request::AlterConfigsResource {
         resource_type: TOPIC,
         resource_name: "t".to_owned(),
@@ -620,6 +646,7 @@ fn legacy_alter_configs_unsets_omitted_keys() {
             .collect(),
         ..Default::default()
     };
+
     for version in 0..=2 {
         let request = AlterConfigsRequest {
             resources: vec![resource(&[("segment.ms", "7000")])],
@@ -630,6 +657,7 @@ fn legacy_alter_configs_unsets_omitted_keys() {
             ErrorCode::None
         );
     }
+
     assert_eq!(
         value(&mut connection, (TOPIC, "t"), "segment.ms"),
         ("7000".to_owned(), DYNAMIC_TOPIC)
@@ -638,6 +666,7 @@ fn legacy_alter_configs_unsets_omitted_keys() {
         value(&mut connection, (TOPIC, "t"), "retention.ms").1,
         DEFAULT
     );
+
     let twice = AlterConfigsRequest {
         resources: vec![resource(&[]), resource(&[])],
         ..Default::default()
@@ -654,6 +683,7 @@ fn the_cluster_and_its_resources_are_described() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
+
     for version in 0..=2 {
         let cluster = connection.call(&DescribeClusterRequest::default(), version);
         assert_eq!(
@@ -666,6 +696,7 @@ fn the_cluster_and_its_resources_are_described() {
         );
         assert_eq!(cluster.brokers[0].port, i32::from(broker.address.port()));
     }
+
     let controllers = DescribeClusterRequest {
         endpoint_type: 2,
         ..Default::default()
@@ -674,6 +705,7 @@ fn the_cluster_and_its_resources_are_described() {
         code(connection.call(&controllers, 1).error_code),
         ErrorCode::MismatchedEndpointType
     );
+
     let request = ListConfigResourcesRequest {
         resource_types: vec![TOPIC, BROKER],
         ..Default::default()
@@ -684,6 +716,7 @@ fn the_cluster_and_its_resources_are_described() {
         .map(|it| (it.resource_type, it.resource_name.as_str()))
         .collect();
     assert_eq!(resources, [(BROKER, "1"), (TOPIC, "t")]);
+
     let unknown = ListConfigResourcesRequest {
         resource_types: vec![7],
         ..Default::default()
@@ -711,6 +744,7 @@ fn an_auto_created_topic_exists_at_once_with_broker_defaults() {
         let topic = connection.call(&request, 12).topics.remove(0);
         (code(topic.error_code), topic.partitions.len())
     };
+
     assert_eq!(ask("wanted"), (ErrorCode::None, 3));
     assert_eq!(ask("not a name"), (ErrorCode::InvalidTopicException, 0));
     assert_eq!(ask("__consumer_offsets"), (ErrorCode::None, 50));
@@ -758,6 +792,7 @@ fn the_interval_between_assignments_of_groups_changes_without_a_restart() {
         ),
         ok()
     );
+
     let mut join = |member_id: &str| {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: "g".to_owned(),
@@ -767,6 +802,7 @@ fn the_interval_between_assignments_of_groups_changes_without_a_restart() {
             topic_partitions: Some(Vec::new()),
             ..Default::default()
         };
+
         let deadline = std::time::Instant::now() + TIMEOUT;
         loop {
             let response = connection.call(&request, 1);
@@ -781,6 +817,7 @@ fn the_interval_between_assignments_of_groups_changes_without_a_restart() {
             }
         }
     };
+
     // Each new member triggers a new assignment immediately.
     assert_eq!([join("a"), join("b"), join("c")], [2, 3, 4]);
 }

@@ -62,6 +62,7 @@ fn api_versions_is_the_table_of_served_apis() {
             },
             ..Default::default()
         };
+
         let response = connection.call(&request, version);
         assert_eq!(code(response.error_code), ErrorCode::None);
         let announced: BTreeSet<_> = response
@@ -69,6 +70,7 @@ fn api_versions_is_the_table_of_served_apis() {
             .iter()
             .map(|api| (api.api_key, api.min_version, api.max_version))
             .collect();
+
         // Produce is advertised from version 0, for compatibility with old librdkafka.
         let first = |api: &dispatch::ServedApi| if api.api == Api::Produce { 0 } else { api.min };
         let needs_subscription = [Api::GetTelemetrySubscriptions, Api::PushTelemetry];
@@ -81,6 +83,7 @@ fn api_versions_is_the_table_of_served_apis() {
             .map(|api| (api.api.code(), first(api), api.max))
             .collect();
         assert_eq!(announced, served);
+
         if version >= 3 {
             assert!(
                 response
@@ -90,6 +93,7 @@ fn api_versions_is_the_table_of_served_apis() {
             );
             assert!(response.finalized_features_epoch >= 0);
         }
+
         // ApiVersions v3 and earlier must not list features with a minimum level of 0.
         assert!(
             version >= 4
@@ -99,6 +103,7 @@ fn api_versions_is_the_table_of_served_apis() {
                     .all(|feature| feature.min_version > 0)
         );
     }
+
     assert_eq!(
         code(
             connection
@@ -152,6 +157,7 @@ fn metadata_describes_topics_at_every_version() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("described", 3);
+
     let id = metadata(&mut connection, "described", false).topic_id;
     for version in 0..=13 {
         let topics = if version == 0 { Some(Vec::new()) } else { None };
@@ -167,6 +173,7 @@ fn metadata_describes_topics_at_every_version() {
             (&*response.brokers[0].host, response.brokers[0].port),
             ("127.0.0.1", i32::from(broker.address.port()))
         );
+
         let described = response
             .topics
             .iter()
@@ -183,6 +190,7 @@ fn metadata_describes_topics_at_every_version() {
         assert!(version < 2 || response.cluster_id.is_some());
         assert!(version < 1 || response.controller_id == response.brokers[0].node_id);
     }
+
     let by_id = |topic_id| MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
             topic_id,
@@ -195,6 +203,7 @@ fn metadata_describes_topics_at_every_version() {
         connection.call(&by_id(id), 12).topics[0].name.as_deref(),
         Some("described")
     );
+
     let unknown = connection
         .call(&by_id(Uuid::from_u128(12345)), 12)
         .topics
@@ -203,6 +212,7 @@ fn metadata_describes_topics_at_every_version() {
         (code(unknown.error_code), unknown.name),
         (ErrorCode::UnknownTopicId, None)
     );
+
     // Since version 1, an empty topic list requests no topics.
     assert_eq!(
         connection
@@ -260,6 +270,7 @@ fn produce_and_fetch_work_at_every_version() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
+
     let id = metadata(&mut connection, "t", false).topic_id;
     let mut offset = 0;
     for version in 3..=13 {
@@ -277,17 +288,21 @@ fn produce_and_fetch_work_at_every_version() {
             offset += 2;
         }
     }
+
     connection.send(&produce_request("t", 0, batch(&["silent"]), 0), 9);
+
     // acks=0 gets no response, so the next frame must belong to the next request.
     assert_eq!(
         connection.produce("t", 0, batch(&["loud"]), 1).base_offset,
         offset + 1
     );
+
     for version in 4..=18 {
         let mut request = fetch_request("t", 0, offset);
         request.topics[0].topic_id = id;
         let response = connection.call(&request, version);
         assert_eq!(code(response.error_code), ErrorCode::None);
+
         let data = only_partition(response);
         assert_eq!(
             (data.high_watermark, data.last_stable_offset),
@@ -342,10 +357,12 @@ fn produce_returns_per_partition_errors() {
         ),
         ErrorCode::InvalidRecord
     );
+
     assert_eq!(
         refused(&mut connection, "t", 0, batch(&[&"x".repeat(300)]), 1),
         ErrorCode::MessageTooLarge
     );
+
     let unknown = connection
         .call(&produce_request("t", 0, good.clone(), 1), 13)
         .responses
@@ -354,12 +371,14 @@ fn produce_returns_per_partition_errors() {
         code(unknown.partition_responses[0].error_code),
         ErrorCode::UnknownTopicId
     );
+
     // An error in one partition does not affect the other partitions.
     let mut request = produce_request("t", 0, good.clone(), 1);
     request.topic_data.insert(
         0,
         produce_request("nowhere", 7, good, 1).topic_data.remove(0),
     );
+
     let response = connection.call(&request, 9);
     let codes: Vec<_> = response
         .responses
@@ -390,6 +409,7 @@ fn rejected_batches_get_kafkas_error_codes_and_messages() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     let good = batch(&["x"]);
+
     // Like Kafka, reject two batches before accessing the log, and without an error message.
     let twice = connection.produce("t", 0, [&good[..], &good[..]].concat().into(), 1);
     assert_eq!(
@@ -400,6 +420,7 @@ fn rejected_batches_get_kafkas_error_codes_and_messages() {
         ),
         (ErrorCode::InvalidRecord, None, -1)
     );
+
     let mut old = good.to_vec();
     old[16] = 9;
     let corrupt = connection.produce("t", 0, old.into(), 1);
@@ -410,6 +431,7 @@ fn rejected_batches_get_kafkas_error_codes_and_messages() {
             Some("Invalid magic found in record: 9")
         )
     );
+
     // A topic with no partitions gets no response entry, and a missing internal topic is unknown.
     let mut request = produce_request("t", 0, good.clone(), 1);
     request.topic_data[0].partition_data.clear();
@@ -596,11 +618,13 @@ fn fetch_limits_hold_but_never_stop_a_reader() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 2);
+
     for partition in 0..2 {
         for _ in 0..3 {
             connection.produce("t", partition, batch(&[&"x".repeat(1000)]), 1);
         }
     }
+
     let mut request = fetch_request("t", 0, 0);
     let mut second = request.topics[0].partitions[0].clone();
     second.partition = 1;
@@ -613,10 +637,12 @@ fn fetch_limits_hold_but_never_stop_a_reader() {
             .collect::<Vec<_>>()
     };
     assert_eq!(counts(connection.call(&request, 12)), [3, 3]);
+
     request.max_bytes = 1;
     assert_eq!(counts(connection.call(&request, 12)), [1, 0]);
     request.max_bytes = 2500;
     assert_eq!(counts(connection.call(&request, 12)), [2, 0]);
+
     request.max_bytes = 1 << 20;
     request.topics[0].partitions[0].partition_max_bytes = 1;
     request.topics[0].partitions[1].partition_max_bytes = 2500;
@@ -637,6 +663,7 @@ fn fetch_returns_per_partition_errors() {
         code(connection.fetch("t", 1, 0).error_code),
         ErrorCode::UnknownTopicOrPartition
     );
+
     for offset in [2, -1] {
         let data = connection.fetch("t", 0, offset);
         assert_eq!(
@@ -644,9 +671,11 @@ fn fetch_returns_per_partition_errors() {
             (ErrorCode::OffsetOutOfRange, -1)
         );
     }
+
     // An error is returned immediately, regardless of `max_wait_ms`.
     let mut request = fetch_request("t", 0, 0);
     request.max_wait_ms = i32::MAX;
+
     for (epoch, expected) in [(0, ErrorCode::None), (99, ErrorCode::UnknownLeaderEpoch)] {
         request.topics[0].partitions[0].current_leader_epoch = epoch;
         assert_eq!(
@@ -654,6 +683,7 @@ fn fetch_returns_per_partition_errors() {
             expected
         );
     }
+
     let unknown = only_partition(connection.call(&request, 13));
     assert_eq!(code(unknown.error_code), ErrorCode::UnknownTopicId);
 }
@@ -668,6 +698,7 @@ fn a_fetch_session_returns_only_changed_partitions() {
     second.partition = 1;
     request.topics[0].partitions.push(second);
     request.session_epoch = 0;
+
     let response = connection.call(&request, 12);
     let session_id = response.session_id;
     assert_ne!(session_id, 0);
@@ -681,6 +712,7 @@ fn a_fetch_session_returns_only_changed_partitions() {
     };
     next.topics.clear();
     assert_eq!(connection.call(&next, 12).responses.len(), 0);
+
     connection.produce("t", 1, batch(&["news"]), 1);
     next.session_epoch = 2;
     let told = connection.call(&next, 12);
@@ -692,11 +724,13 @@ fn a_fetch_session_returns_only_changed_partitions() {
         ),
         (session_id, 1, 1)
     );
+
     // Reusing a fetch session epoch is an error.
     assert_eq!(
         code(connection.call(&next, 12).error_code),
         ErrorCode::InvalidFetchSessionEpoch
     );
+
     next.session_epoch = 3;
     next.forgotten_topics_data = vec![ForgottenTopic {
         topic: "t".to_owned(),
@@ -704,6 +738,7 @@ fn a_fetch_session_returns_only_changed_partitions() {
         ..Default::default()
     }];
     assert_eq!(connection.call(&next, 12).responses.len(), 0);
+
     next.session_id ^= 1;
     assert_eq!(
         code(connection.call(&next, 12).error_code),
@@ -724,6 +759,7 @@ fn list_offsets(
             timestamp,
             ..Default::default()
         });
+
     let topic = ListOffsetsTopic {
         name: topic.to_owned(),
         partitions: partitions.collect(),
@@ -753,9 +789,11 @@ fn offsets_are_found_by_time() {
             .expect("a small record");
         builder.finish().expect("a batch")
     };
+
     for timestamp in [1000, 3000, 2000] {
         assert_eq!(connection.produce("t", 0, at(timestamp), 1).error_code, 0);
     }
+
     for version in 1..=11 {
         for (wanted, offset, timestamp) in [
             (-1, 3, -1),
@@ -772,6 +810,7 @@ fn offsets_are_found_by_time() {
             );
         }
     }
+
     let largest = list_offsets(&mut connection, "t", &[(0, -3)], 7).remove(0);
     assert_eq!((largest.offset, largest.timestamp), (1, 3000));
     assert_eq!(
@@ -786,6 +825,7 @@ fn offsets_are_found_by_time() {
         code(list_offsets(&mut connection, "t", &[(5, -1)], 5)[0].error_code),
         ErrorCode::UnknownTopicOrPartition
     );
+
     let twice = list_offsets(&mut connection, "t", &[(0, -1), (0, -2)], 5);
     assert!(
         twice
@@ -800,6 +840,7 @@ fn the_current_leader_epoch_ends_at_the_log_end_offset() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     connection.produce("t", 0, batch(&["a", "b"]), 1);
+
     let mut ask = |partition, current_leader_epoch, leader_epoch| {
         let wanted = OffsetForLeaderPartition {
             partition,
@@ -825,6 +866,7 @@ fn the_current_leader_epoch_ends_at_the_log_end_offset() {
             .remove(0);
         (code(end.error_code), end.leader_epoch, end.end_offset)
     };
+
     assert_eq!(ask(0, 0, 0), (ErrorCode::None, 0, 2));
     assert_eq!(ask(0, -1, 5), (ErrorCode::None, -1, -1));
     assert_eq!(ask(0, 5, 0).0, ErrorCode::UnknownLeaderEpoch);
@@ -841,6 +883,7 @@ fn deleted_records_are_out_of_range() {
     for topic in ["t", "t", "t", "kept"] {
         connection.produce(topic, 0, batch(&["a"]), 1);
     }
+
     let mut delete = |topic: &str, offset| {
         let partition = DeleteRecordsPartition {
             partition_index: 0,
@@ -865,6 +908,7 @@ fn deleted_records_are_out_of_range() {
             .remove(0);
         (code(result.error_code), result.low_watermark)
     };
+
     assert_eq!(delete("t", 2), (ErrorCode::None, 2));
     assert_eq!(delete("t", 4), (ErrorCode::OffsetOutOfRange, -1));
     assert_eq!(
@@ -959,6 +1003,7 @@ fn log_directories_show_their_partitions() {
     let mut connection = broker.connect();
     connection.create_topic("t", 2);
     connection.produce("t", 1, batch(&["a"]), 1);
+
     for version in 1..=5 {
         let response = connection.call(
             &DescribeLogDirsRequest {
@@ -967,6 +1012,7 @@ fn log_directories_show_their_partitions() {
             },
             version,
         );
+
         let dir = &response.results[0];
         assert_eq!(code(dir.error_code), ErrorCode::None);
         assert!(dir.log_dir.starts_with('/'));

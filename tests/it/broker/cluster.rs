@@ -41,6 +41,7 @@ fn a_single_node_is_the_only_quorum_voter() {
         ..Default::default()
     };
     let mut response = DescribeQuorumResponse::default();
+
     // The node may have appended a record of its own that it has not committed yet.
     wait_until("all is committed", || {
         response = connection.call(&request, 2);
@@ -50,6 +51,7 @@ fn a_single_node_is_the_only_quorum_voter() {
             .iter()
             .all(|voter| voter.log_end_offset == quorum.high_watermark)
     });
+
     let quorum = &response.topics[0].partitions[0];
     assert_eq!(
         (
@@ -59,6 +61,7 @@ fn a_single_node_is_the_only_quorum_voter() {
         ),
         (ErrorCode::None, 1, 0)
     );
+
     let [voter] = &quorum.current_voters[..] else {
         panic!("{quorum:?}")
     };
@@ -69,6 +72,7 @@ fn a_single_node_is_the_only_quorum_voter() {
     assert!(!voter.replica_directory_id.is_zero() && voter.last_fetch_timestamp > 0);
     assert_eq!(response.nodes[0].listeners[0].name, "CONTROLLER");
     assert!(connection.call(&request, 0).nodes.is_empty());
+
     let request = DescribeQuorumRequest {
         topics: vec![topic("t")],
         ..Default::default()
@@ -121,9 +125,11 @@ fn feature_level(connection: &mut Connection, feature: &str) -> i16 {
 fn feature_upgrades_and_downgrades_respect_their_limits() {
     let broker = Broker::start();
     let mut connection = broker.connect();
+
     const UPGRADE: i8 = 1;
     const SAFE: i8 = 2;
     const UNSAFE: i8 = 3;
+
     let before = feature_level(&mut connection, "group.version");
     assert_eq!(before, 1);
     assert_eq!(
@@ -145,6 +151,7 @@ fn feature_upgrades_and_downgrades_respect_their_limits() {
         (ErrorCode::None, String::new())
     );
     assert_eq!(feature_level(&mut connection, "group.version"), 1);
+
     let mut refusal = |updates: &[(&str, i16, i8)]| {
         let (code, text) = update_features(&mut connection, updates, false);
         assert_eq!(code, ErrorCode::InvalidUpdateVersion);
@@ -197,6 +204,7 @@ fn feature_upgrades_and_downgrades_respect_their_limits() {
 fn scram_credentials_are_kept_and_never_shown() {
     let broker = Broker::start();
     let mut connection = broker.connect();
+
     let upsertion = |name: &str, mechanism: i8, iterations: i32| ScramCredentialUpsertion {
         name: name.to_owned(),
         mechanism,
@@ -205,11 +213,13 @@ fn scram_credentials_are_kept_and_never_shown() {
         salted_password: Bytes::from_static(b"salted"),
         ..Default::default()
     };
+
     let deletion = |name: &str, mechanism: i8| ScramCredentialDeletion {
         name: name.to_owned(),
         mechanism,
         ..Default::default()
     };
+
     let mut alter = |deletions: Vec<ScramCredentialDeletion>,
                      upsertions: Vec<ScramCredentialUpsertion>| {
         let request = AlterUserScramCredentialsRequest {
@@ -223,6 +233,7 @@ fn scram_credentials_are_kept_and_never_shown() {
             .map(|result| (result.user.clone(), code(result.error_code)))
             .collect::<Vec<_>>()
     };
+
     let answered = |user: &str, code: ErrorCode| vec![(user.to_owned(), code)];
     assert_eq!(
         alter(vec![], vec![upsertion("u", 1, 4096)]),
@@ -252,6 +263,7 @@ fn scram_credentials_are_kept_and_never_shown() {
         alter(vec![deletion("u", 1)], vec![upsertion("u", 1, 4096)]),
         answered("u", ErrorCode::DuplicateResource)
     );
+
     let response = connection.call(
         &DescribeUserScramCredentialsRequest {
             users: None,
@@ -259,6 +271,7 @@ fn scram_credentials_are_kept_and_never_shown() {
         },
         0,
     );
+
     let [only] = &response.results[..] else {
         panic!("{response:?}")
     };
@@ -270,6 +283,7 @@ fn scram_credentials_are_kept_and_never_shown() {
         ),
         ("u", 1, 4096)
     );
+
     let name = |name: &str| describe_user_scram_credentials_request::UserName {
         name: name.to_owned(),
         ..Default::default()
@@ -295,6 +309,7 @@ fn a_single_node_returns_errors_for_elections_reassignments_and_unregistration()
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
+
     let elect = |name: &str| ElectLeadersRequest {
         topic_partitions: Some(vec![TopicPartitions {
             topic: name.to_owned(),
@@ -304,6 +319,7 @@ fn a_single_node_returns_errors_for_elections_reassignments_and_unregistration()
         timeout_ms: 30_000,
         ..Default::default()
     };
+
     let mut elected = |name: &str| {
         code(
             connection.call(&elect(name), 2).replica_election_results[0].partition_result[0]
@@ -312,6 +328,7 @@ fn a_single_node_returns_errors_for_elections_reassignments_and_unregistration()
     };
     assert_eq!(elected("t"), ErrorCode::ElectionNotNeeded);
     assert_eq!(elected("nothing"), ErrorCode::UnknownTopicOrPartition);
+
     let mut reassign = |name: &str, replicas: Option<Vec<i32>>| {
         let partition = ReassignablePartition {
             partition_index: 0,
@@ -338,11 +355,13 @@ fn a_single_node_returns_errors_for_elections_reassignments_and_unregistration()
             answer.error_message.unwrap_or_default(),
         )
     };
+
     assert_eq!(
         reassign("t", Some(vec![1])),
         (ErrorCode::None, String::new())
     );
     assert_eq!(reassign("t", None).0, ErrorCode::NoReassignmentInProgress);
+
     let (refused, text) = reassign("t", Some(vec![1, 2]));
     assert_eq!(refused, ErrorCode::InvalidReplicaAssignment);
     assert_eq!(
@@ -372,6 +391,7 @@ fn a_single_node_returns_errors_for_elections_reassignments_and_unregistration()
             .topics
             .is_empty()
     );
+
     let request = UnregisterBrokerRequest {
         broker_id: 7,
         ..Default::default()
@@ -380,6 +400,7 @@ fn a_single_node_returns_errors_for_elections_reassignments_and_unregistration()
         code(connection.call(&request, 0).error_code),
         ErrorCode::BrokerIdNotRegistered
     );
+
     let request = UnregisterBrokerRequest {
         broker_id: 1,
         ..Default::default()
@@ -402,6 +423,7 @@ fn security_apis_fail_like_kafka_when_security_is_off() {
         ),
         ErrorCode::SecurityDisabled
     );
+
     let request = CreateAclsRequest {
         creations: vec![Default::default(); 2],
         ..Default::default()
@@ -413,6 +435,7 @@ fn security_apis_fail_like_kafka_when_security_is_off() {
                 .iter()
                 .all(|result| code(result.error_code) == ErrorCode::SecurityDisabled)
     );
+
     let request = DeleteAclsRequest {
         filters: vec![Default::default()],
         ..Default::default()
@@ -421,6 +444,7 @@ fn security_apis_fail_like_kafka_when_security_is_off() {
         code(connection.call(&request, 1).filter_results[0].error_code),
         ErrorCode::SecurityDisabled
     );
+
     let refused = ErrorCode::DelegationTokenRequestNotAllowed;
     let created = connection.call(&CreateDelegationTokenRequest::default(), 3);
     assert_eq!(
@@ -446,6 +470,7 @@ fn security_apis_fail_like_kafka_when_security_is_off() {
         ),
         refused
     );
+
     assert_eq!(
         code(
             connection
@@ -470,6 +495,7 @@ fn security_apis_fail_like_kafka_when_security_is_off() {
         ),
         ErrorCode::IllegalSaslState
     );
+
     let request = AddRaftVoterRequest {
         cluster_id: Some("x".to_owned()),
         ..Default::default()
@@ -478,6 +504,7 @@ fn security_apis_fail_like_kafka_when_security_is_off() {
         code(connection.call(&request, 0).error_code),
         ErrorCode::InconsistentClusterId
     );
+
     let request = RemoveRaftVoterRequest {
         cluster_id: None,
         voter_id: 9,
@@ -563,6 +590,7 @@ fn log_levels_change_while_the_broker_runs() {
         ),
         (ErrorCode::None, String::new())
     );
+
     assert_eq!(
         log_level(&mut connection, "ottla::broker").as_deref(),
         Some("DEBUG")
@@ -571,7 +599,9 @@ fn log_levels_change_while_the_broker_runs() {
         log_level(&mut connection, "ottla::storage").as_deref(),
         Some("ERROR")
     );
+
     drop(broker.connect());
+
     // The close is logged at DEBUG, possibly after this response, so wait for the line.
     while !std::fs::read_to_string(&log)
         .expect("a log")
@@ -585,6 +615,7 @@ fn log_levels_change_while_the_broker_runs() {
             0
         );
     }
+
     assert_eq!(
         log_level(&mut connection, "ottla::broker::connection").as_deref(),
         Some("DEBUG"),
@@ -598,6 +629,7 @@ fn log_levels_change_while_the_broker_runs() {
         log_level(&mut connection, "ottla::broker").as_deref(),
         Some("ERROR")
     );
+
     let (refused, text) = alter(
         &mut connection,
         (BROKER_LOGGER, "1"),
@@ -631,11 +663,13 @@ fn clients_are_asked_for_their_metrics_and_may_send_them() {
             (ErrorCode::None, String::new())
         );
     }
+
     let asked = connection.call(&GetTelemetrySubscriptionsRequest::default(), 0);
     assert_eq!(
         (asked.requested_metrics, asked.push_interval_ms),
         (vec!["org.apache.kafka.producer.".to_owned()], 100)
     );
+
     let request = PushTelemetryRequest {
         client_instance_id: asked.client_instance_id,
         subscription_id: asked.subscription_id,
@@ -646,6 +680,7 @@ fn clients_are_asked_for_their_metrics_and_may_send_them() {
         code(connection.call(&request, 0).error_code),
         ErrorCode::None
     );
+
     let wrong = PushTelemetryRequest {
         subscription_id: asked.subscription_id ^ 1,
         terminating: true,

@@ -16,6 +16,7 @@ fn a_fetch_without_a_wait_returns_the_evicted_records_of_all_partitions() {
     let mut connection = broker.connect();
     let value = |partition: i32, offset: i64| format!("{partition} {offset:02} ").repeat(8000);
     connection.create_topic_with("t", 3, &[("segment.bytes", "1048576")]);
+
     for (offset, partition) in
         (0..50).flat_map(|offset| [0, 1, 2].map(|partition| (offset, partition)))
     {
@@ -26,6 +27,7 @@ fn a_fetch_without_a_wait_returns_the_evicted_records_of_all_partitions() {
             0
         );
     }
+
     // These are in a closed segment, in the active one, and in the last batch.
     for offset in [5, 30, 49] {
         let entries = (0..3).flat_map(|partition| {
@@ -35,6 +37,7 @@ fn a_fetch_without_a_wait_returns_the_evicted_records_of_all_partitions() {
             file.sync_all().expect("synced");
             fadvise(&file, 0, None, Advice::DontNeed).expect("evicted");
         }
+
         let topics = (0..3)
             .flat_map(|partition| fetch_request("t", partition, offset).topics)
             .collect();
@@ -47,6 +50,7 @@ fn a_fetch_without_a_wait_returns_the_evicted_records_of_all_partitions() {
             },
             12,
         );
+
         let first = response
             .responses
             .iter()

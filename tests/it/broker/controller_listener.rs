@@ -42,6 +42,7 @@ fn the_controller_advertises_itself_and_serves_admin_requests() {
         },
         1,
     );
+
     let [node] = &described.brokers[..] else {
         panic!("{described:?}")
     };
@@ -50,6 +51,7 @@ fn the_controller_advertises_itself_and_serves_admin_requests() {
         (1, "127.0.0.1", i32::from(address.port()))
     );
     assert_eq!((described.endpoint_type, described.controller_id), (2, 1));
+
     controller.create_topic("made-by-the-controller", 1);
     let written = broker
         .connect()
@@ -66,6 +68,7 @@ fn a_second_node_starts_with_the_same_properties_file() {
         &dir.path().join("server.properties").display().to_string(),
     ]));
     second.connect().create_topic("of-the-second", 1);
+
     let mut controller = Connection::open(address);
     let described = controller.call(
         &DescribeClusterRequest {
@@ -128,6 +131,7 @@ fn each_listener_lists_and_serves_its_own_apis() {
             .iter()
             .any(|api| api.api_key == key.code())
     };
+
     let mut controller = Connection::open(address);
     let mut clients = broker.connect();
     for (key, is_controllers) in [
@@ -138,6 +142,7 @@ fn each_listener_lists_and_serves_its_own_apis() {
         assert!(lists(&mut clients, key), "{key:?}");
         assert_eq!(lists(&mut controller, key), is_controllers, "{key:?}");
     }
+
     controller.send(&produce_request("t", 0, batch(&["x"]), -1), 9);
     assert!(controller.is_closed());
 }

@@ -101,6 +101,7 @@ fn offset_at(connection: &mut Connection, timestamp: i64) -> i64 {
         partitions,
         ..Default::default()
     }];
+
     connection
         .call(
             &ListOffsetsRequest {
@@ -131,6 +132,7 @@ fn expect_startup_error(dir: &Path) -> String {
         (Some(1), 1),
         "{stderr}"
     );
+
     let changed: Vec<PathBuf> = files(dir)
         .into_iter()
         .filter(|(path, content)| before.get(path) != Some(content))
@@ -141,6 +143,7 @@ fn expect_startup_error(dir: &Path) -> String {
         changed.iter().all(expected) && before.keys().all(|path| path.exists()),
         "{changed:?}"
     );
+
     stderr
 }
 
@@ -149,6 +152,7 @@ fn a_torn_or_zeroed_log_is_served_up_to_the_corruption() {
     let (_keep, dir) = killed_broker();
     let logs = partition_files(&dir, ".log");
     assert_eq!(logs.len(), 2);
+
     for seed in 0..12 {
         let mut random = Random::new(seed);
         let damaged = dir.with_file_name(format!("damaged-{seed}"));
@@ -164,6 +168,7 @@ fn a_torn_or_zeroed_log_is_served_up_to_the_corruption() {
             .find(|(place, _)| place.contains(&position))
             .expect("some batch holds it")
             .1;
+
         let mut content = fs::read(&log).expect("read");
         match seed % 4 {
             0 => content.truncate(position as usize),
@@ -176,7 +181,9 @@ fn a_torn_or_zeroed_log_is_served_up_to_the_corruption() {
                 .for_each(|byte| *byte = 0),
             _ => content[position as usize] ^= 1 << random.below(8),
         }
+
         fs::write(&log, content).expect("written");
+
         // The CRC does not cover a batch's offset and epoch, but offsets must be consecutive.
         assert_log_has(
             &damaged,
@@ -197,6 +204,7 @@ fn all_files_except_the_log_are_rebuilt() {
         if clean {
             assert_eq!(Broker::start_in(&whole).terminate(), Some(0));
         }
+
         let in_log = [
             ".index",
             ".timeindex",
@@ -204,6 +212,7 @@ fn all_files_except_the_log_are_rebuilt() {
             "leader-epoch-checkpoint",
         ]
         .map(|suffix| partition_files(&whole, suffix));
+
         let of_dir = [
             "recovery-point-offset-checkpoint",
             "replication-offset-checkpoint",
@@ -211,6 +220,7 @@ fn all_files_except_the_log_are_rebuilt() {
             "cleaner-offset-checkpoint",
             ".kafka_cleanshutdown",
         ];
+
         let names = in_log
             .concat()
             .into_iter()
@@ -225,12 +235,15 @@ fn all_files_except_the_log_are_rebuilt() {
                 if name.ends_with(".kafka_cleanshutdown") && how != "deleted" {
                     continue;
                 }
+
                 let damaged = whole.with_file_name("damaged");
                 copy_dir(&whole, &damaged);
+
                 match content {
                     None => drop(fs::remove_file(damaged.join(&name))),
                     Some(content) => fs::write(damaged.join(&name), content).expect("written"),
                 }
+
                 assert_log_has(
                     &damaged,
                     RECORDS,
@@ -259,6 +272,7 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
             .base_offset,
         0
     );
+
     let fetched = |dir: &Path| {
         let broker = Broker::start_in(dir);
         let mut request = fetch_request("t", 0, 0);
@@ -269,8 +283,10 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
             data.last_stable_offset,
         )
     };
+
     drop(connection);
     assert_eq!(broker.terminate(), Some(0));
+
     // Write a transactional batch and its abort marker directly to the log.
     let log = partition_files(&dir, ".log").remove(0);
     let mut content = fs::read(&log).expect("read");
@@ -281,6 +297,7 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
     control
         .append_control(1_700_000_000_000, &ControlRecord::end_transaction(false, 1))
         .expect("a marker");
+
     for (offset, mut batch) in [
         (1i64, batch_of(builder(), &["aborted"]).to_vec()),
         (2, control.finish().expect("a batch").to_vec()),
@@ -289,6 +306,7 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
         batch[12..16].fill(0);
         content.extend(batch);
     }
+
     fs::write(&log, content).expect("written");
     for name in partition_files(&dir, "index")
         .into_iter()
@@ -296,6 +314,7 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
     {
         fs::remove_file(name).expect("removed");
     }
+
     fs::remove_file(dir.join(".kafka_cleanshutdown")).expect("removed");
     assert_eq!(fetched(&dir), (1, 3));
     for name in partition_files(&dir, ".txnindex") {
@@ -310,6 +329,7 @@ fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
     let metadata = dir.join("__cluster_metadata-0/00000000000000000000.log");
     let batches = batches(&metadata);
     let content = fs::read(&metadata).expect("read");
+
     // Corrupt the last batches in turn, back to those that the node wrote at startup.
     for (place, _) in batches.iter().rev().take(3) {
         for zeroed in [false, true] {
@@ -323,6 +343,7 @@ fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
                 torn,
             )
             .expect("written");
+
             // Simulate a partially written snapshot.
             fs::write(
                 damaged
@@ -330,14 +351,17 @@ fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
                 b"half",
             )
             .expect("written");
+
             let error = expect_startup_error(&damaged);
             assert!(
                 error.contains("delete its file committed-offset"),
                 "{error}"
             );
+
             // Without `committed-offset`, the corruption looks like a torn write before the fsync.
             fs::remove_file(damaged.join("__cluster_metadata-0/committed-offset"))
                 .expect("removed");
+
             let broker = Broker::start_in(&damaged);
             let mut connection = broker.connect();
             let known = connection
@@ -351,6 +375,7 @@ fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
                 .topics
                 .iter()
                 .any(|topic| topic.name.as_deref() == Some("t"));
+
             if known {
                 assert_eq!(connection.everything("t").len() as i64, RECORDS);
             } else {
@@ -361,6 +386,7 @@ fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
                 });
                 assert_eq!(strays.count(), 1);
             }
+
             connection.create_topic("after", 1);
             assert_eq!(broker.terminate(), Some(0));
             fs::remove_dir_all(damaged).expect("removed");

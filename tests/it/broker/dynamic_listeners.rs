@@ -31,6 +31,7 @@ fn alter(
             value: value.map(str::to_owned),
             ..Default::default()
         });
+
     let resource = AlterConfigsResource {
         resource_type: BROKER,
         resource_name: "1".to_owned(),

@@ -34,6 +34,7 @@ fn parse_labels(mut text: &str) -> BTreeMap<&str, String> {
             .split_once("=\"")
             .unwrap_or_else(|| panic!("no label: {text}"));
         assert!(is_name(name), "'{name}' does not name a label");
+
         let mut value = String::new();
         let mut characters = rest.char_indices();
         let end = loop {
@@ -48,6 +49,7 @@ fn parse_labels(mut text: &str) -> BTreeMap<&str, String> {
             }
         };
         assert!(labels.insert(name, value).is_none(), "label {name} twice");
+
         let rest = &rest[end + 1..];
         text = rest.strip_prefix(',').unwrap_or(rest);
         assert!(
@@ -55,6 +57,7 @@ fn parse_labels(mut text: &str) -> BTreeMap<&str, String> {
             "after a label: {rest}"
         );
     }
+
     labels
 }
 
@@ -71,6 +74,7 @@ impl Scrape {
             text.ends_with('\n') && !text.contains("# EOF"),
             "no end of a line at the end"
         );
+
         let mut page = Scrape::default();
         let mut family = String::new();
         let mut lines = text.lines().peekable();
@@ -80,6 +84,7 @@ impl Scrape {
                     .split_once(' ')
                     .unwrap_or_else(|| panic!("no help: {line}"));
                 assert!(is_name(name) && !help.trim().is_empty(), "{line}");
+
                 let kind = lines.next().and_then(|next| {
                     next.strip_prefix("# TYPE ")?
                         .strip_prefix(name)?
@@ -101,9 +106,11 @@ impl Scrape {
                     lines.peek().is_some_and(|next| !next.starts_with('#')),
                     "{name} has no samples"
                 );
+
                 family = name.to_owned();
                 continue;
             }
+
             let (series, value) = line
                 .rsplit_once(' ')
                 .unwrap_or_else(|| panic!("no sample: {line}"));
@@ -130,6 +137,7 @@ impl Scrape {
                 labels.contains_key("quantile"),
                 "{line}"
             );
+
             let labels: Vec<String> = labels
                 .iter()
                 .map(|(name, value)| format!("{name}={value:?}"))
@@ -147,6 +155,7 @@ impl Scrape {
                 "twice: {line}"
             );
         }
+
         page
     }
 

@@ -28,6 +28,7 @@ fn requests_that_share_syncs_keep_their_order() {
     let mut connection = broker.connect();
     connection.create_topic_with("synced", 1, &[("flush.messages", "1")]);
     connection.create_topic("plain", 1);
+
     let mut expected = Vec::new();
     let mut appended = Vec::new();
     for number in 0..60 {
@@ -39,6 +40,7 @@ fn requests_that_share_syncs_keep_their_order() {
             ("missing", 1),
             ("synced", -1),
         ][number % 6];
+
         connection.send(
             &produce_request(topic, 0, batch(&[&number.to_string()]), acks),
             9,
@@ -51,14 +53,17 @@ fn requests_that_share_syncs_keep_their_order() {
         expected.extend((acks != 0).then_some((connection.correlation_id, offset)));
         appended.extend((topic == "synced").then(|| (offset, number.to_string())));
     }
+
     // The fetch must see all records as committed, although it is sent before any response.
     connection.send(&fetch_request("synced", 0, 0), 12);
+
     for (correlation_id, offset) in expected {
         assert_eq!(
             read_produce_response(&mut connection, correlation_id).base_offset,
             offset
         );
     }
+
     assert_eq!(
         values(&only_partition(
             connection.receive::<FetchRequest>(12).expect("a response")
@@ -85,8 +90,10 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
         0
     );
     assert_eq!(broker.terminate(), Some(0));
+
     let broker = start();
     let mut connection = broker.connect();
+
     // The first fsync after startup opens partition.metadata, so making it a FIFO blocks the sync.
     let partition_dir = [first, second]
         .map(|dir| dir.join("t-0"))
@@ -97,12 +104,14 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
     let log = partition_dir.join("00000000000000000000.log");
     std::fs::remove_file(&pipe).expect("removed");
     hung_disks::make_pipe(&pipe);
+
     let size = || std::fs::metadata(&log).expect("the segment").len();
     let records = batch(&["held"]);
     let acks = [1, -1, 1, -1, 1];
     let all_appended = size() + (acks.len() * records.len()) as u64;
     acks.into_iter()
         .for_each(|acks| connection.send(&produce_request("t", 0, records.clone(), acks), 9));
+
     let gives_up = Instant::now() + TIMEOUT;
     while size() < all_appended {
         assert!(
@@ -111,6 +120,7 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
         );
         std::thread::sleep(Duration::from_millis(5));
     }
+
     let mut other = broker.connect();
     assert_eq!(other.fetch("t", 0, 0).high_watermark, 1);
     assert_eq!(
@@ -119,11 +129,13 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
             .error_code,
         0
     );
+
     // Opening the FIFO unblocks the sync, which then fails because FIFOs do not support fsync.
     let _writer = std::fs::OpenOptions::new()
         .write(true)
         .open(&pipe)
         .expect("opened");
+
     for correlation_id in 1..=5 {
         let error =
             ErrorCode::from_code(read_produce_response(&mut connection, correlation_id).error_code);

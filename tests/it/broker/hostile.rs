@@ -58,12 +58,14 @@ fn a_truncated_frame_is_dropped_and_a_huge_length_allocates_nothing() {
     let broker = Broker::start();
     #[cfg(target_os = "linux")]
     let before = broker.peak_memory_mb();
+
     // Each connection announces a 100 MB frame and sends only a few bytes.
     let mut liars: Vec<Connection> = (0..50).map(|_| broker.connect()).collect();
     for liar in &mut liars {
         liar.write(&100_000_000_u32.to_be_bytes());
         liar.write(&[0, 3, 0, 1]);
     }
+
     assert_eq!(
         broker
             .connect()
@@ -71,6 +73,7 @@ fn a_truncated_frame_is_dropped_and_a_huge_length_allocates_nothing() {
             .error_code,
         ErrorCode::InvalidRequest.code()
     );
+
     #[cfg(target_os = "linux")]
     assert!(
         broker.peak_memory_mb() < before + 50,
@@ -94,16 +97,19 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     connection.write(&frame_of(&[
         0, 18, 0, 99, 0, 0, 0, 7, 0xff, 0xff, 0, 1, 2, 3,
     ]));
+
     let frame = connection.read_frame().expect("an answer");
     assert_eq!(frame[..4], [0, 0, 0, 7]);
     let response = ApiVersionsResponse::from_bytes(frame.slice(4..), 0).expect("version 0");
     assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
+
     let own: Vec<_> = response
         .api_keys
         .iter()
         .map(|api| (api.api_key, api.min_version, api.max_version))
         .collect();
     assert_eq!(own, [(ApiVersionsRequest::KEY.code(), 0, 5)]);
+
     // The connection stays open, so the client can retry with a supported version.
     let request = ApiVersionsRequest {
         client_software_name: "test".to_owned(),
@@ -145,6 +151,7 @@ fn fragmented_requests_are_reassembled() {
             .to_bytes()
     });
     let requests: Vec<u8> = requests.collect();
+
     // Send the requests byte by byte, in unaligned chunks, and all at once.
     for sizes in [
         &[1, 1, 1, 1, 1, 200, 3, 70_000, 5000][..],
@@ -161,6 +168,7 @@ fn fragmented_requests_are_reassembled() {
                 break;
             }
         }
+
         for id in 0..8_i32 {
             assert_eq!(
                 connection.read_frame().expect("an answer")[..4],
@@ -168,6 +176,7 @@ fn fragmented_requests_are_reassembled() {
             );
         }
     }
+
     let stored: Vec<String> = broker
         .connect()
         .everything("pieces")
@@ -205,6 +214,7 @@ fn a_compressed_batch_with_wrong_offsets_is_refused_unless_producers_are_trusted
         "--override",
         "log.trust.compressed.batches=true",
     ];
+
     for (options, expected) in [
         (&trusting[..1], ErrorCode::InvalidRecord),
         (&trusting[..], ErrorCode::None),
@@ -212,6 +222,7 @@ fn a_compressed_batch_with_wrong_offsets_is_refused_unless_producers_are_trusted
         let broker = Broker::start_with(options);
         let mut connection = broker.connect();
         connection.create_topic("t", 1);
+
         for codec in [
             Compression::Gzip,
             Compression::Snappy,
@@ -235,6 +246,7 @@ fn a_compressed_batch_with_wrong_offsets_is_refused_unless_producers_are_trusted
                             .error_code,
                     )
                 };
+
                 assert_eq!(
                     (produce(1), produce(50)),
                     (ErrorCode::None, expected),
@@ -256,18 +268,21 @@ fn a_decompression_bomb_is_refused_and_others_are_served_meanwhile() {
     builder
         .append(0, None, Some(&vec![0; 300_000_000]), &[])
         .expect("appended");
+
     let bomb = builder.finish().expect("finished");
     assert!(bomb.len() < 100_000);
     let mut senders: Vec<Connection> = (0..8).map(|_| broker.connect()).collect();
     for sender in &mut senders {
         sender.send(&produce_request("bombed", 0, bomb.clone(), -1), 9);
     }
+
     assert_eq!(
         other
             .produce("bombed", 0, batch(&["harmless"]), -1)
             .base_offset,
         0
     );
+
     for sender in &mut senders {
         let response = sender.receive::<ProduceRequest>(9).expect("an answer");
         assert_eq!(
@@ -275,6 +290,7 @@ fn a_decompression_bomb_is_refused_and_others_are_served_meanwhile() {
             ErrorCode::MessageTooLarge.code()
         );
     }
+
     assert_eq!(
         values(&other.fetch("bombed", 0, 0)),
         [(0, "harmless".to_owned())]

@@ -85,6 +85,7 @@ impl Node {
             format!("log.dir.hang.timeout.ms={limit_ms}"),
             format!("metrics.listener={endpoint}"),
         ];
+
         let mut command = command(&["--listen", "127.0.0.1:0"]);
         command.args(
             own.iter()
@@ -187,6 +188,7 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
     );
     assert_eq!(client.fetch("t", sound, 0).high_watermark, 1);
     assert_eq!(client.fetch("t", hung[0], 0).error_code, 0);
+
     let mut repair = fetch_request("t", hung[0], 0);
     let topics = client
         .call(
@@ -197,6 +199,7 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
             12,
         )
         .topics;
+
     repair.topics[0].topic_id = topics
         .iter()
         .find(|topic| topic.partitions.len() == 8)
@@ -208,6 +211,7 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
         client.call(&repair, 15).responses[0].partitions[0].error_code,
         ErrorCode::ReplicaNotAvailable.code()
     );
+
     let mut impatient = node.broker.connect();
     let request = ProduceRequest {
         timeout_ms: 1,
@@ -218,11 +222,13 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
         read_error_code(&mut impatient),
         ErrorCode::RequestTimedOut.code()
     );
+
     impatient.send(&request, 9);
     assert!(
         impatient.receive::<ProduceRequest>(9).is_none(),
         "a later request must not overtake the retry"
     );
+
     let mut unacknowledged = node.broker.connect();
     unacknowledged.send(&produce_request("t", hung[1], batch(&["waits"]), 0), 9);
     assert_eq!(
@@ -251,10 +257,12 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
             .len(),
         2
     );
+
     assert_eq!(
         metrics::get(&node.endpoint, "GET /health").0,
         "HTTP/1.1 200 OK"
     );
+
     delete(&mut client, "old");
     client.create_topic("new", 2);
     assert_eq!(
@@ -271,6 +279,7 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
         .map(|(connection, _)| read_error_code(connection))
         .collect();
     assert_eq!(answers, [0; 4]);
+
     // Rejecting the acks=0 request would have closed this connection.
     assert_eq!(
         unacknowledged
@@ -285,6 +294,7 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
             .len(),
         2
     );
+
     wait_until("the deletion is made up for", || {
         node.partitions_on("a", "old").is_empty()
     });
@@ -330,6 +340,7 @@ fn a_disk_fails_after_the_limit_and_a_late_write_is_not_acknowledged() {
     let sound = node.partitions_on("b", "t")[0];
     let (mut late, pipe) = node.hang("t", hung[0]);
     node.await_gauge("offline");
+
     let offline = "kafka_server_replicamanager_offlinereplicacount";
     wait_until("its replicas are offline", || {
         metrics::value(&node.endpoint, offline) == 2.0
@@ -368,6 +379,7 @@ fn the_other_disks_get_their_checkpoints_after_one_has_hung() {
     );
     let mut client = node.broker.connect();
     client.create_topic("t", 2);
+
     let is_noted = |disk: &str, entry: &str| {
         std::fs::read_to_string(node.path(disk).join("replication-offset-checkpoint"))
             .is_ok_and(|text| text.contains(entry))
@@ -380,6 +392,7 @@ fn the_other_disks_get_their_checkpoints_after_one_has_hung() {
             .error_code),
         [0, 0]
     );
+
     node.await_gauge("offline");
     client.produce("t", 1, batch(&["record"]), -1);
     wait_until("the next checkpoint", || is_noted("b", "t 1 2"));
@@ -444,12 +457,14 @@ fn no_batch_overtakes_one_that_a_full_disk_rejected() {
     let node = Node::start(&["a"], NEVER_MS, &[]);
     let mut client = node.broker.connect();
     client.create_topic("t", 1);
+
     // The failed write removes the link, so the next one would succeed.
     std::os::unix::fs::symlink("/dev/full", epoch_file(&node.path("a/t-0"))).expect("linked");
     assert_eq!(
         client.produce("t", 0, batch(&["first"]), 1).error_code,
         ErrorCode::KafkaStorageError.code()
     );
+
     wait_until("the connection is closed", || {
         client.send(&produce_request("t", 0, batch(&["second"]), 1), 9);
         let code = client

@@ -32,6 +32,7 @@ fn move_to(connection: &mut Connection, path: &str, partitions: &[i32]) -> Vec<E
         },
         2,
     );
+
     response.results[0]
         .partitions
         .iter()
@@ -73,6 +74,7 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
     let broker = Broker::start_with(&["--override", &option]);
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
+
     // Enough data that the copy takes several steps.
     let long = "x".repeat(700);
     connection.produce("t", 0, batch(&vec![long.as_str(); 900]), -1);
@@ -80,12 +82,14 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
     for n in 0..50 {
         connection.produce("t", 0, batch(&[&format!("value {n}")]), -1);
     }
+
     let (from, false) = (
         replica_locations(&mut connection)[0].0.clone(),
         replica_locations(&mut connection)[0].2,
     ) else {
         panic!("no move has begun")
     };
+
     let to = dirs
         .iter()
         .find(|dir| **dir != from)
@@ -99,11 +103,13 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
         move_to(&mut connection, &to, &[0, 7]),
         [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]
     );
+
     let mut produced = 2100;
     while replica_locations(&mut connection) != [(to.clone(), 0, false)] {
         connection.produce("t", 0, batch(&[&format!("value {produced}")]), -1);
         produced += 1;
     }
+
     connection.produce("t", 0, batch(&["the last"]), -1);
     let all = connection.everything("t");
     assert_eq!(all.len(), produced + 1);
@@ -112,6 +118,7 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
             .enumerate()
             .all(|(n, (offset, _))| *offset == n as i64)
     );
+
     broker.kill();
     let broker = Broker::start_with(&["--override", &option]);
     let mut connection = broker.connect();
@@ -129,12 +136,15 @@ fn a_new_replica_uses_the_log_dir_requested_in_advance() {
     let broker = Broker::start_with(&["--override", &format!("log.dirs={}", dirs.join(","))]);
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
+
     let here = replica_locations(&mut connection)[0].0.clone();
+
     // Set the preferred directory, or new partitions would alternate between the two.
     assert_eq!(
         move_to(&mut connection, &here, &[1, 3]),
         [ErrorCode::UnknownTopicOrPartition; 2]
     );
+
     let topics = vec![CreatePartitionsTopic {
         name: "t".to_owned(),
         count: 4,
@@ -147,6 +157,7 @@ fn a_new_replica_uses_the_log_dir_requested_in_advance() {
         ..Default::default()
     };
     assert_eq!(connection.call(&request, 3).results[0].error_code, 0);
+
     let there = dirs
         .iter()
         .find(|dir| **dir != here)
@@ -177,6 +188,7 @@ fn the_metadata_log_may_have_a_directory_of_its_own() {
     let mut connection = broker.connect();
     connection.create_topic("kept", 3);
     connection.produce("kept", 0, batch(&["x"]), -1);
+
     let taken = command(&options)
         .args(["--listen", "127.0.0.1:0"])
         .output()
@@ -185,6 +197,7 @@ fn the_metadata_log_may_have_a_directory_of_its_own() {
         String::from_utf8_lossy(&taken.stderr).contains("another process"),
         "{taken:?}"
     );
+
     broker.terminate();
     assert!(
         dir.join("m/__cluster_metadata-0").is_dir() && !dir.join("a/__cluster_metadata-0").exists()
@@ -196,12 +209,14 @@ fn the_metadata_log_may_have_a_directory_of_its_own() {
         values(&broker.connect().fetch("kept", 0, 0)),
         [(0, "x".to_owned())]
     );
+
     broker.kill();
     let foreign = dir.join("m/meta.properties");
     let content = std::fs::read_to_string(&foreign)
         .expect("read")
         .replace("node.id=1", "node.id=2");
     std::fs::write(&foreign, content).expect("written");
+
     let refused = command(&options)
         .args(["--listen", "127.0.0.1:0"])
         .output()
@@ -247,6 +262,7 @@ fn the_move_throttle_applies_to_large_records() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     (0..3).for_each(|_| drop(connection.produce("t", 0, batch(&[&"x".repeat(700_000)]), -1)));
+
     let limit = "replica.alter.log.dirs.io.max.bytes.per.second=1024";
     let server = broker.address.to_string();
     test_support::programs::tool(
@@ -261,11 +277,13 @@ fn the_move_throttle_applies_to_large_records() {
             limit,
         ],
     );
+
     let to = dirs
         .iter()
         .find(|dir| **dir != replica_locations(&mut connection)[0].0)
         .expect("the other one");
     assert_eq!(move_to(&mut connection, to, &[0]), [ErrorCode::None]);
+
     wait_until("the first batch is copied", || {
         let response = connection.call(
             &DescribeLogDirsRequest {
@@ -281,6 +299,7 @@ fn the_move_throttle_applies_to_large_records() {
             .flat_map(|dir| &dir.topics)
             .any(|it| it.partitions[0].partition_size > 0)
     });
+
     // The controller handles requests in order, so it would know the new directory by now.
     ["u", "v", "w"]
         .into_iter()

@@ -14,6 +14,7 @@ fn the_log_may_be_json() {
         "--log-format",
         "json",
     ]);
+
     let mut child = command
         .env("KAFKA_LOG", "info")
         .stdout(Stdio::null())
@@ -36,6 +37,7 @@ fn the_log_may_be_json() {
             && parsed["message"].is_string(),
         "{line}"
     );
+
     child.kill().expect("killed");
     child.wait().expect("ended");
 }

@@ -33,6 +33,7 @@ fn start_with_few_descriptors(dir: &Path) -> Broker {
         ]
         .concat(),
     );
+
     let mut limited = Command::new("sh");
     limited
         .args(["-c", &format!("ulimit -n {FD_LIMIT} && exec \"$0\" \"$@\"")])
@@ -79,6 +80,7 @@ fn write_all(connection: &mut Connection, round: i64) {
                 ..Default::default()
             }
         };
+
         let data = TopicProduceData {
             name: name(topic),
             partition_data: (0..PARTITIONS).map(partition).collect(),
@@ -90,6 +92,7 @@ fn write_all(connection: &mut Connection, round: i64) {
             topic_data: vec![data],
             ..Default::default()
         };
+
         for written in connection
             .call(&request, 9)
             .responses
@@ -122,6 +125,7 @@ fn read_all(connection: &mut Connection, rounds: i64) {
                 )
             })
             .collect();
+
         let partition = |partition| FetchPartition {
             partition,
             partition_max_bytes: 1 << 20,
@@ -138,6 +142,7 @@ fn read_all(connection: &mut Connection, rounds: i64) {
             topics: vec![wanted],
             ..Default::default()
         };
+
         for data in connection.call(&request, 12).responses.remove(0).partitions {
             assert_eq!(
                 ErrorCode::from_code(data.error_code),
@@ -152,6 +157,7 @@ fn read_all(connection: &mut Connection, rounds: i64) {
                 data.partition_index
             );
         }
+
         assert!(
             expected.is_empty(),
             "{topic}: nothing of {:?}",
@@ -163,6 +169,7 @@ fn read_all(connection: &mut Connection, rounds: i64) {
 /// Checks the end offsets with ListOffsets, which opens no file.
 fn assert_all_end_at(connection: &mut Connection, end: i64) {
     const LATEST: i64 = -1;
+
     let partition = |partition_index| ListOffsetsPartition {
         partition_index,
         timestamp: LATEST,
@@ -236,6 +243,7 @@ fn connections_leave_the_logs_enough_descriptors() {
     let broker = start_with_few_descriptors(&dir);
     let mut connection = broker.connect();
     connection.create_topic("t", PARTITIONS);
+
     // Open connections until the broker closes one instead of responding.
     let mut others = Vec::new();
     while others.len() < FD_LIMIT {
@@ -252,11 +260,13 @@ fn connections_leave_the_logs_enough_descriptors() {
         }
         others.push(other);
     }
+
     assert!(
         (FD_LIMIT / 2..FD_LIMIT).contains(&others.len()),
         "{}",
         others.len()
     );
+
     for partition in 0..PARTITIONS {
         assert_eq!(
             connection
@@ -266,6 +276,7 @@ fn connections_leave_the_logs_enough_descriptors() {
             "{partition}"
         );
     }
+
     for partition in 0..PARTITIONS {
         assert_eq!(
             values(&connection.fetch("t", partition, 0)),

@@ -112,6 +112,7 @@ fn metrics_reflect_client_activity() {
         value("kafka_server_brokertopicmetrics_messagesin_total"),
         3.0
     );
+
     let size = value("kafka_log_log_size{partition=\"0\",topic=\"metered\"}");
     assert_eq!(
         value("kafka_server_brokertopicmetrics_bytesin_total{topic=\"metered\"}"),
@@ -169,6 +170,7 @@ fn metrics_reflect_client_activity() {
         1.0
     );
     assert_eq!(value("kafka_server_kafkaserver_brokerstate"), 3.0);
+
     let version = env!("CARGO_PKG_VERSION");
     assert_eq!(
         value(&format!("ottla_build_info{{version=\"{version}\"}}")),
@@ -275,6 +277,7 @@ fn commit(client: &mut Connection, group: &str, topic: &str, offset: i64) {
         coordinator_keys: vec![group.to_owned()],
         ..Default::default()
     };
+
     let started = Instant::now();
     loop {
         client.call(&find, 4);
@@ -302,9 +305,11 @@ async fn group_metrics_account_for_markers_deletions_and_open_transactions() {
             .error_code,
         0
     );
+
     write_transaction(&servers, "aborted", "t", "x", Some(false)).await;
     commit(&mut client, "done", "t", 3);
     commit(&mut client, "late", "t", 0);
+
     let figures = |group: &str| {
         let page = Scrape::parse(&http(&address, "GET /metrics", None).1, false);
         let value = |name| {
@@ -320,6 +325,7 @@ async fn group_metrics_account_for_markers_deletions_and_open_transactions() {
         ]
         .map(value)
     };
+
     wait_until("only an aborted record and its marker remain", || {
         figures("done") == [2.0, 0.0, 0.0, 0.0]
     });
@@ -327,6 +333,7 @@ async fn group_metrics_account_for_markers_deletions_and_open_transactions() {
     wait_until("the transaction blocks the group", || {
         figures("done") == [3.0, 1.0, 0.0, 1.0]
     });
+
     test_support::programs::tool(
         "kafka-delete-records",
         &[
@@ -353,8 +360,10 @@ fn dashboards_find_their_metrics() {
             .error_code,
         0
     );
+
     commit(&mut client, "readers", "metered", 1);
     let page = Scrape::parse(&page_with_quorum(&address), false);
+
     // A single-node cluster holds no elections, so it has no election metrics.
     let wanted = include_str!("../../monitoring/wanted.txt")
         .lines()
@@ -366,10 +375,12 @@ fn dashboards_find_their_metrics() {
             "{line} is missing"
         );
     }
+
     assert_eq!(
         page.value("kafka_consumergroup_lag_sum{consumergroup=\"readers\",topic=\"metered\"}"),
         2.0
     );
+
     for summary in [
         "kafka_network_requestmetrics_totaltimems",
         "kafka_log_logflushstats_logflushrateandtimems",
@@ -415,6 +426,7 @@ fn a_login_guards_the_metrics_and_not_the_probes() {
         "--override",
         "metrics.password=b",
     ]);
+
     // These are a:b, a:c and a: in base64.
     for (credentials, status) in [
         ("Basic YTpi", 200),
@@ -434,6 +446,7 @@ fn a_login_guards_the_metrics_and_not_the_probes() {
         );
         assert_eq!(body.contains("kafka_"), status == 200, "{credentials}");
     }
+
     assert_eq!(get(&address, "GET /metrics").0, "HTTP/1.1 401 Unauthorized");
     assert_eq!(get(&address, "GET /ready").0, "HTTP/1.1 200 OK");
 }
@@ -466,6 +479,7 @@ fn ineffective_metrics_security_settings_are_rejected() {
             "--override",
             setting,
         ];
+
         let output = command(&words)
             .args(["--listen", "127.0.0.1:0"])
             .stdin(Stdio::null())
@@ -525,6 +539,7 @@ fn the_series_of_single_partitions_can_be_left_out() {
             .error_code,
         0
     );
+
     commit(&mut client, "readers", "metered", 1);
     let page = metrics(&address);
     assert!(

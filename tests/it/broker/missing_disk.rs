@@ -128,6 +128,7 @@ fn a_directory_that_is_formatted_on_purpose_starts() {
     fs::write(machine.path("server.properties"), properties).expect("written");
     machine.start(CONFIG_FILE_ARGS).kill();
     machine.rename("disk", "unmounted");
+
     machine.refuses(
         &[
             CONFIG_FILE_ARGS,
@@ -139,6 +140,7 @@ fn a_directory_that_is_formatted_on_purpose_starts() {
         .concat(),
         "or format it with",
     );
+
     let mut storage = program("ottla");
     storage
         .args([
@@ -150,6 +152,7 @@ fn a_directory_that_is_formatted_on_purpose_starts() {
             "server.properties",
         ])
         .current_dir(&machine.0);
+
     let format = storage.output().expect("it runs");
     assert!(format.status.success(), "{format:?}");
     assert!(

@@ -57,6 +57,7 @@ fn describe(connection: &mut Connection) -> Vec<String> {
     let request = DescribeClientQuotasRequest::default();
     let response = connection.call(&request, 1);
     assert_eq!(response.error_code, 0);
+
     let entries = response.entries.expect("entries");
     entries
         .iter()
@@ -68,6 +69,7 @@ fn describe(connection: &mut Connection) -> Vec<String> {
                     part.entity_name.as_deref().unwrap_or("<default>")
                 )
             };
+
             let entity: Vec<String> = entry.entity.iter().map(part).collect();
             let values: Vec<String> = entry
                 .values
@@ -96,22 +98,26 @@ fn quotas_are_set_described_and_taken_away_and_survive_a_restart() {
         "request_percentage",
         12.5,
     );
+
     set(
         &mut connection,
         &[("ip", Some("10.0.0.1"))],
         "connection_creation_rate",
         7.0,
     );
+
     let all = [
         "client-id=<default>,user=u request_percentage=12.5,producer_byte_rate=1000000000",
         "ip=10.0.0.1 connection_creation_rate=7",
     ];
     assert_eq!(describe(&mut connection), all);
+
     drop(connection);
     broker.kill();
     let broker = Broker::start_in(&path);
     let mut connection = broker.connect();
     assert_eq!(describe(&mut connection), all);
+
     let taken = alter(
         &mut connection,
         &[("ip", Some("10.0.0.1"))],
@@ -171,6 +177,7 @@ fn invalid_quotas_are_rejected_with_kafkas_messages() {
         ),
         "no.such.host.invalid is not a valid IP or resolvable host."
     );
+
     assert!(
         refusal(
             &[("ip", None), ("user", None)],
@@ -179,6 +186,7 @@ fn invalid_quotas_are_rejected_with_kafkas_messages() {
         )
         .starts_with("Invalid quota entity combination")
     );
+
     let (code, text) = alter(
         &mut connection,
         user,
@@ -207,6 +215,7 @@ fn a_producer_over_its_quota_is_answered_at_once_and_told_to_wait() {
         "producer_byte_rate",
         1000.0,
     );
+
     let mut greedy = broker.connect();
     greedy.client_id = "greedy";
     let request = produce_request("t", 0, batch(&[&"x".repeat(20_000)]), 1);
@@ -216,6 +225,7 @@ fn a_producer_over_its_quota_is_answered_at_once_and_told_to_wait() {
         .len()
         - 4;
     let response = greedy.call(&request, 9);
+
     // Over a ten-second window, the delay is (bytes / 10 - 1000) / 1000 * 10 seconds.
     assert_eq!(response.throttle_time_ms, bytes as i32 - 10_000);
     assert_eq!(
@@ -223,6 +233,7 @@ fn a_producer_over_its_quota_is_answered_at_once_and_told_to_wait() {
         "what was sent is appended all the same"
     );
     assert_eq!(admin.call(&request, 9).throttle_time_ms, 0);
+
     // Removing the quota stops the throttling.
     assert_eq!(
         alter(
@@ -233,6 +244,7 @@ fn a_producer_over_its_quota_is_answered_at_once_and_told_to_wait() {
         .0,
         ErrorCode::None
     );
+
     let mut freed = broker.connect();
     freed.client_id = "greedy";
     assert_eq!(freed.call(&request, 9).throttle_time_ms, 0);
@@ -246,11 +258,13 @@ fn a_consumer_over_its_quota_gets_nothing_until_its_time_has_passed() {
     for _ in 0..2 {
         admin.produce("t", 0, batch(&[&"x".repeat(4000)]), 1);
     }
+
     set(&mut admin, &[("user", None)], "consumer_byte_rate", 1000.0);
     let fetch = |broker: &Broker| {
         let mut connection = broker.connect();
         connection.call(&fetch_request("t", 0, 0), 12)
     };
+
     // The first fetch is within the quota for a ten-second window.
     let first = fetch(&broker);
     assert_eq!(first.throttle_time_ms, 0);
@@ -259,12 +273,14 @@ fn a_consumer_over_its_quota_gets_nothing_until_its_time_has_passed() {
         .as_ref()
         .map_or(0, Records::len);
     assert!((8000..=10_000).contains(&bytes), "{bytes}");
+
     let second = fetch(&broker);
     assert!(second.throttle_time_ms > 0);
     assert!(
         second.responses.is_empty(),
         "a throttled fetch carries nothing"
     );
+
     // Throttled fetches return no data, so they do not increase the delay.
     assert!(fetch(&broker).throttle_time_ms <= second.throttle_time_ms);
 }
@@ -309,6 +325,7 @@ fn the_controller_mutation_quota_rejects_in_strict_versions() {
         "controller_mutation_rate",
         1.0,
     );
+
     let create = |name: &str, partitions: i32, version: i16| {
         let topic = CreatableTopic {
             name: name.to_owned(),
@@ -327,11 +344,13 @@ fn the_controller_mutation_quota_rejects_in_strict_versions() {
             response.throttle_time_ms,
         )
     };
+
     // One request may exceed the burst allowance of eleven quota windows.
     assert_eq!(create("a", 31, 7), (ErrorCode::None, 0));
     let (code, throttle_ms) = create("b", 1, 7);
     assert_eq!(code, ErrorCode::ThrottlingQuotaExceeded);
     assert!((1..=20_000).contains(&throttle_ms), "{throttle_ms}");
+
     let (code, throttle_ms) = create("c", 1, 5);
     assert_eq!(code, ErrorCode::None, "old versions do not know the error");
     assert!((1..=21_000).contains(&throttle_ms), "{throttle_ms}");
@@ -345,6 +364,7 @@ fn the_controller_mutation_quota_rejects_in_strict_versions() {
         ErrorCode::from_code(deleted.responses[0].error_code),
         ErrorCode::ThrottlingQuotaExceeded
     );
+
     let topic = create_partitions_request::CreatePartitionsTopic {
         name: "a".to_owned(),
         count: 32,
@@ -373,6 +393,7 @@ fn auto_created_topics_count_toward_the_mutation_quota() {
         "controller_mutation_rate",
         1.0,
     );
+
     let mut ask = |names: &[String]| {
         let topic = |name: &String| metadata_request::MetadataRequestTopic {
             name: Some(name.clone()),
@@ -388,14 +409,17 @@ fn auto_created_topics_count_toward_the_mutation_quota() {
             response.throttle_time_ms, 0,
             "only what creates topics by name is throttled for it"
         );
+
         response
             .topics
             .iter()
             .filter(|topic| topic.error_code == 0)
             .count()
     };
+
     let names: Vec<String> = (0..200).map(|number| format!("t{number:03}")).collect();
     let created = ask(&names);
+
     // Expect the burst of eleven quota windows, plus any refill on a slow machine.
     assert!((11..100).contains(&created), "{created}");
 }
@@ -405,10 +429,12 @@ fn a_lower_limit_closes_the_longest_idle_connections() {
     let broker = Broker::start();
     let mut admin = broker.connect();
     let mut clients: Vec<Connection> = (0..5).map(|_| broker.connect()).collect();
+
     // Use the oldest connection last.
     for client in clients.iter_mut().rev() {
         client.call(&ApiVersionsRequest::default(), 0);
     }
+
     let config = incremental_alter_configs_request::AlterableConfig {
         name: "max.connections".to_owned(),
         value: Some("3".to_owned()),
@@ -425,6 +451,7 @@ fn a_lower_limit_closes_the_longest_idle_connections() {
     };
     assert_eq!(admin.call(&request, 1).responses[0].error_code, 0);
     assert!(clients.drain(2..).all(|mut client| client.is_closed()));
+
     for client in clients.iter_mut().chain([&mut admin]) {
         assert_eq!(client.call(&ApiVersionsRequest::default(), 0).error_code, 0);
     }
@@ -506,6 +533,7 @@ fn quotas_do_not_throttle_other_nodes() {
         "request_percentage",
         0.000_001,
     );
+
     let is_throttled = |replica_id| {
         broker
             .connect()

@@ -50,6 +50,7 @@ fn the_limit_is_exact_with_every_codec_even_if_producers_are_trusted() {
         "log.trust.compressed.batches=true",
     ]);
     let mut client = broker.connect();
+
     // The limit excludes the length varint, which grows at 64 bytes. The last batch is streamed.
     for (limit, largest_value) in [("63", 57), ("64", 58), ("1000", 993), ("600000", 599_992)] {
         client.create_topic_with(limit, 1, &[(LIMIT, limit)]);
@@ -77,6 +78,7 @@ fn the_limit_changes_while_the_broker_runs() {
     let mut client = broker.connect();
     client.create_topic("t", 1);
     assert!(!is_accepted(&mut client, "t", Compression::Lz4, 500));
+
     for (kind, name, operation, limit, expected) in [
         (BROKER, "", SET, "1000", true),
         (TOPIC, "t", SET, "200", false),

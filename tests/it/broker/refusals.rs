@@ -106,6 +106,7 @@ impl Node {
             (Some(1), &b""[..], 1),
             "{said}"
         );
+
         let after = snapshot_files(self.root.path());
         assert!(
             before == after,
@@ -116,6 +117,7 @@ impl Node {
                 .find(|(before, after)| before != after)
                 .map(|(it, _)| it.0)
         );
+
         let said = said
             .trim_end()
             .strip_prefix("ottla serve: ")
@@ -126,6 +128,7 @@ impl Node {
                 && problem.is_some_and(|line| line.contains(said.trim_end_matches('.'))),
             "{said}\n{predicted}"
         );
+
         said.replace(&self.root.path().display().to_string(), "DIR")
     }
 }
@@ -262,6 +265,7 @@ fn feature_levels_of_a_later_release_are_rejected() {
 fn a_directory_formatted_for_a_later_release_is_refused() {
     let node = Node::new(&["a"]);
     std::fs::remove_dir_all(node.path("a")).expect("removed");
+
     let id: Uuid = "Ag6enxK0Mem8InHHPBxIlQ".parse().expect("an id");
     let formatting = Formatting {
         cluster_id: "cluster".to_owned(),
@@ -274,6 +278,7 @@ fn a_directory_formatted_for_a_later_release_is_refused() {
         voters: Some(VoterSet::new([voter(1, id)])),
         now_ms: 1_700_000_000_000,
     };
+
     formatting
         .write(&[NewDirectory {
             path: node.path("a"),
@@ -281,6 +286,7 @@ fn a_directory_formatted_for_a_later_release_is_refused() {
             is_metadata: true,
         }])
         .expect("formatted");
+
     // Opening the directory always creates this file.
     std::fs::write(node.path("a/.lock"), "").expect("written");
     assert_eq!(
@@ -346,6 +352,7 @@ fn directories_that_do_not_belong_together_are_refused() {
     let with = |key: &str, value: &str| of_b.replace(&line(&of_b, key), &format!("{key}={value}"));
     let cluster = line(&of_a, "cluster.id").replace("cluster.id=", "");
     let id = line(&of_a, "directory.id").replace("directory.id=", "");
+
     for (content, said) in [
         (
             with("cluster.id", "other"),
@@ -373,12 +380,15 @@ fn directories_that_do_not_belong_together_are_refused() {
         std::fs::write(&b, content).expect("written");
         assert_eq!(node.refuses(&[]), said);
     }
+
     std::fs::remove_file(&b).expect("removed");
     assert_eq!(
         node.refuses(&[]),
         "DIR/b is not formatted, but other log directories are; is a disk not mounted?"
     );
+
     std::fs::write(&b, of_b).expect("written");
+
     // A voter is identified by its directory id.
     std::fs::write(&a, of_a.replace(&id, "Ag6enxK0Mem8InHHPBxIlQ")).expect("written");
     assert_eq!(

@@ -13,6 +13,7 @@ fn each_topic_and_error_is_logged_once_with_client_and_reason() {
             .stderr(log.reopen().expect("opened")),
     );
     let mut connection = broker.connect();
+
     let cases = [
         (
             "compacted",
@@ -26,6 +27,7 @@ fn each_topic_and_error_is_logged_once_with_client_and_reason() {
             "INVALID_TIMESTAMP: Timestamp ",
         ),
     ];
+
     for (topic, config, _) in cases {
         connection.create_topic_with(topic, 1, &[config]);
         // An unknown partition is routine, because a client's metadata may be stale.
@@ -38,6 +40,7 @@ fn each_topic_and_error_is_logged_once_with_client_and_reason() {
             );
         }
     }
+
     broker.terminate();
     let log = std::fs::read_to_string(log.path()).expect("read");
     let lines: Vec<&str> = log
@@ -45,6 +48,7 @@ fn each_topic_and_error_is_logged_once_with_client_and_reason() {
         .filter(|line| line.contains("rejected records"))
         .collect();
     assert_eq!(lines.len(), cases.len(), "{log}");
+
     for (line, (topic, _, reason)) in lines.iter().zip(cases) {
         assert!(
             line.contains(&format!("{topic}-0 from client 'test")) && line.contains(reason),

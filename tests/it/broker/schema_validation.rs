@@ -233,6 +233,7 @@ fn keys_and_guids_in_headers_are_checked() {
         .create_topic_with("t", 1, &[("confluent.key.schema.validation", "true")]);
     let id = cluster.registry.register("t-key", "AVRO", ORDER);
     cluster.registry.register("t-value", "AVRO", "\"int\"");
+
     let mut builder = BatchBuilder::new(Compression::None);
     for subject in ["t-key", "t-value"] {
         let guid = cluster
@@ -248,15 +249,18 @@ fn keys_and_guids_in_headers_are_checked() {
                 .to_be_bytes(),
         ]
         .concat();
+
         let header = RecordHeader {
             key: "__key_schema_id".into(),
             value: Some(value.into()),
         };
+
         // A schema id in a header takes precedence over the id prefix, as it does for consumers.
         builder
             .append(-1, Some(&framed(id, b"")), Some(b"unchecked"), &[header])
             .expect("a record");
     }
+
     let faults = cluster.faults("t", &builder.finish().expect("a batch"));
     assert!(
         matches!(&faults[..], [(1, reason)] if reason.starts_with("Invalid key") && reason.ends_with("t-key")),
@@ -298,6 +302,7 @@ fn the_subject_name_strategy_is_applied() {
     cluster
         .client
         .create_topic_with("b", 1, &[VALUES, (STRATEGY, "TopicRecordNameStrategy")]);
+
     let order = framed(cluster.registry.register("shop.Order", "AVRO", ORDER), b"");
     let nameless = framed(cluster.registry.register("a-value", "AVRO", "\"int\""), b"");
     let id = cluster.registry.register("shop.Bill", "PROTOBUF", MESSAGES);
@@ -310,6 +315,7 @@ fn the_subject_name_strategy_is_applied() {
     ];
     assert_eq!(cluster.refused("a", &values), [1, 3, 4]);
     assert_eq!(cluster.refused("b", &values), [0, 1, 2, 3, 4]);
+
     cluster.registry.register("b-shop.Order", "AVRO", ORDER);
     cluster
         .registry
@@ -323,6 +329,7 @@ fn a_subject_alias_is_accepted_and_another_context_is_not() {
     for topic in ["aliased", "staged"] {
         cluster.client.create_topic_with(topic, 1, &[VALUES]);
     }
+
     let record = [framed(
         cluster.registry.register("shared", "AVRO", ORDER),
         b"",
@@ -378,6 +385,7 @@ fn full_mode_validates_the_payload() {
             "#/cents",
         ),
     ];
+
     for (topic, schema, good, bad, place) in cases {
         cluster.client.create_topic_with(topic, 1, &[VALUES, FULL]);
         let id = cluster
@@ -406,6 +414,7 @@ fn full_mode_validates_the_payload() {
         cluster.faults("AVRO", &batch_from_values(Compression::Zstd, &values)),
         []
     );
+
     values[199].push(0);
     assert!(matches!(
         cluster.faults("AVRO", &batch_from_values(Compression::Zstd, &values))[..],
@@ -568,6 +577,7 @@ fn a_request_does_not_overtake_one_that_waits_for_the_registry() {
     tombstone
         .append(-1, Some(b"key"), None, &[])
         .expect("a record");
+
     let batches = [
         build(
             BatchBuilder::new(Compression::None).producer(7_000, 0, 0),
@@ -575,6 +585,7 @@ fn a_request_does_not_overtake_one_that_waits_for_the_registry() {
         ),
         tombstone.finish().expect("a batch"),
     ];
+
     let offset = eventually("both are taken", || {
         batches.iter().for_each(|records| {
             cluster
@@ -582,6 +593,7 @@ fn a_request_does_not_overtake_one_that_waits_for_the_registry() {
                 .send(&produce_request("t", 0, records.clone(), -1), 9)
         });
         cluster.client.read_frame().expect("the first response");
+
         let last = cluster
             .client
             .receive::<ProduceRequest>(9)
@@ -592,6 +604,7 @@ fn a_request_does_not_overtake_one_that_waits_for_the_registry() {
             .remove(0);
         (code(&last) == ErrorCode::None).then_some(last.base_offset)
     });
+
     assert_eq!(offset, 1);
 }
 

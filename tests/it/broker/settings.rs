@@ -15,6 +15,7 @@ fn run(dir: &Path, properties: &str, log: &str) -> (bool, String) {
         format!("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs=data\n{properties}"),
     )
     .expect("written");
+
     let mut command = command(&["server.properties"]);
     let command = command
         .current_dir(dir)
@@ -101,6 +102,7 @@ fn a_malformed_limit_or_list_is_refused() {
     ] {
         assert_refused(&format!("{name}={value}"), name);
     }
+
     let dir = tempfile::tempdir().expect("a directory");
     assert_eq!(
         warnings(
@@ -178,6 +180,7 @@ fn only_ignored_settings_cause_warnings() {
         let log = warnings(dir.path(), &format!("{map}{setting}"));
         assert!(log.contains(name) && log.contains("has no effect"), "{log}");
     }
+
     let generated = command(&[
         "--secure",
         "--ephemeral",
@@ -187,12 +190,14 @@ fn only_ignored_settings_cause_warnings() {
     ])
     .env("KAFKA_LOG", "warn")
     .output();
+
     let generated = generated.expect("runs");
     assert!(
         generated.status.success()
             && !String::from_utf8_lossy(&generated.stderr).contains("no effect"),
         "{generated:?}"
     );
+
     let obeyed = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
                   listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.sub.claim.name=user\nssl.key.location=tls.key\n\
                   listener.name.plaintext.max.connections=5\nlistener.name.sasl_plaintext.connection.first.message.timeout.ms=5000";
@@ -264,6 +269,7 @@ fn a_path_with_shell_syntax_is_rejected_unless_it_exists() {
                 &format!("{config} names '{name}'"),
             );
         }
+
         let dir = tempfile::tempdir().expect("a directory");
         let roles = "process.roles=broker\nnode.id=2\ncontroller.quorum.voters=1@127.0.0.1:9093\ncontroller.listener.names=C";
         std::fs::write(
@@ -271,6 +277,7 @@ fn a_path_with_shell_syntax_is_rejected_unless_it_exists() {
             format!("{roles}\nlog.dirs={name}"),
         )
         .expect("written");
+
         let mut format = program("ottla");
         format
             .args([
@@ -282,6 +289,7 @@ fn a_path_with_shell_syntax_is_rejected_unless_it_exists() {
                 "broker.properties",
             ])
             .current_dir(&dir);
+
         let output = format.output().expect("runs");
         assert!(
             !output.status.success()
@@ -304,6 +312,7 @@ fn an_invalid_log_level_error_lists_the_valid_levels() {
             !has_started && log.contains("\"debgu\"") && log.contains("warn, info, debug"),
             "{log}"
         );
+
         let tool = program("ottla")
             .args(["storage", "random-uuid"])
             .env("KAFKA_LOG", filter)
@@ -314,6 +323,7 @@ fn an_invalid_log_level_error_lists_the_valid_levels() {
             "{tool:?}"
         );
     }
+
     for filter in ["WARNING", "fatal,ottla::broker", "off, ottla=WARN"] {
         assert!(
             run(dir.path(), "no.such=1", filter).1.contains("'no.such'"),

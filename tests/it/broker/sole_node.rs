@@ -112,20 +112,24 @@ fn directories_formatted_for_several_controllers_are_refused() {
         error_cause(&node.refuses(&[])),
         "the metadata log in DIR/a names nodes 1, 2 as voters, and this is node 1"
     );
+
     format(&node, 1, None, id);
     let said = "DIR/a was formatted without controllers, to join those of a cluster";
     assert_eq!(error_cause(&node.refuses(&[])), said);
+
     // Kafka leaves this directory behind if it never reaches the other controllers.
     std::fs::create_dir(node.path("a/__cluster_metadata-0")).expect("created");
     let waiting = r#"{"clusterId":"","leaderId":-1,"leaderEpoch":0,"votedId":-1,"appliedOffset":0,"currentVoters":[],"data_version":0}"#;
     std::fs::write(node.path(QUORUM_STATE), waiting).expect("written");
     assert_eq!(error_cause(&node.refuses(&[])), said);
+
     // The same files are valid for a controller with a static quorum in its properties.
     let broker = Broker::start_with(&[
         "--config",
         &node.config(&["controller.quorum.voters=1@localhost:9093"]),
     ]);
     assert_eq!(broker.terminate(), Some(0));
+
     let broker = Broker::start_with(&["--config", &node.config(&[])]);
     assert_eq!(broker.terminate(), Some(0), "it has led by now");
 }
@@ -173,6 +177,7 @@ fn the_last_election_of_a_static_quorum_names_its_voters() {
     format(&node, 0, None, Uuid::from_u128(1 << 100));
     let own = node.config(&["controller.quorum.voters=1@localhost:9093"]);
     assert_eq!(Broker::start_with(&["--config", &own]).terminate(), Some(0));
+
     node.append_batch(|offset, epoch| {
         let voters = [1, 2, 3].map(|voter_id| leader_change_message::Voter {
             voter_id,
@@ -191,6 +196,7 @@ fn the_last_election_of_a_static_quorum_names_its_voters() {
         )
         .expect("a batch")
     });
+
     // Operators remove this file when they shrink a static quorum by hand.
     std::fs::remove_file(node.path(QUORUM_STATE)).expect("removed");
     let said = node.refuses(&["controller.quorum.voters=1@localhost:9093"]);
@@ -233,6 +239,7 @@ fn partitions_without_their_metadata_log_are_refused() {
         )
         .expect("moved");
     }
+
     std::fs::rename(node.path("a/__cluster_metadata-0"), node.path("lost")).expect("moved");
     let said = "the metadata log DIR/a/__cluster_metadata-0 is missing or empty, but there are \
                 partitions such as DIR/b/orders-0; put the metadata log back (is a disk not \
@@ -242,6 +249,7 @@ fn partitions_without_their_metadata_log_are_refused() {
         node.refuses(&["controller.quorum.voters=1@localhost:9093"]),
         said
     );
+
     std::fs::rename(node.path("lost"), node.path("a/__cluster_metadata-0")).expect("moved");
     assert_eq!(
         Broker::start_with(&["--config", &node.config(&[])]).terminate(),

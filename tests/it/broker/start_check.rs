@@ -97,6 +97,7 @@ fn check_and_startup_agree_on_properties() {
     let plain = format!(
         "{jaas}org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";"
     );
+
     for (lines, starts, words) in [
         (
             "log.preallocate=true".to_owned(),
@@ -215,6 +216,7 @@ fn several_problems_are_found_at_once() {
         "alter.config.policy.class.name=com.example.Policy",
         "client.quota.callback.class=a.B",
     ]);
+
     let (code, said) = check(&[
         "--config",
         &config,
@@ -223,12 +225,14 @@ fn several_problems_are_found_at_once() {
         "--output",
         "json",
     ]);
+
     let report: Value = serde_json::from_str(&said).expect("JSON");
     assert_eq!(
         (code, &report["canChange"], &report["nodeId"]),
         (Some(1), &json!(false), &json!(2)),
         "{said}"
     );
+
     let findings = report["findings"].as_array().expect("a list").iter();
     let areas: Vec<&str> = findings
         .filter(|it| it["severity"] == "problem")

@@ -113,6 +113,7 @@ impl<'a> Producer<'a> {
             }],
             ..Default::default()
         };
+
         let results = self
             .connection
             .call(&request, 3)
@@ -143,6 +144,7 @@ impl<'a> Producer<'a> {
             .transactional(true);
         let mut request = produce_request(topic, partition, fill(builder), -1);
         request.transactional_id = Some(self.id.to_owned());
+
         let version = if self.bumps_epoch { 12 } else { 11 };
         loop {
             let response = self
@@ -193,6 +195,7 @@ impl<'a> Producer<'a> {
             partitions: vec![partition],
             ..Default::default()
         };
+
         let request = TxnOffsetCommitRequest {
             transactional_id: self.id.to_owned(),
             group_id: group.to_owned(),
@@ -201,6 +204,7 @@ impl<'a> Producer<'a> {
             topics: vec![topic],
             ..Default::default()
         };
+
         let version = if self.bumps_epoch { 5 } else { 4 };
         loop {
             let error = ErrorCode::from_code(
@@ -238,6 +242,7 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
     let data = only_partition(connection.call(&request, 12));
     let mut aborted = data.aborted_transactions.clone().unwrap_or_default();
     aborted.sort_by_key(|it| it.first_offset);
+
     let bytes = data
         .records
         .as_ref()
@@ -246,6 +251,7 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
         .unwrap_or_default();
     let mut values = Vec::new();
     let mut skipping = std::collections::BTreeSet::new();
+
     for batch in ottla::protocol::batch::Batches::new(&bytes) {
         let batch = batch.expect("a whole batch");
         let header = batch.header();
@@ -255,6 +261,7 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
         {
             skipping.insert(aborted.remove(0).producer_id);
         }
+
         if header.is_control() {
             skipping.remove(&header.producer_id);
         } else if !skipping.contains(&header.producer_id) {
@@ -264,6 +271,7 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
             }));
         }
     }
+
     (values, data.last_stable_offset)
 }
 
@@ -312,6 +320,7 @@ fn committed_offset(
     while should_retry(ErrorCode::from_code(response.groups[0].error_code)) {
         response = connection.call(&request, 8);
     }
+
     let partition = &response.groups[0].topics[0].partitions[0];
     ErrorCode::from_code(partition.error_code)
         .into_result()
@@ -324,6 +333,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
     let mut connection = broker.connect();
     let mut reader = broker.connect();
     connection.create_topic("t", 1);
+
     for bumps_epoch in [false, true] {
         let mut producer = Producer::new(
             &mut connection,
@@ -332,10 +342,12 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
         );
         let before = read(&mut reader, "t", READ_COMMITTED).0;
         let end = latest_offset(&mut reader, "t", READ_COMMITTED);
+
         for (commit, value) in [(true, "kept"), (false, "dropped"), (true, "kept too")] {
             if !bumps_epoch {
                 while producer.add("t", &[0]) == [ErrorCode::ConcurrentTransactions] {}
             }
+
             let seen = read(&mut reader, "t", READ_COMMITTED);
             assert_eq!(producer.send("t", 0, value), ErrorCode::None);
             assert_eq!(
@@ -345,6 +357,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
             );
             assert_eq!(latest_offset(&mut reader, "t", READ_COMMITTED), seen.1);
             assert_eq!(latest_offset(&mut reader, "t", 0), seen.1 + 1);
+
             producer.finish(commit);
             producer.wait_for(if commit {
                 "CompleteCommit"
@@ -352,6 +365,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
                 "CompleteAbort"
             });
         }
+
         let (values, last_stable_offset) = read(&mut reader, "t", READ_COMMITTED);
         assert_eq!(
             values,
@@ -363,6 +377,7 @@ fn a_transaction_is_seen_whole_or_not_at_all() {
             "three records and three markers"
         );
     }
+
     assert_eq!(read(&mut reader, "t", 0).0.len(), 6);
 }
 
@@ -373,6 +388,7 @@ fn a_zombie_is_fenced_everywhere() {
     let mut second = broker.connect();
     first.create_topic("t", 1);
     first.await_coordinator(0, "g");
+
     let mut zombie = Producer::new(&mut first, "id", true);
     assert_eq!(zombie.send("t", 0, "unfinished"), ErrorCode::None);
     let mut successor = Producer::new(&mut second, "id", true);
@@ -388,6 +404,7 @@ fn a_zombie_is_fenced_everywhere() {
         zombie.end(true).error_code,
         ErrorCode::ProducerFenced.code()
     );
+
     zombie.bumps_epoch = false;
     assert_eq!(zombie.add("t", &[0]), [ErrorCode::ProducerFenced]);
     assert_eq!(
@@ -395,6 +412,7 @@ fn a_zombie_is_fenced_everywhere() {
         ErrorCode::InvalidProducerEpoch
     );
     assert_eq!(successor.send("t", 0, "successor"), ErrorCode::None);
+
     successor.finish(true);
     successor.wait_for("CompleteCommit");
     assert_eq!(
@@ -426,6 +444,7 @@ fn records_outside_of_any_transaction_are_kept_out() {
         producer.send("t", 1, "not added"),
         ErrorCode::TransactionAbortable
     );
+
     // The broker-to-broker form of the request gets one result per partition.
     let transaction = AddPartitionsToTxnTransaction {
         transactional_id: "id".to_owned(),
@@ -439,6 +458,7 @@ fn records_outside_of_any_transaction_are_kept_out() {
         }],
         ..Default::default()
     };
+
     let request = AddPartitionsToTxnRequest {
         transactions: vec![transaction],
         ..Default::default()
@@ -450,12 +470,14 @@ fn records_outside_of_any_transaction_are_kept_out() {
         .remove(0)
         .topic_results
         .remove(0);
+
     let errors: Vec<i16> = results
         .results_by_partition
         .iter()
         .map(|it| it.partition_error_code)
         .collect();
     assert_eq!(errors, [0, ErrorCode::TransactionAbortable.code()]);
+
     // Transactional records are rejected if the request has no transactional id.
     let builder = BatchBuilder::new(Compression::None)
         .producer(producer.producer_id, producer.epoch, 1)
@@ -476,6 +498,7 @@ fn offsets_are_committed_with_their_transaction() {
     let mut reader = broker.connect();
     connection.create_topic("t", 1);
     reader.await_coordinator(0, "g");
+
     for bumps_epoch in [false, true] {
         let mut producer = Producer::new(&mut connection, "id", bumps_epoch);
         for (commit, offset) in [(true, 7), (false, 9)] {
@@ -492,6 +515,7 @@ fn offsets_are_committed_with_their_transaction() {
                     == ErrorCode::ConcurrentTransactions.code()
                 {}
             }
+
             assert_eq!(producer.commit_offset("g", "t", offset), ErrorCode::None);
             assert_eq!(
                 committed_offset(&mut reader, "g", "t", false),
@@ -502,6 +526,7 @@ fn offsets_are_committed_with_their_transaction() {
                 committed_offset(&mut reader, "g", "t", true),
                 Err(ErrorCode::UnstableOffsetCommit)
             );
+
             producer.finish(commit);
             producer.wait_for(if commit {
                 "CompleteCommit"
@@ -518,6 +543,7 @@ fn offsets_are_committed_by_topic_id() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
+
     let id = connection
         .call(
             &ottla::protocol::messages::MetadataRequest {
@@ -528,9 +554,11 @@ fn offsets_are_committed_by_topic_id() {
         )
         .topics[0]
         .topic_id;
+
     connection.await_coordinator(0, "g");
     let mut producer = Producer::new(&mut connection, "id", true);
     assert_eq!(producer.commit_offset("g", "t", 1), ErrorCode::None);
+
     let unknown = Uuid::from_u128(77);
     for (topic_id, expected) in [(id, ErrorCode::None), (unknown, ErrorCode::UnknownTopicId)] {
         let partitions = vec![TxnOffsetCommitRequestPartition {
@@ -549,12 +577,14 @@ fn offsets_are_committed_by_topic_id() {
             }],
             ..Default::default()
         };
+
         let topic = producer.connection.call(&request, 6).topics.remove(0);
         assert_eq!(
             (topic.topic_id, topic.partitions[0].error_code),
             (topic_id, expected.code())
         );
     }
+
     producer.finish(true);
     producer.wait_for("CompleteCommit");
     assert_eq!(committed_offset(&mut connection, "g", "t", true), Ok(7));
@@ -567,14 +597,17 @@ fn prepared_transactions_complete_after_a_crash() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     connection.create_topic("open", 1);
+
     let mut other = broker.connect();
     let mut left_open = Producer::new(&mut other, "open", true);
     assert_eq!(left_open.send("open", 0, "unfinished"), ErrorCode::None);
+
     let mut producer = Producer::new(&mut connection, "id", true);
     for n in 0..20 {
         assert_eq!(producer.send("t", 0, &n.to_string()), ErrorCode::None);
         producer.finish(n % 2 == 0);
     }
+
     // The last transaction's markers may or may not be written before the kill.
     broker.kill();
 
@@ -585,6 +618,7 @@ fn prepared_transactions_complete_after_a_crash() {
     while read(&mut connection, "t", READ_COMMITTED).0 != even {}
     assert_eq!(read(&mut connection, "open", READ_COMMITTED), (vec![], 0));
     assert_eq!(read(&mut connection, "open", 0).0, ["unfinished"]);
+
     let request = ListTransactionsRequest {
         state_filters: vec!["Ongoing".to_owned(), "Nonsense".to_owned()],
         ..Default::default()
@@ -593,6 +627,7 @@ fn prepared_transactions_complete_after_a_crash() {
     while should_retry(ErrorCode::from_code(listed.error_code)) {
         listed = other.call(&request, 1);
     }
+
     assert_eq!(
         listed
             .transaction_states
@@ -602,6 +637,7 @@ fn prepared_transactions_complete_after_a_crash() {
         ["open"]
     );
     assert_eq!(listed.unknown_state_filters, ["Nonsense"]);
+
     // A new producer with the same transactional id ends the open transaction.
     let mut successor = Producer::new(&mut other, "open", true);
     assert_eq!(successor.send("open", 0, "finished"), ErrorCode::None);
@@ -623,6 +659,7 @@ fn a_transaction_times_out() {
     let broker = Broker::start_with(&options);
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
+
     let mut producer = Producer::new(&mut connection, "id", true);
     producer.init(500).expect("another epoch");
     assert_eq!(producer.init(0), Err(ErrorCode::InvalidTransactionTimeout));
@@ -630,6 +667,7 @@ fn a_transaction_times_out() {
         producer.init(900_001),
         Err(ErrorCode::InvalidTransactionTimeout)
     );
+
     // Ignore the result: on a slow machine the transaction may already have timed out.
     let _ = producer.send("t", 0, "late");
     producer.wait_for("CompleteAbort");
@@ -637,6 +675,7 @@ fn a_transaction_times_out() {
         producer.end(true).error_code,
         ErrorCode::InvalidTxnState.code()
     );
+
     let ended = producer.end(false);
     assert_eq!(
         (ended.error_code, ended.producer_epoch),
@@ -656,6 +695,7 @@ fn an_operator_ends_a_hanging_transaction() {
     let mut producer = Producer::new(&mut connection, "id", false);
     assert_eq!(producer.add("t", &[0]), [ErrorCode::None]);
     assert_eq!(producer.send("t", 0, "hanging"), ErrorCode::None);
+
     let marker = |partition: TopicPartition, coordinator_epoch| WriteTxnMarkersRequest {
         markers: vec![WritableTxnMarker {
             producer_id: producer.producer_id,
@@ -670,6 +710,7 @@ fn an_operator_ends_a_hanging_transaction() {
         }],
         ..Default::default()
     };
+
     let good = marker(TopicPartition::new("t", 0), 5);
     let unknown = marker(TopicPartition::new("t", 9), 5);
     let zombie = marker(TopicPartition::new("t", 0), 4);

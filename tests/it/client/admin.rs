@@ -69,6 +69,7 @@ async fn a_dead_broker_does_not_hide_the_groups_of_the_others() {
         })
         .on::<ListGroupsRequest>(|_, _| Action::Answer(list_groups_response("g")))
         .start();
+
     let config = config(&broker.servers()).with_call_timeout(Duration::from_secs(1));
     let admin = Admin::connect(&config).await.expect("connects");
     let found = admin
@@ -115,6 +116,7 @@ async fn brokers_without_group_types_list_consumer_groups() {
         .await
         .expect("listed");
     assert_eq!((found.groups.len(), found.errors), (1, Vec::new()));
+
     let found = admin
         .list_groups(&filter(&[GroupType::Share]))
         .await
@@ -159,6 +161,7 @@ async fn an_admin_call_refreshes_metadata_until_it_finds_a_live_controller() {
             })
         })
         .start();
+
     let deleted = admin(&broker.servers())
         .await
         .delete_topics(&["t".to_owned()])
@@ -185,6 +188,7 @@ async fn the_call_timeout_covers_in_flight_requests_and_is_sent_to_the_broker() 
             assignments: None,
         },
     )]);
+
     let error = admin.create_partitions(&more, false).await["t"]
         .clone()
         .expect_err("no answer")
@@ -197,6 +201,7 @@ async fn the_call_timeout_covers_in_flight_requests_and_is_sent_to_the_broker() 
         error.contains("did not answer CreatePartitions within"),
         "{error}"
     );
+
     let told = broker.requests::<CreatePartitionsRequest>()[0].1.timeout_ms;
     assert!((0..=4000).contains(&told), "{told}");
 }
@@ -245,6 +250,7 @@ async fn one_partitions_failure_leaves_the_others_alone_and_a_moved_leader_is_as
                     ..Default::default()
                 }
             });
+
             let topic = ListOffsetsTopicResponse {
                 name: "t".to_owned(),
                 partitions: partitions.collect(),
@@ -256,6 +262,7 @@ async fn one_partitions_failure_leaves_the_others_alone_and_a_moved_leader_is_as
             })
         })
         .start();
+
     let admin = admin(&broker.servers()).await;
     let specs: BTreeMap<_, _> = (0..3)
         .map(|partition| (TopicPartition::new("t", partition), OffsetSpec::Latest))
@@ -274,6 +281,7 @@ async fn one_partitions_failure_leaves_the_others_alone_and_a_moved_leader_is_as
             .expect_err("not allowed")
             .is(ErrorCode::TopicAuthorizationFailed)
     );
+
     let asked: Vec<usize> = broker
         .requests::<ListOffsetsRequest>()
         .iter()
@@ -340,6 +348,7 @@ async fn a_group_request_follows_a_moved_coordinator() {
                     },
                     ..Default::default()
                 });
+
             let results = results.collect();
             moved = true;
             Action::Answer(DeleteGroupsResponse {
@@ -348,6 +357,7 @@ async fn a_group_request_follows_a_moved_coordinator() {
             })
         })
         .start();
+
     let results = admin(&broker.servers())
         .await
         .delete_groups(&["empty".to_owned(), "full".to_owned()])
@@ -397,6 +407,7 @@ async fn topics_are_described_page_by_page() {
                     ..Default::default()
                 }
             });
+
             let topic = DescribeTopicPartitionsResponseTopic {
                 name: Some(name),
                 partitions: partitions.collect(),
@@ -409,6 +420,7 @@ async fn topics_are_described_page_by_page() {
             })
         })
         .start();
+
     let results = admin(&broker.servers())
         .await
         .describe_topics(&["b".to_owned(), "a".to_owned()])

@@ -84,6 +84,7 @@ async fn one_live_server_among_dead_ones_is_enough() {
         2,
         "one for the brokers, one for the topic, then the cache"
     );
+
     let connections: Vec<usize> = broker.seen().iter().map(|seen| seen.connection).collect();
     assert!(
         connections.iter().all(|connection| *connection == 0),
@@ -132,6 +133,7 @@ async fn a_topic_under_creation_is_waited_for() {
             metadata_for(&request, metadata(&[(1, port)], topics, 0))
         })
         .start();
+
     let cluster = connect(&broker.servers()).await.expect("connects");
     let topic = cluster
         .topic("t", AutoCreate::Allowed)
@@ -176,6 +178,7 @@ async fn start_with_coordinator(versions: (i16, i16)) -> (Cluster, FakeBroker) {
         })
         .versions(ApiKey::FindCoordinator, versions.0, versions.1)
         .start();
+
     (connect(&broker.servers()).await.expect("connects"), broker)
 }
 
@@ -219,6 +222,7 @@ async fn a_broker_can_require_a_rebootstrap() {
     let first = FakeBrokerBuilder::new().await;
     let second = FakeBrokerBuilder::new().await;
     let first = start_redirecting_broker(first, second.port());
+
     let second = second
         .on::<MetadataRequest>(|_, _| {
             Action::Answer(MetadataResponse {
@@ -227,6 +231,7 @@ async fn a_broker_can_require_a_rebootstrap() {
             })
         })
         .start();
+
     let cluster = connect(&first.servers()).await.expect("connects");
     let _other = cluster.connection(2, Use::General).await.expect("connects");
     let topic = cluster
@@ -283,12 +288,14 @@ async fn controllers_describe_each_other() {
             })
         })
         .start();
+
     let config = ClientConfig::builder(ClientKind::Admin)
         .property("bootstrap.controllers", controller.servers());
     let cluster = Cluster::connect(&config.build().expect("valid"), "test")
         .await
         .expect("connects");
     assert_eq!(cluster.metadata().controller_id, Some(3000));
+
     let error = cluster
         .topic("t", AutoCreate::Never)
         .await
@@ -307,6 +314,7 @@ async fn a_lost_broker_is_reported_until_it_returns() {
         })
         .start();
     proxy.forward_to(broker.address);
+
     let cluster = connect(&proxy.address.to_string()).await.expect("connects");
     let mut lost = cluster.lost_brokers();
     assert!(lost.borrow().is_empty());
@@ -323,6 +331,7 @@ async fn a_lost_broker_is_reported_until_it_returns() {
             "closes every connection at once".to_owned()
         )])
     );
+
     proxy.turn(ProxyMode::Forward);
     lost.wait_for(|lost| lost.is_empty())
         .await
@@ -383,6 +392,7 @@ async fn a_connection_that_nobody_uses_is_closed_and_made_again() {
     while !first.is_closed() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+
     cluster
         .refresh(Topics::None, AutoCreate::Never)
         .await
@@ -427,6 +437,7 @@ async fn dns_failures_are_retried_until_the_resolve_timeout() {
             .build()
             .expect("valid")
     };
+
     // A host name with an empty label fails to resolve without any DNS query.
     let start = std::time::Instant::now();
     let error = Cluster::connect(&config("a..b:1".to_owned()), "test")
@@ -438,6 +449,7 @@ async fn dns_failures_are_retried_until_the_resolve_timeout() {
             && error.to_string().contains("cannot be resolved"),
         "{error}"
     );
+
     let broker = test_support::broker::Broker::start();
     Cluster::connect(&config(format!("a..b:1,{}", broker.address)), "test")
         .await

@@ -55,11 +55,13 @@ async fn an_asynchronous_commit_is_not_retried_after_a_newer_one() {
     let older = consumer.commit_async();
     consumer.seek(&partition(), 10).expect("assigned");
     consumer.commit_sync().await.expect("commits");
+
     let outcome = older.await.expect("no panic");
     assert_eq!(
         outcome.map_err(|error| error.code()),
         Err(Some(ErrorCode::CoordinatorLoadInProgress))
     );
+
     consumer
         .close(LONG_TIMEOUT)
         .await
@@ -81,6 +83,7 @@ async fn a_synchronous_commit_is_retried_before_later_ones() {
             },
         )
     });
+
     let broker = broker.await;
     let consumer = reader(&broker, 5).await;
     let later = async {
@@ -147,6 +150,7 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
             false => ErrorCode::None,
         },
     );
+
     let bound = bound.await.on::<OffsetCommitRequest>(move |request, _| {
         rebalance.store(true, Ordering::SeqCst);
         let joined = has_joined.load(Ordering::SeqCst);
@@ -159,6 +163,7 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
             },
         )
     });
+
     let broker = bound.start();
     let properties = [
         MANUAL_COMMIT_CONFIG[0],
@@ -169,6 +174,7 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
     let consumer = consumer(&broker, &properties).await;
     consumer.subscribe(["t"]).expect("a group");
     read(&consumer, 5).await;
+
     let rebalanced = async {
         // The first JoinGroup only assigns the member id, and the second starts the first
         // generation.
@@ -186,6 +192,7 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
         () = polling => unreachable!("it goes on"),
     };
     assert_eq!(outcome, Err(ConsumerError::CommitFailed));
+
     let generations = broker.requests::<OffsetCommitRequest>();
     assert!(
         generations
@@ -202,6 +209,7 @@ async fn a_commit_for_a_topic_that_was_created_again_fails() {
     let is_replaced = Arc::clone(&replaced);
     let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
     let port = bound.port();
+
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         let mut all = metadata(&[(1, port)], &[("t", &[1])], 0);
         all.topics[0].topic_id = if is_replaced.load(Ordering::SeqCst) {
@@ -211,6 +219,7 @@ async fn a_commit_for_a_topic_that_was_created_again_fails() {
         };
         metadata_for(&request, all)
     });
+
     let bound = bound.on::<OffsetCommitRequest>(move |request, _| {
         replaced.store(true, Ordering::SeqCst);
         let code = if request.topics[0].topic_id == old {
@@ -220,8 +229,10 @@ async fn a_commit_for_a_topic_that_was_created_again_fails() {
         };
         commit_response(&request, code)
     });
+
     let broker = bound.start();
     let consumer = reader(&broker, 5).await;
+
     // Wait for a fetch, which proves that the client has the topic's metadata.
     broker
         .wait_for::<ottla::protocol::messages::FetchRequest>(1)

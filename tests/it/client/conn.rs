@@ -79,6 +79,7 @@ async fn an_old_broker_is_asked_in_old_versions() {
         })
         .await
         .expect("answered");
+
     let versions: Vec<(ApiKey, i16)> = broker
         .seen()
         .iter()
@@ -121,6 +122,7 @@ async fn a_throttled_connection_sends_nothing_unless_the_broker_has_waited_itsel
             throttled,
             "version {version}"
         );
+
         let waiting = connection.start(&request).expect("queued");
         if throttled {
             connection.close();
@@ -131,6 +133,7 @@ async fn a_throttled_connection_sends_nothing_unless_the_broker_has_waited_itsel
         } else {
             waiting.answer().await.expect("answered");
         }
+
         assert_eq!(
             broker.requests::<MetadataRequest>().len(),
             if throttled { 1 } else { 2 }
@@ -147,6 +150,7 @@ async fn an_api_without_a_common_version_is_named() {
     let connection = Connection::connect(broker.address, &options())
         .await
         .expect("connects");
+
     for error in [
         connection
             .send(&ListGroupsRequest::default())
@@ -173,6 +177,7 @@ async fn an_api_without_a_common_version_is_named() {
         );
         assert!(error.to_string().contains("ListGroups"), "{error}");
     }
+
     assert!(!connection.is_closed());
 }
 
@@ -228,6 +233,7 @@ async fn pipelined_responses_reach_the_right_callers() {
             })
         })
         .start();
+
     let connection = Connection::connect(broker.address, &options())
         .await
         .expect("connects");
@@ -243,6 +249,7 @@ async fn pipelined_responses_reach_the_right_callers() {
         2,
         "the second was sent although the first is not answered"
     );
+
     gate.open();
     assert_eq!(second.answer().await.expect("answered").cluster_id, "c");
     assert_eq!(first.answer().await.expect("answered").error_code, 7);
@@ -256,6 +263,7 @@ async fn a_request_that_times_out_ends_the_connection() {
         .start();
     let mut options = options();
     options.request_timeout = Duration::from_millis(50);
+
     let connection = Connection::connect(broker.address, &options)
         .await
         .expect("connects");
@@ -267,6 +275,7 @@ async fn a_request_that_times_out_ends_the_connection() {
             true,
         )
         .expect("queued");
+
     let error = connection
         .send(&ListGroupsRequest::default())
         .await
@@ -281,6 +290,7 @@ async fn a_request_that_times_out_ends_the_connection() {
         ),
         "{error}"
     );
+
     let error = behind.answer().await.expect_err("the connection is gone");
     assert!(
         matches!(

@@ -186,6 +186,7 @@ pub(super) async fn broker_with_log() -> FakeBrokerBuilder {
     let bound = bound.on::<ListOffsetsRequest>(|request, _| {
         list_offsets_response(&request, |timestamp| if timestamp == -2 { 0 } else { 5 })
     });
+
     bound.on::<FetchRequest>(
         move |request, _| match request.topics[0].partitions[0].fetch_offset {
             // No new records: simulate a long poll.
@@ -292,6 +293,7 @@ async fn a_fetch_goes_to_the_new_leader() {
         let (leader, epoch) = if asked <= 1 { (1, 0) } else { (2, 1) };
         metadata_for(&request, metadata(&brokers, &[("t", &[leader])], epoch))
     });
+
     let first = first.on::<FetchRequest>(|request, _| {
         fetch_response(&request, |_| PartitionData {
             error_code: ErrorCode::NotLeaderOrFollower.code(),
@@ -308,6 +310,7 @@ async fn a_fetch_goes_to_the_new_leader() {
             _ => Action::Silence,
         }
     });
+
     let first = first.start();
     let _second = second.start();
     let consumer = consumer(&first, &[]).await;
@@ -327,16 +330,19 @@ async fn aborted_transactions_and_markers_are_left_out_of_what_is_read_committed
         marker(5, 7, true),
         batch(6, &["c"]),
     ];
+
     let all: Bytes = parts.concat().into();
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0))
     });
+
     let bound = bound.on::<FetchRequest>(move |request, _| {
         if request.topics[0].partitions[0].fetch_offset > 0 {
             return Action::Silence;
         }
+
         let aborted = (request.isolation_level == 1).then(|| {
             vec![AbortedTransaction {
                 producer_id: 7,
@@ -344,6 +350,7 @@ async fn aborted_transactions_and_markers_are_left_out_of_what_is_read_committed
                 ..Default::default()
             }]
         });
+
         fetch_response(&request, |_| PartitionData {
             high_watermark: 7,
             last_stable_offset: 7,
@@ -352,6 +359,7 @@ async fn aborted_transactions_and_markers_are_left_out_of_what_is_read_committed
             ..Default::default()
         })
     });
+
     let broker = bound.start();
     for (level, expected) in [("read_committed", "abc"), ("read_uncommitted", "xabc")] {
         let consumer = consumer(&broker, &[("isolation.level", level)]).await;
@@ -400,6 +408,7 @@ pub(super) async fn coordinator(
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         metadata_for(&request, metadata(&[(1, port)], &[("t", &[1, 1, 1])], 0))
     });
+
     let bound = bound.on::<FindCoordinatorRequest>(move |request, _| {
         let coordinator = |key: &String| Coordinator {
             key: key.clone(),
@@ -414,6 +423,7 @@ pub(super) async fn coordinator(
             ..Default::default()
         })
     });
+
     let mut generation = 0;
     let bound = bound.on::<JoinGroupRequest>(move |request, _| {
         if request.member_id.is_empty() {
@@ -424,6 +434,7 @@ pub(super) async fn coordinator(
                 ..Default::default()
             });
         }
+
         generation += 1;
         Action::Answer(JoinGroupResponse {
             generation_id: generation,
@@ -434,6 +445,7 @@ pub(super) async fn coordinator(
             ..Default::default()
         })
     });
+
     let bound = bound.on::<SyncGroupRequest>(move |request, _| {
         let index = usize::try_from(request.generation_id - 1).expect("from 1");
         let partitions = assignments
@@ -445,6 +457,7 @@ pub(super) async fn coordinator(
             ..Default::default()
         })
     });
+
     let bound = bound.on::<HeartbeatRequest>(move |request, _| {
         Action::Answer(HeartbeatResponse {
             error_code: heartbeat(&request).code(),
@@ -452,6 +465,7 @@ pub(super) async fn coordinator(
         })
     });
     let bound = bound.on::<LeaveGroupRequest>(|_, _| Action::Answer(LeaveGroupResponse::default()));
+
     let bound = bound.on::<OffsetFetchRequest>(|request, _| {
         let groups = request.groups.iter().map(|it| OffsetFetchResponseGroup {
             group_id: it.group_id.clone(),
@@ -474,6 +488,7 @@ pub(super) fn commit_response(
         error_code: code.code(),
         ..Default::default()
     };
+
     let topics = request
         .topics
         .iter()
@@ -487,6 +502,7 @@ pub(super) fn commit_response(
                 .collect(),
             ..Default::default()
         });
+
     Action::Answer(OffsetCommitResponse {
         topics: topics.collect(),
         ..Default::default()
@@ -618,9 +634,11 @@ async fn after_heartbeat_error(error: ErrorCode) -> (Vec<RebalanceEvent>, usize)
         }
     })
     .await;
+
     let (consumer, events) = member(&broker, "range").await;
     await_events(&consumer, &events, 1).await;
     is_due.store(true, Ordering::SeqCst);
+
     let heard = await_events(&consumer, &events, 3).await;
     (
         heard,
@@ -680,6 +698,7 @@ async fn heartbeats_go_on_while_a_sync_is_under_way() {
                 },
             )
         });
+
     let broker = bound.start();
     let consumer = consumer(
         &broker,
@@ -687,6 +706,7 @@ async fn heartbeats_go_on_while_a_sync_is_under_way() {
     )
     .await;
     consumer.subscribe(["t"]).expect("a group");
+
     let opening = async {
         broker.wait_for::<HeartbeatRequest>(3).await;
         gate.open();
@@ -716,6 +736,7 @@ async fn heartbeats_go_on_while_the_commit_before_a_rebalance_is_under_way() {
     let broker = bound.start();
     let (consumer, events) = member(&broker, "range").await;
     read(&consumer, 5).await;
+
     has_read.store(true, Ordering::SeqCst);
     let opening = async {
         broker.wait_for::<OffsetCommitRequest>(1).await;
@@ -762,6 +783,7 @@ async fn sync_group_is_retried_after_a_lost_response() {
                 ..Default::default()
             }),
         });
+
     let broker = bound.start();
     let consumer = consumer(
         &broker,

@@ -68,6 +68,7 @@ async fn a_seek_finds_the_offset_of_a_time_and_of_the_last_records() {
         .start();
     let consumer = consumer(&broker, &[]).await;
     consumer.assign([partition()]);
+
     for (time, offset) in [(7, 2), (101, 5)] {
         consumer
             .seek_to_time(&[partition()], time)
@@ -78,6 +79,7 @@ async fn a_seek_finds_the_offset_of_a_time_and_of_the_last_records() {
             "the first record since {time}"
         );
     }
+
     for (count, offset) in [(2, 3), (0, 5), (99, 0)] {
         consumer
             .seek_to_tail(&[partition()], count)
@@ -103,6 +105,7 @@ async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fail
         (3, 5, batch(3, &["d", "e"])),
     ];
     let whole = log.clone();
+
     let leader = leader
         .on::<MetadataRequest>(about_t)
         .on::<FetchRequest>(move |request, _| {
@@ -120,6 +123,7 @@ async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fail
                 _ => Action::Silence,
             }
         });
+
     let follower = follower
         .on::<MetadataRequest>(about_t)
         .on::<FetchRequest>(move |request, _| {
@@ -131,6 +135,7 @@ async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fail
                 },
             })
         });
+
     let leader = leader.start();
     let follower = follower.start();
     let consumer = consumer(
@@ -140,6 +145,7 @@ async fn records_come_from_the_replica_that_the_leader_names_until_that_one_fail
     .await;
     consumer.assign([partition()]);
     consumer.seek(&partition(), 0).expect("assigned");
+
     let values: String = read(&consumer, 5)
         .await
         .into_iter()
@@ -163,6 +169,7 @@ async fn a_topic_that_was_created_again_is_read_from_where_the_reset_policy_says
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
     let is_replaced = Arc::clone(&replaced);
+
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         let mut all = metadata(&[(1, port)], &[("t", &[1])], 0);
         all.topics[0].topic_id = if is_replaced.load(Ordering::SeqCst) {
@@ -172,6 +179,7 @@ async fn a_topic_that_was_created_again_is_read_from_where_the_reset_policy_says
         };
         metadata_for(&request, all)
     });
+
     let first = [(0, 3, batch(0, &["a", "b", "c"]))];
     let second = [(0, 2, batch(0, &["d", "e"]))];
     let bound = bound.on::<FetchRequest>(move |request, _| {
@@ -191,11 +199,13 @@ async fn a_topic_that_was_created_again_is_read_from_where_the_reset_policy_says
             (false, _) => fetch_response(&request, |offset| from_log(&second, offset)),
         }
     });
+
     let broker = bound
         .on::<ListOffsetsRequest>(|request, _| list_offsets_response(&request, offset))
         .start();
     let consumer = consumer(&broker, &[("auto.offset.reset", "earliest")]).await;
     consumer.assign([partition()]);
+
     let values: Vec<(i64, String)> = read(&consumer, 5).await;
     let expected = [(0, "a"), (1, "b"), (2, "c"), (0, "d"), (1, "e")];
     assert_eq!(
@@ -229,6 +239,7 @@ async fn messages_of_old_formats_are_read_among_batches() {
     Compression::Gzip
         .compress_into(None, &inner, &mut wrapped)
         .expect("compressed");
+
     let all = [
         old_message(0, 0, b"a"),
         old_message(2, 1, &wrapped),
@@ -244,6 +255,7 @@ async fn messages_of_old_formats_are_read_among_batches() {
     let broker = bound.start();
     let consumer = consumer(&broker, &[]).await;
     consumer.assign([partition()]);
+
     for (from, expected) in [(0, "abcd"), (2, "cd")] {
         consumer.seek(&partition(), from).expect("assigned");
         let records = read(&consumer, expected.len()).await;

@@ -61,6 +61,7 @@ async fn coordinator(
             metadata_for(&request, all)
         }
     });
+
     let bound = bound.on::<FindCoordinatorRequest>(move |request, _| {
         let coordinator = |key: &String| Coordinator {
             key: key.clone(),
@@ -75,6 +76,7 @@ async fn coordinator(
             ..Default::default()
         })
     });
+
     let bound = bound
         .on::<ConsumerGroupHeartbeatRequest>(move |request, _| Action::Answer(heartbeat(&request)));
     let bound = bound.on::<OffsetFetchRequest>(|request, _| {
@@ -87,6 +89,7 @@ async fn coordinator(
             ..Default::default()
         })
     });
+
     let bound = bound.on::<ListOffsetsRequest>(|request, _| {
         let topics = request.topics.iter().map(|topic| {
             let answer = |index| ListOffsetsPartitionResponse {
@@ -106,11 +109,13 @@ async fn coordinator(
                 ..Default::default()
             }
         });
+
         Action::Answer(ListOffsetsResponse {
             topics: topics.collect(),
             ..Default::default()
         })
     });
+
     let bound = bound.on::<OffsetCommitRequest>(|request, _| {
         let partition = |index: i32| OffsetCommitResponsePartition {
             partition_index: index,
@@ -128,11 +133,13 @@ async fn coordinator(
                     .collect(),
                 ..Default::default()
             });
+
         Action::Answer(OffsetCommitResponse {
             topics: topics.collect(),
             ..Default::default()
         })
     });
+
     bound.on::<FetchRequest>(|_, _| Action::Silence).start()
 }
 
@@ -172,6 +179,7 @@ async fn consumer(broker: &FakeBroker, properties: &[(&str, &str)]) -> (Consumer
             ("retry.backoff.ms", "1"),
             ("retry.backoff.max.ms", "2"),
         ]);
+
     let builder = properties.iter().fold(builder, |builder, (key, value)| {
         builder.property(*key, *value)
     });
@@ -225,6 +233,7 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
             (epoch, _) => ok_response(epoch.max(1), None),
         }
     });
+
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[]).await;
     consumer.subscribe(["t"]).expect("a group");
@@ -238,6 +247,7 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
     for partition in partitions(&[0, 1]) {
         assert_eq!(consumer.position(&partition).await, Ok(5));
     }
+
     positioned.store(true, Ordering::Relaxed);
     assert_eq!(await_events(&consumer, &events, 4).await, expected);
     assert_eq!(consumer.assignment(), partitions(&[1, 2]));
@@ -261,10 +271,12 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
         order[..at].contains(&ApiKey::OffsetCommit),
         "committed before"
     );
+
     for (_, commit) in broker.requests::<OffsetCommitRequest>() {
         assert_eq!(commit.member_id, member.0);
         assert!(commit.generation_id_or_member_epoch > 0);
     }
+
     let (_, last) = heartbeats.last().expect("heartbeats");
     assert_eq!(
         (last.member_epoch, last.member_id.as_str()),
@@ -285,6 +297,7 @@ async fn a_fenced_member_loses_its_partitions_and_joins_again_under_its_id() {
             (epoch, _) => ok_response(epoch, None),
         }
     });
+
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[("enable.auto.commit", "false")]).await;
     consumer.subscribe(["t"]).expect("a group");
@@ -294,6 +307,7 @@ async fn a_fenced_member_loses_its_partitions_and_joins_again_under_its_id() {
         RebalanceEvent::Assigned(partitions(&[0])),
     ];
     assert_eq!(await_events(&consumer, &events, 3).await, expected);
+
     let joins: Vec<String> = broker
         .requests::<ConsumerGroupHeartbeatRequest>()
         .into_iter()
@@ -317,6 +331,7 @@ async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
         4 if is_fenced.load(Ordering::SeqCst) => error_response(ErrorCode::FencedMemberEpoch),
         epoch => ok_response(epoch, None),
     });
+
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[("enable.auto.commit", "false")]).await;
     consumer.subscribe(["t"]).expect("a group");
@@ -326,6 +341,7 @@ async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
     while events.lock().expect("no panic").len() < 2 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     // Wait, so that an incorrect early rejoin would be detected.
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(consumer.group_metadata(), Ok(before));
@@ -333,6 +349,7 @@ async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
         consumer.commit_sync().await,
         Err(ConsumerError::CommitFailed)
     );
+
     await_events(&consumer, &events, 3).await;
     assert_eq!(
         consumer.group_metadata().map(|group| group.generation_id),
@@ -384,11 +401,13 @@ async fn the_coordinator_resolves_regex_subscriptions() {
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[("group.remote.assignor", "range")]).await;
     consumer.subscribe_server_pattern("t.*").expect("a group");
+
     // The consumer must resolve the assigned topic id to a name.
     assert_eq!(
         await_events(&consumer, &events, 1).await,
         [RebalanceEvent::Assigned(partitions(&[2]))]
     );
+
     let (_, join) = broker.requests::<ConsumerGroupHeartbeatRequest>().remove(0);
     assert_eq!(
         (
@@ -509,6 +528,7 @@ async fn properties_of_the_other_protocol_are_refused() {
             .build()
             .map(drop)
     };
+
     let refused = |properties: &[(&str, &str)]| build(properties).expect_err("refused").to_string();
     assert_eq!(
         refused(&[
@@ -529,6 +549,7 @@ async fn properties_of_the_other_protocol_are_refused() {
         ]),
         Ok(())
     );
+
     let broker = coordinator(|_| ok_response(1, None)).await;
     let config = ClientConfig::builder(ClientKind::Consumer)
         .flag("bootstrap.servers", broker.servers())

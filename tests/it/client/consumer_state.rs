@@ -72,9 +72,11 @@ async fn assert_all_calls_fail(consumer: &Consumer, error: &ConsumerError) {
         consumer.seek_to_end(&[]).err(),
         consumer.subscribe(["t"]).err(),
     ];
+
     for (call, outcome) in outcomes.iter().enumerate() {
         assert_eq!(outcome.as_ref(), Some(error), "call {call}");
     }
+
     let streamed: Vec<_> = consumer.stream().collect().await;
     assert_eq!(streamed, [Err(error.clone())]);
 }
@@ -347,6 +349,7 @@ async fn a_config_of_another_kind_is_an_error() {
             .err()
             .map(|it| it.to_string()),
     ];
+
     for message in messages {
         let message = message.expect("refused");
         assert!(message.contains("needs ClientKind::"), "{message}");

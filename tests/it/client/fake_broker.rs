@@ -130,6 +130,7 @@ impl FakeBrokerBuilder {
                 Action::Raw(bytes) => Action::Raw(bytes),
             }
         });
+
         self.state
             .versions
             .entry(R::API)
@@ -241,6 +242,7 @@ async fn serve(
             }
         }
     });
+
     while let Ok(size) = reader.read_i32().await {
         let mut frame = vec![0; usize::try_from(size).expect("a positive length")];
         if reader.read_exact(&mut frame).await.is_err() {
@@ -253,6 +255,7 @@ async fn serve(
             break;
         }
     }
+
     drop(answers);
     let _ = writing.await;
 }
@@ -271,9 +274,11 @@ fn handle_request(frame: Bytes, connection: usize, state: &Mutex<State>) -> Acti
         connection,
         body: body.clone(),
     });
+
     if key == Api::ApiVersions && !state.scripts.contains_key(&key) {
         return Action::Answer(api_versions(&state, header.correlation_id, version));
     }
+
     match state.scripts.get_mut(&key) {
         Some(script) => script(version, header.correlation_id, body),
         None => panic!("{} was not expected", key.name()),
@@ -287,6 +292,7 @@ fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
         max_version: range.max,
         ..Default::default()
     };
+
     if version > state.api_versions_max {
         // Like brokers before Kafka 2.4, do not list the supported versions.
         let response = ApiVersionsResponse {
@@ -297,12 +303,14 @@ fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
             .expect("encodes")
             .to_bytes();
     }
+
     let feature = |(name, level): &(&str, i16)| FinalizedFeatureKey {
         name: (*name).to_owned(),
         min_version_level: *level,
         max_version_level: *level,
         ..Default::default()
     };
+
     let response = ApiVersionsResponse {
         api_keys: state
             .versions
@@ -321,6 +329,7 @@ fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
         },
         ..Default::default()
     };
+
     encode_response(correlation_id, ApiVersionsRequest::KEY, &response, version)
         .expect("encodes")
         .to_bytes()
@@ -338,6 +347,7 @@ pub(crate) fn metadata(
         port: *port,
         ..Default::default()
     };
+
     let partition = |(index, leader): (usize, &i32)| MetadataResponsePartition {
         partition_index: index as i32,
         leader_id: *leader,
@@ -346,6 +356,7 @@ pub(crate) fn metadata(
         isr_nodes: vec![*leader],
         ..Default::default()
     };
+
     let topic = |(name, leaders): &(&str, &[i32])| MetadataResponseTopic {
         name: Some((*name).to_owned()),
         partitions: leaders.iter().enumerate().map(partition).collect(),
@@ -370,6 +381,7 @@ pub(crate) fn metadata_for(
             .filter_map(|topic| topic.name.clone())
             .collect();
         let known = all.topics.clone();
+
         all.topics = wanted
             .into_iter()
             .map(|name| {
@@ -385,6 +397,7 @@ pub(crate) fn metadata_for(
             })
             .collect();
     }
+
     Action::Answer(all)
 }
 

@@ -24,10 +24,12 @@ async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
         metadata_for(&request, metadata(&[(1, port)], &[("t", &[1, 1])], 0))
     });
     let mut offset = 0;
+
     let bound = bound.on::<FetchRequest>(move |request, _| {
         if request.session_epoch < 0 {
             return Action::Answer(FetchResponse::default());
         }
+
         if forget_at
             .take_if(|epoch| *epoch == request.session_epoch)
             .is_some()
@@ -37,6 +39,7 @@ async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
                 ..Default::default()
             });
         }
+
         let asked: Vec<(i32, i64)> = request
             .topics
             .iter()
@@ -47,13 +50,16 @@ async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
                     .map(|it| (it.partition, it.fetch_offset))
             })
             .collect();
+
         if let Some((_, at)) = asked.iter().find(|(partition, _)| *partition == 0) {
             offset = *at;
         }
+
         if offset == 3 {
             // No new records: simulate a long poll.
             return Action::Silence;
         }
+
         let mut builder = BatchBuilder::new(Compression::None)
             .base_offset(offset)
             .partition_leader_epoch(0);
@@ -65,10 +71,12 @@ async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
             records: records.map(Into::into),
             ..Default::default()
         };
+
         let mut partitions = vec![data(0, Some(builder.finish().expect("a batch")))];
         if request.session_epoch == 0 {
             partitions.push(data(1, None));
         }
+
         let topic = FetchableTopicResponse {
             topic: "t".to_owned(),
             partitions,
@@ -80,6 +88,7 @@ async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
             ..Default::default()
         })
     });
+
     bound.start()
 }
 
@@ -97,6 +106,7 @@ async fn fetches(broker: &FakeBroker) -> Vec<(i32, i32, Vec<(i32, i64)>)> {
     for partition in &partitions {
         consumer.seek(partition, 0).expect("assigned");
     }
+
     for offset in 0..3 {
         let records = consumer
             .poll(Duration::from_secs(60))
@@ -104,10 +114,12 @@ async fn fetches(broker: &FakeBroker) -> Vec<(i32, i32, Vec<(i32, i64)>)> {
             .expect("records");
         assert_eq!(records[0].offset, offset);
     }
+
     consumer
         .close(Duration::from_secs(60))
         .await
         .expect("closes");
+
     let requests = broker
         .requests::<FetchRequest>()
         .into_iter()
@@ -123,6 +135,7 @@ async fn fetches(broker: &FakeBroker) -> Vec<(i32, i32, Vec<(i32, i64)>)> {
                 .collect();
             (request.session_id, request.session_epoch, asked)
         });
+
     requests.collect()
 }
 

@@ -113,6 +113,7 @@ impl RunningWorker {
         let mut group = Group::new(connect(broker).await, settings);
         let (told, events) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
+
         tokio::spawn(async move {
             let mut worker = Worker {
                 name,
@@ -127,6 +128,7 @@ impl RunningWorker {
             }
             group.leave("the worker stops").await;
         });
+
         RunningWorker {
             events,
             _stop: stop,

@@ -145,6 +145,7 @@ async fn no_connection_leads_to_another_cluster() {
                 &cluster.controller().await.expect_err("rejected"),
                 &other_id,
             );
+
             for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
                 assert_fatal(
                     &cluster.connection(1, use_).await.expect_err("rejected"),
@@ -179,6 +180,7 @@ async fn controller_connections_check_the_cluster_id() {
                         ..Default::default()
                     })
                 });
+
         let controller = controller.start();
         let config = ClientConfig::builder(ClientKind::Admin)
             .property("bootstrap.controllers", controller.servers());
@@ -190,6 +192,7 @@ async fn controller_connections_check_the_cluster_id() {
             &cluster_id_of(&other),
         );
     }
+
     // A controller accepts any ids in ApiVersions, and would serve DeleteTopics.
     let (_, _bootstrap, cluster) =
         connect_with_advertised(Some("ours"), &[(1, port(other_controller))], &[]).await;
@@ -231,6 +234,7 @@ async fn the_address_of_a_coordinator_is_checked() {
                 ..Default::default()
             })
         });
+
     let broker = broker.start();
     let cluster = connect(&broker.servers(), &[]).await;
     for kind in [CoordinatorKind::Group, CoordinatorKind::Transaction] {
@@ -361,6 +365,7 @@ async fn the_client_stays_with_its_cluster_if_another_takes_the_bootstrap_addres
             .start()
             .await;
         proxy.forward_to(ours.address);
+
         let servers = if is_advertised {
             proxy.address.to_string()
         } else {
@@ -434,6 +439,7 @@ async fn the_cluster_id_check_costs_one_request_per_connection() {
         for use_ in [Use::General, Use::Fetch, Use::Fetch] {
             cluster.connection(1, use_).await.expect("connects");
         }
+
         let seen: Vec<_> = broker
             .seen()
             .iter()

@@ -56,6 +56,7 @@ impl FakeLog {
             }) {
                 return (ErrorCode::DuplicateSequenceNumber, -1);
             }
+
             let same_epoch = self
                 .taken
                 .iter()
@@ -65,6 +66,7 @@ impl FakeLog {
                 return (ErrorCode::OutOfOrderSequenceNumber, -1);
             }
         }
+
         self.taken.push(StoredBatch {
             epoch: header.producer_epoch,
             base_sequence: header.base_sequence,
@@ -95,6 +97,7 @@ fn produce(
     let mut log = log.lock().expect("no panic");
     let number = log.requests;
     log.requests += 1;
+
     let mut response = TopicProduceResponse {
         name: "t".to_owned(),
         ..Default::default()
@@ -110,6 +113,7 @@ fn produce(
             .expect("a batch")
             .expect("a whole batch");
         batch.verify_crc().expect("a good checksum");
+
         let values = batch.records().map(|it| {
             String::from_utf8(it.expect("a record").value.expect("a value").to_vec()).expect("text")
         });
@@ -128,6 +132,7 @@ fn produce(
         answer.index = partition.index;
         response.partition_responses.push(answer);
     }
+
     ProduceResponse {
         responses: vec![response],
         ..Default::default()
@@ -233,6 +238,7 @@ async fn a_producer_that_was_denied_an_id_works_after_the_grant() {
         })
         .on::<ProduceRequest>(move |request, _| Action::Answer(produce(&log, &request, &mut none)))
         .start();
+
     let producer = producer(&broker.servers(), &[]).await;
     assert!(
         send(&producer, "denied")
@@ -241,7 +247,9 @@ async fn a_producer_that_was_denied_an_id_works_after_the_grant() {
             .await
             .is_err_and(|error| error.is(ErrorCode::ClusterAuthorizationFailed))
     );
+
     *code.lock().expect("no panic") = ErrorCode::None;
+
     // One denial may still be in flight.
     let _ = send(&producer, "either").await.wait().await;
     send(&producer, "granted")
@@ -271,6 +279,7 @@ async fn records_get_offsets_and_batches_share_them() {
         "one batch, as nothing was full and nothing had lingered"
     );
     assert!(producer.close(Duration::from_secs(60)).await);
+
     let record = ProducerRecord {
         topic: "t",
         value: Some(b"late"),
@@ -290,6 +299,7 @@ async fn keys_choose_partitions_as_javas_do() {
         &[("enable.idempotence", "false")],
     )
     .await;
+
     for (key, partition) in [("abc", 0), ("UA", 1), ("abcd", 2)] {
         let record = ProducerRecord {
             topic: "t",
@@ -370,6 +380,7 @@ async fn a_lost_response_causes_no_duplicates() {
             }
         },
     );
+
     let broker = bound.start();
     let producer = producer(&broker.servers(), &[("batch.size", "1")]).await;
     let deliveries = send_all(&producer, 5).await;
@@ -388,6 +399,7 @@ async fn a_new_leader_is_found() {
     let new = FakeBrokerBuilder::new().await;
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
+
     let moved = Arc::new(Mutex::new(false));
     let script = |bound: FakeBrokerBuilder, moved: &Arc<Mutex<bool>>| {
         let moved = Arc::clone(moved);
@@ -408,6 +420,7 @@ async fn a_new_leader_is_found() {
                 })
             })
     };
+
     let moving = Arc::clone(&moved);
     let unused = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
@@ -434,6 +447,7 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
     let new = FakeBrokerBuilder::new().await;
     let ports = [(1, old.port()), (2, new.port())];
     let log = Arc::new(Mutex::new(FakeLog::default()));
+
     let script = |bound: FakeBrokerBuilder| {
         bound
             .versions(ApiKey::Produce, 3, 12)
@@ -447,8 +461,10 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
                 })
             })
     };
+
     let unused = Arc::new(Mutex::new(FakeLog::default()));
     let appending = Arc::clone(&log);
+
     let old = script(old).on::<ProduceRequest>(move |request, _| {
         let mut refusal: RejectFn = Box::new(|_, _| {
             let current_leader = LeaderIdAndEpoch {
@@ -463,6 +479,7 @@ async fn a_refusal_that_names_the_new_leader_needs_no_metadata() {
         });
         Action::Answer(produce(&unused, &request, &mut refusal))
     });
+
     let new = script(new).on::<ProduceRequest>(move |request, _| {
         let mut none: RejectFn = Box::new(|_, _| None);
         Action::Answer(produce(&appending, &request, &mut none))
@@ -491,6 +508,7 @@ async fn a_recreated_topic_uses_its_new_leader() {
         let successor = Uuid::from_u128(8);
         let is_replaced = Arc::new(AtomicBool::new(false));
         let answer_is_due = Gate::new();
+
         let script = |bound: FakeBrokerBuilder| {
             let is_replaced = Arc::clone(&is_replaced);
             bound
@@ -506,6 +524,7 @@ async fn a_recreated_topic_uses_its_new_leader() {
                     metadata_for(&request, all)
                 })
         };
+
         let answer = |request: &ProduceRequest, refusal: Option<PartitionProduceResponse>| {
             let mut response = produce(
                 &Mutex::default(),
@@ -515,6 +534,7 @@ async fn a_recreated_topic_uses_its_new_leader() {
             response.responses[0].topic_id = request.topic_data[0].topic_id;
             response
         };
+
         let gate = answer_is_due.clone();
         let old = script(old).on::<ProduceRequest>(move |request, _| {
             let (leader_id, leader_epoch) = if request.topic_data[0].topic_id == successor {
@@ -534,6 +554,7 @@ async fn a_recreated_topic_uses_its_new_leader() {
                 });
             Action::AnswerAfter(gate.clone(), answer(&request, refusal))
         });
+
         let new = script(new)
             .on::<ProduceRequest>(move |request, _| Action::Answer(answer(&request, None)));
         let old = old.start();
@@ -553,9 +574,11 @@ async fn a_recreated_topic_uses_its_new_leader() {
             SystemClock::shared(),
         )
         .expect("starts");
+
         let delivery = send(&producer, "x").await;
         old.wait_for::<ProduceRequest>(1).await;
         is_replaced.store(true, Ordering::SeqCst);
+
         // The connection to the old leader is blocked, so requests must go to the new leader.
         cluster.connection(2, Use::General).await.expect("connects");
         cluster
@@ -580,6 +603,7 @@ async fn a_panicking_callback_does_not_affect_other_records() {
         .send_with(record, |_| panic!("a bug of the caller"))
         .await
         .expect("accepted");
+
     for number in 1..3 {
         assert_eq!(
             send(&producer, "x")
@@ -602,6 +626,7 @@ async fn a_broker_that_forgot_the_producer_gets_a_new_epoch() {
         }),
         _ => None,
     });
+
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[]).await;
     for number in 0..3 {
@@ -611,6 +636,7 @@ async fn a_broker_that_forgot_the_producer_gets_a_new_epoch() {
             .await
             .expect("delivered");
     }
+
     let log = fixture.log.lock().expect("no panic");
     let stamps: Vec<(i16, i32)> = log
         .taken
@@ -631,6 +657,7 @@ async fn a_batch_that_is_too_large_is_split() {
                 None
             }
         });
+
         let fixture = broker(&[1], refusal).await;
         let properties = [
             ("linger.ms", "60000"),
@@ -640,6 +667,7 @@ async fn a_batch_that_is_too_large_is_split() {
         ];
         let producer = producer(&fixture.broker.servers(), &properties).await;
         let outcomes = Arc::new(Mutex::new(BTreeMap::new()));
+
         for number in 0..20_i64 {
             let outcomes = Arc::clone(&outcomes);
             let value = number.to_string();
@@ -656,6 +684,7 @@ async fn a_batch_that_is_too_large_is_split() {
             };
             producer.send_with(record, note).await.expect("accepted");
         }
+
         producer.flush().await;
         assert_eq!(fixture.log.lock().expect("no panic").values(), numbers(20));
         assert_eq!(
@@ -694,6 +723,7 @@ async fn a_non_retriable_error_fails_at_once_and_other_records_continue() {
             None
         }
     });
+
     let fixture = broker(&[1], refusal).await;
     let producer = producer(&fixture.broker.servers(), &[]).await;
     let error = send(&producer, "x")
@@ -702,6 +732,7 @@ async fn a_non_retriable_error_fails_at_once_and_other_records_continue() {
         .await
         .expect_err("not allowed");
     assert!(error.is(ErrorCode::TopicAuthorizationFailed), "{error}");
+
     send(&producer, "y").await.wait().await.expect("delivered");
     let log = fixture.log.lock().expect("no panic");
     assert_eq!(
@@ -732,6 +763,7 @@ async fn a_full_buffer_holds_senders_back() {
         ("max.block.ms", "4000"),
     ];
     let producer = producer(&broker.servers(), &properties).await;
+
     let value = "v".repeat(90);
     let first = send(&producer, &value).await;
     let record = ProducerRecord {
@@ -745,6 +777,7 @@ async fn a_full_buffer_holds_senders_back() {
         .expect_err("no room")
         .to_string();
     assert!(error.starts_with("Failed to allocate "), "{error}");
+
     gate.open();
     first.wait().await.expect("delivered");
     send(&producer, &value)
@@ -791,6 +824,7 @@ async fn closing_with_zero_timeout_fails_pending_records() {
         called.lock().expect("no panic").requests += 1;
     };
     let delivery = producer.send_with(record, note).await.expect("accepted");
+
     broker.wait_for::<ProduceRequest>(1).await;
     assert!(!producer.close(Duration::ZERO).await);
     assert_eq!(
@@ -818,6 +852,7 @@ async fn a_producer_that_is_dropped_while_it_closes_sends_no_more() {
         })
         .await
         .expect("accepted");
+
     tokio::select! {
         _ = producer.close(Duration::from_secs(600)) => panic!("the broker has not answered"),
         _ = broker.wait_for::<ProduceRequest>(1) => {}
@@ -862,6 +897,7 @@ async fn the_producer_uses_the_api_versions_of_a_kafka_2_1_broker() {
             let mut none: RejectFn = Box::new(|_, _| None);
             Action::Answer(produce(&appending, &request, &mut none))
         });
+
     let broker = bound.start();
     let producer = producer(&broker.servers(), &[("compression.type", "zstd")]).await;
     assert_eq!(
@@ -873,6 +909,7 @@ async fn the_producer_uses_the_api_versions_of_a_kafka_2_1_broker() {
             .offset,
         Some(0)
     );
+
     let mut versions: Vec<(ApiKey, i16)> = broker
         .seen()
         .iter()
@@ -880,6 +917,7 @@ async fn the_producer_uses_the_api_versions_of_a_kafka_2_1_broker() {
         .collect();
     versions.sort();
     versions.dedup();
+
     let expected = [
         (ApiKey::Produce, 7),
         (ApiKey::Metadata, 7),
@@ -908,7 +946,9 @@ async fn the_delivery_timeout_holds_while_a_request_is_under_way() {
             ))
         },
     );
+
     let broker = bound.start();
+
     // The retry starts 500 ms later, so its request timeout ends 500 ms after the record's.
     let times = [
         ("request.timeout.ms", "1000"),
@@ -929,6 +969,7 @@ async fn the_delivery_timeout_holds_while_a_request_is_under_way() {
         .wait()
         .await
         .expect_err("it was not delivered");
+
     assert!(
         error
             .to_string()
@@ -987,6 +1028,7 @@ async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
             }
         },
     );
+
     let broker = bound.start();
     let producer = producer(
         &broker.servers(),
@@ -996,17 +1038,21 @@ async fn a_batch_that_expires_on_the_wire_does_not_duplicate_the_next() {
         ],
     )
     .await;
+
     send(&producer, "first")
         .await
         .wait()
         .await
         .expect("delivered");
+
     let expires = send(&producer, "expires").await;
+
     // Delay the retry, so that it is in flight when the record expires.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let younger = send(&producer, "younger").await;
     expires.wait().await.expect_err("never answered");
     hang_up(&producer, 1).await;
+
     let _ = younger.wait().await;
     send(&producer, "last")
         .await
@@ -1038,6 +1084,7 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
             Action::Answer(response)
         },
     );
+
     let broker = bound.start();
     let producer = producer(
         &broker.servers(),
@@ -1047,11 +1094,13 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
         ],
     )
     .await;
+
     send(&producer, "first")
         .await
         .wait()
         .await
         .expect("delivered");
+
     let expires = send(&producer, "expires").await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let younger = send(&producer, "younger").await;
@@ -1064,11 +1113,13 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
             .code(),
         Some(ErrorCode::RequestTimedOut)
     );
+
     send(&producer, "last")
         .await
         .wait()
         .await
         .expect("delivered");
+
     let values = log.lock().expect("no panic").values();
     assert!(
         values.iter().filter(|value| *value == "younger").count() < 2,
@@ -1089,6 +1140,7 @@ async fn with_ambiguous_first_write() -> (Fixture, Producer) {
             if has_doubted {
                 gate.open();
             }
+
             if value == "invalid" {
                 return Action::Answer(produce(
                     &appending,
@@ -1097,15 +1149,18 @@ async fn with_ambiguous_first_write() -> (Fixture, Producer) {
                         as RejectFn),
                 ));
             }
+
             let mut response = store(&appending, &request);
             if value == "older" && !std::mem::replace(&mut has_doubted, true) {
                 response.responses[0].partition_responses[0].error_code =
                     ErrorCode::NotEnoughReplicasAfterAppend.code();
                 return Action::AnswerAfter(gate.clone(), response);
             }
+
             Action::Answer(response)
         },
     );
+
     let broker = bound.start();
     let producer = producer(
         &broker.servers(),
@@ -1116,6 +1171,7 @@ async fn with_ambiguous_first_write() -> (Fixture, Producer) {
         ],
     )
     .await;
+
     send(&producer, "first")
         .await
         .wait()
@@ -1148,6 +1204,7 @@ async fn a_renumbered_batch_that_is_out_of_order_gets_another_epoch() {
             None
         }
     });
+
     let fixture = broker(&[1], refusal).await;
     let producer = producer(
         &fixture.broker.servers(),
@@ -1157,6 +1214,7 @@ async fn a_renumbered_batch_that_is_out_of_order_gets_another_epoch() {
         ],
     )
     .await;
+
     for number in 0..2 {
         send(&producer, &number.to_string())
             .await
@@ -1212,6 +1270,7 @@ async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer(
     let script = |bound: FakeBrokerBuilder, is_old: bool| {
         let watched = Arc::clone(&log);
         let appending = Arc::clone(&log);
+
         let bound = with_metadata(bound, &[1]).on::<MetadataRequest>(move |request, _| {
             let (leader, epoch) = if watched.lock().expect("no panic").requests < 2 {
                 (1, 0)
@@ -1220,6 +1279,7 @@ async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer(
             };
             metadata_for(&request, metadata(&ports, &[("t", &[leader])], epoch))
         });
+
         let bound =
             bound.on::<ProduceRequest>(move |request, _| match store(&appending, &request) {
                 _ if is_old && first_value(&request) != "0" => Action::Silence,
@@ -1227,6 +1287,7 @@ async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer(
             });
         bound.start()
     };
+
     let (old, new) = (script(old, true), script(new, false));
     let properties = [
         ("batch.size", "1"),
@@ -1236,6 +1297,7 @@ async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer(
     ];
     let producer = producer(&old.servers(), &properties).await;
     let mut deliveries = send_all(&producer, 2).await;
+
     while producer
         .cluster()
         .metadata()
@@ -1244,10 +1306,13 @@ async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer(
     {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     for value in &numbers(10)[2..] {
         deliveries.push(send(&producer, value).await);
     }
+
     new.wait_for::<ProduceRequest>(4).await;
+
     // Wait, so that sending the remaining records too early would be detected.
     tokio::time::sleep(Duration::from_millis(200)).await;
     hang_up(&producer, 1).await;
@@ -1265,6 +1330,7 @@ async fn a_flush_waits_for_a_callback_that_is_still_running() {
         began.send(()).expect("the test waits");
         may_end.recv().expect("the test runs");
     };
+
     producer
         .send_with(
             ProducerRecord {
@@ -1276,6 +1342,7 @@ async fn a_flush_waits_for_a_callback_that_is_still_running() {
         )
         .await
         .expect("accepted");
+
     has_begun.recv().expect("a result");
     let is_flushed = tokio::select! {
         biased;

@@ -70,6 +70,7 @@ impl Proxy {
         let moods = mood.clone();
         let requests = Arc::<Mutex<Vec<RecordedRequest>>>::default();
         let recorded = Arc::clone(&requests);
+
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let mut moods = moods.subscribe();
@@ -83,6 +84,7 @@ impl Proxy {
                 });
             }
         });
+
         Proxy {
             address,
             mood,
@@ -116,6 +118,7 @@ async fn serve(
             let _ = client.write_all(words).await;
         }
     }
+
     let (ProxyMode::Forward | ProxyMode::Record | ProxyMode::Cut(_), Some(broker)) = (mood, broker)
     else {
         return;
@@ -127,6 +130,7 @@ async fn serve(
         let _ = copy_bidirectional(&mut client, &mut upstream).await;
         return;
     }
+
     let (mut requests, mut to_client) = client.split();
     let (answers, mut to_broker) = upstream.split();
     let mut answers = answers.take(if let ProxyMode::Cut(bytes) = mood {

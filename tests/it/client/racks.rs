@@ -20,12 +20,14 @@ async fn records_without_a_key_stay_in_the_rack_if_it_has_a_leader() {
         0,
     );
     all.brokers[1].rack = Some("b".to_owned());
+
     let bound = bound
         .versions(ApiKey::Produce, 3, 12)
         .on::<ProduceRequest>(|_, _| Action::Silence);
     let broker = bound
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, all.clone()))
         .start();
+
     for (is_aware, rack, expected) in [
         ("true", "b", vec![1, 2]),
         ("true", "c", vec![0, 1, 2]),
@@ -51,6 +53,7 @@ async fn records_without_a_key_stay_in_the_rack_if_it_has_a_leader() {
             value: Some(b"v"),
             ..Default::default()
         };
+
         let mut chosen = BTreeSet::new();
         for _ in 0..20 {
             for _ in 0..10 {
@@ -66,6 +69,7 @@ async fn records_without_a_key_stay_in_the_rack_if_it_has_a_leader() {
             drop(producer.send(record(Some(0))).await.expect("accepted"));
             producer.flush().await;
         }
+
         assert_eq!(Vec::from_iter(chosen), expected, "{is_aware} {rack}");
     }
 }

@@ -47,12 +47,14 @@ impl FailOnceHook<'_> {
                     .await
             }
         }
+
         let is_repeated = self.calls.last().is_some_and(|(last, ..)| *last == event);
         self.calls.push((
             event,
             self.broker.requests::<JoinGroupRequest>().len(),
             consumer.assignment(),
         ));
+
         if is_repeated {
             Ok(())
         } else {
@@ -118,6 +120,7 @@ async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
                 false => ErrorCode::None,
             }
         });
+
         let broker = bound.await.start();
         let consumer = consumer(
             &broker,
@@ -129,11 +132,13 @@ async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
         )
         .await;
         consumer.subscribe(["t"]).expect("a group");
+
         let mut hook = FailOnceHook {
             broker: &broker,
             calls: Vec::new(),
         };
         let mut first = hook.until(&consumer, 2).await;
+
         if first.is_none() {
             first = consumer
                 .poll_with_hook(LONG_TIMEOUT, &mut hook)
@@ -142,6 +147,7 @@ async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
                 .first()
                 .map(|record| record.offset);
         }
+
         assert_eq!(first, Some(3));
         assert_eq!(
             broker.requests::<FetchRequest>()[0].1.topics[0].partitions[0].fetch_offset,
@@ -152,6 +158,7 @@ async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
         changes.store(true, Ordering::SeqCst);
         hook.until(&consumer, 6).await;
         let own = || vec![partition()];
+
         // The first JoinGroup only assigns the member id.
         let gone = if is_thrown_out {
             (RebalanceEvent::Lost(own()), 2, Vec::new())
@@ -229,6 +236,7 @@ async fn copier(
         .expect("connects");
     producer.init_transactions().await.expect("initialized");
     producer.begin_transaction().expect("begins");
+
     let mut config = ClientConfig::builder(ClientKind::Consumer)
         .flag("bootstrap.servers", servers)
         .property(protocol.0, protocol.1);
@@ -240,10 +248,12 @@ async fn copier(
     if protocol.0 != "group.protocol" {
         config = config.property("heartbeat.interval.ms", "100");
     }
+
     let consumer = Consumer::new(&config.build().expect("valid"))
         .await
         .expect("connects");
     consumer.subscribe(["in"]).expect("a group");
+
     (
         consumer,
         Copier {
@@ -269,6 +279,7 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
     let servers = broker.address.to_string();
     create_topics(&servers).await;
     write_input(&servers, 1..=30).await;
+
     let (first, mut first_hook) = copier(&servers, protocol, "first").await;
     let mut copied = 0;
     while copied < 30 {
@@ -290,6 +301,7 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
             copied += 1;
         }
     }
+
     assert_eq!(first_hook.starts, [0, 0, 0]);
     let offsets = first_hook.offsets.clone();
     let polling =
@@ -302,6 +314,7 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
             Ok(Vec::new())
         );
     }
+
     let ends: Vec<i64> = second
         .assignment()
         .iter()
@@ -312,11 +325,14 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
         !polling.is_finished(),
         "the first member has read something again, or has failed"
     );
+
     polling.abort();
+
     // Poll, because commit markers are written to each partition separately.
     while committed_output(&servers).await.len() < 30 {
         tokio::time::sleep(SHORT_WAIT).await;
     }
+
     assert_eq!(
         committed_output(&servers).await,
         (1..=30).collect::<Vec<_>>()
@@ -378,6 +394,7 @@ async fn the_hook_is_called_for_an_empty_assignment() {
         "group.initial.rebalance.delay.ms=0",
     ]);
     broker.connect().create_topic("t", 1);
+
     let strategy = "partition.assignment.strategy";
     for (key, value) in [
         (strategy, "range"),
@@ -395,6 +412,7 @@ async fn the_hook_is_called_for_an_empty_assignment() {
             .await
             .expect("connects");
         let mut ends = AddedCounts::default();
+
         // The member joins with no partitions, gains one, and then loses it without gaining any.
         for (topic, added) in [("none", 0), ("t", 1), ("none", 0)] {
             consumer.subscribe([topic]).expect("a group");

@@ -32,6 +32,7 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
                 ErrorCode::None
             }
         });
+
         let broker = bound.await.start();
         let (consumer, events) = member(&broker, "range").await;
         read(&consumer, 5).await;
@@ -41,6 +42,7 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
         while events.lock().expect("no panic").len() < 2 {
             sleep(Duration::from_millis(5)).await;
         }
+
         // Wait, so that an incorrect early rejoin would be detected.
         sleep(Duration::from_millis(200)).await;
         assert_eq!(broker.requests::<JoinGroupRequest>().len(), joins);
@@ -49,6 +51,7 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
             Ok(before),
             "a coordinator does not check a commit without a generation"
         );
+
         let offsets = BTreeMap::from([(partition(), OffsetAndMetadata::from(5))]);
         assert_eq!(
             consumer.commit_sync_offsets(&offsets).await,
@@ -58,6 +61,7 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
             consumer.commit_sync().await,
             Err(ConsumerError::CommitFailed)
         );
+
         await_events(&consumer, &events, 3).await;
         assert_eq!(
             consumer.group_metadata().map(|group| group.generation_id),
@@ -119,6 +123,7 @@ async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appear
             };
             metadata_for(&request, metadata(&[(1, port)], topics, 0))
         });
+
         let bound = bound.on::<JoinGroupRequest>(move |_, _| {
             Action::Answer(JoinGroupResponse {
                 generation_id: 1,
@@ -133,6 +138,7 @@ async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appear
                 ..Default::default()
             })
         });
+
         let broker = bound.start();
         let consumer = consumer(
             &broker,
@@ -146,6 +152,7 @@ async fn the_leader_joins_again_when_the_topic_of_another_member_grows_or_appear
         consumer.subscribe(["t"]).expect("a group");
         read(&consumer, 5).await;
         assert_eq!(broker.requests::<JoinGroupRequest>().len(), 1);
+
         changes.store(true, Ordering::SeqCst);
         tokio::select! {
             () = broker.wait_for::<JoinGroupRequest>(2) => {}
@@ -168,6 +175,7 @@ async fn a_member_that_reads_by_a_pattern_never_has_a_topic_created() {
                 ..Default::default()
             })
         });
+
     let broker = bound.start();
     let consumer = consumer(
         &broker,
@@ -176,6 +184,7 @@ async fn a_member_that_reads_by_a_pattern_never_has_a_topic_created() {
     .await;
     consumer.subscribe_pattern("t.*").expect("a group");
     read(&consumer, 5).await;
+
     // A fetch from a deleted topic has the same effect.
     let asked = broker.requests::<MetadataRequest>().len();
     consumer.cluster().expire_topic("t");

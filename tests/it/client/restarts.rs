@@ -87,10 +87,12 @@ async fn clients_recover_from_every_proxy_behaviour_during_a_broker_restart() {
     ))
     .await
     .expect("connects");
+
     transactional
         .init_transactions()
         .await
         .expect("a producer id");
+
     let kinds: [(&str, &[(&str, &str)]); 3] = [
         ("alone", &[]),
         (
@@ -106,6 +108,7 @@ async fn clients_recover_from_every_proxy_behaviour_during_a_broker_restart() {
             ],
         ),
     ];
+
     let mut consumers = Vec::new();
     for (name, properties) in kinds {
         let consumer = Consumer::new(&config(ClientKind::Consumer, &proxy, properties))
@@ -129,6 +132,7 @@ async fn clients_recover_from_every_proxy_behaviour_during_a_broker_restart() {
         ProxyMode::Cut(20),
         ProxyMode::Cut(900),
     ];
+
     for (round, mood) in moods.into_iter().enumerate() {
         let first = format!("{round} plain");
         let second = format!("{round} transactional");
@@ -144,6 +148,7 @@ async fn clients_recover_from_every_proxy_behaviour_during_a_broker_restart() {
             send(&transactional, &second).await;
             transactional.commit_transaction().await.expect("committed");
         };
+
         let reading = async {
             for (name, consumer) in &consumers {
                 read(consumer, &format!("{name}, {mood:?}"), [&first, &second]).await;

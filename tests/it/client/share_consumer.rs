@@ -90,6 +90,7 @@ async fn records_are_accepted_by_the_next_poll_or_commit() {
                 .expect("somebody listens");
         },
     )));
+
     let records = first.poll(LONG_TIMEOUT).await.expect("records");
     assert_eq!(delivery_counts(&records), [(0, 1), (1, 1), (2, 1)]);
     assert_eq!(records[0].record.value.as_deref(), Some(&b"a"[..]));
@@ -97,6 +98,7 @@ async fn records_are_accepted_by_the_next_poll_or_commit() {
         first.acknowledge(&records[0], AcknowledgeType::Accept),
         Err(ShareConsumerError::InvalidState(_))
     ));
+
     let partition = TopicPartition::new("t", 0);
     assert_eq!(
         first.commit_sync(LONG_TIMEOUT).await,
@@ -118,10 +120,12 @@ async fn records_are_accepted_by_the_next_poll_or_commit() {
             .error_code,
         0
     );
+
     assert_eq!(
         delivery_counts(&first.poll(LONG_TIMEOUT).await.expect("records")),
         [(3, 1)]
     );
+
     // Closing releases the records that no poll or commit has acknowledged.
     first.close(CLOSE_TIMEOUT).await;
     let second = consumer(&broker, &[]).await;
@@ -138,6 +142,7 @@ async fn explicit_acknowledgements_control_redelivery() {
     let consumer = consumer(&broker, &[EXPLICIT]).await;
     let records = consumer.poll(LONG_TIMEOUT).await.expect("records");
     assert_eq!(records.len(), 4);
+
     consumer
         .acknowledge(&records[0], AcknowledgeType::Accept)
         .expect("in flight");
@@ -149,9 +154,11 @@ async fn explicit_acknowledgements_control_redelivery() {
         unfinished.to_string(),
         "All records must be acknowledged in explicit acknowledgement mode."
     );
+
     consumer
         .acknowledge(&records[1], AcknowledgeType::Accept)
         .expect("in flight");
+
     // The last acknowledgement wins.
     consumer
         .acknowledge(&records[1], AcknowledgeType::Release)
@@ -167,6 +174,7 @@ async fn explicit_acknowledgements_control_redelivery() {
         [(3, 1)],
         "a renewed record is still this consumer's"
     );
+
     consumer
         .acknowledge(&records[3], AcknowledgeType::Accept)
         .expect("in flight");
@@ -174,6 +182,7 @@ async fn explicit_acknowledgements_control_redelivery() {
         delivery_counts(&consumer.poll(LONG_TIMEOUT).await.expect("records")),
         [(1, 2)]
     );
+
     let gone = consumer
         .acknowledge(&records[0], AcknowledgeType::Accept)
         .expect_err("it is settled");
@@ -191,6 +200,7 @@ async fn members_share_a_partition() {
     ];
     let a = consumer(&broker, &limited).await;
     let b = consumer(&broker, &limited).await;
+
     for _ in 0..4 {
         assert_eq!(
             broker
@@ -200,6 +210,7 @@ async fn members_share_a_partition() {
             0
         );
     }
+
     let mut seen = BTreeSet::new();
     while seen.len() < 12 {
         for consumer in [&a, &b] {
@@ -208,6 +219,7 @@ async fn members_share_a_partition() {
                 .await
                 .expect("records");
             assert!(records.len() <= 2, "{records:?}");
+
             for record in &records {
                 assert!(
                     seen.insert(record.record.offset),
@@ -219,6 +231,7 @@ async fn members_share_a_partition() {
             }
         }
     }
+
     a.close(CLOSE_TIMEOUT).await;
     b.close(CLOSE_TIMEOUT).await;
 }
@@ -234,6 +247,7 @@ async fn unsupported_share_consumer_options_are_rejected() {
         error.to_string(),
         "You must provide a valid group.id in the consumer configuration."
     );
+
     let error = builder
         .property("group.protocol", "consumer")
         .property("enable.auto.commit", "true")
@@ -243,6 +257,7 @@ async fn unsupported_share_consumer_options_are_rejected() {
         error.to_string(),
         "enable.auto.commit, group.protocol cannot be set when using a share group."
     );
+
     let plain = ClientConfig::builder(ClientKind::Consumer)
         .flag("bootstrap.servers", "a:1")
         .flag("share.acknowledgement.mode", "explicit");

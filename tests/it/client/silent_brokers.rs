@@ -39,6 +39,7 @@ async fn a_broker_that_left_a_fetch_unanswered_is_not_asked_for_metadata() {
         .send_within(&FetchRequest::default(), Duration::from_millis(20))
         .await
         .expect_err("no answer");
+
     cluster
         .refresh(Topics::None, AutoCreate::Never)
         .await
@@ -109,6 +110,7 @@ async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_ses
             })
         })
     };
+
     let freezes = Arc::clone(&frozen);
     let is_frozen = Arc::clone(&frozen);
     let old = script(old).on::<OffsetCommitRequest>(move |_, _| {
@@ -121,6 +123,7 @@ async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_ses
     });
     let old = old.start();
     let new = script(new).start();
+
     let properties = [
         ("group.id", "g"),
         ("enable.auto.commit", "false"),
@@ -129,6 +132,7 @@ async fn an_unresponsive_coordinator_and_its_commits_are_abandoned_after_the_ses
         ("heartbeat.interval.ms", "20"),
         ("request.timeout.ms", "600000"),
     ];
+
     let consumer = consumer(&old, &properties).await;
     consumer.subscribe(["t"]).expect("a group");
     read(&consumer, 5).await;

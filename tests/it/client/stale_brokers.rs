@@ -56,10 +56,12 @@ async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() 
         .start();
     let cluster = connect(&stale).await;
     cluster.connection(2, Use::Fetch).await.expect("connects");
+
     // Repeat, because each request has only a 50% chance of reaching the healthy broker.
     for _ in 0..64 {
         refresh(&cluster).await;
     }
+
     assert_eq!(cluster.metadata().leader(&partition()), Some((2, 1)));
     let asked = stale.requests::<MetadataRequest>().len();
     for _ in 0..20 {
@@ -75,6 +77,7 @@ async fn connections_follow_a_broker_to_its_new_address() {
     let old_port = old.port();
     let new_port = new.port();
     let has_moved = Arc::new(AtomicBool::new(false));
+
     let answer = |has_moved: Arc<AtomicBool>| {
         move |request: MetadataRequest, _: i16| {
             let port = if has_moved.load(Ordering::SeqCst) {
@@ -85,6 +88,7 @@ async fn connections_follow_a_broker_to_its_new_address() {
             metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0))
         }
     };
+
     let old = old.on(answer(Arc::clone(&has_moved))).start();
     let new = new.on(answer(Arc::clone(&has_moved))).start();
     let cluster = connect(&old).await;
@@ -100,12 +104,14 @@ async fn connections_follow_a_broker_to_its_new_address() {
     for (handle, use_) in uses {
         held.push(handle.connection(1, use_).await.expect("connects"));
     }
+
     refresh(&cluster).await;
     assert!(held.iter().all(|connection| !connection.is_closed()));
 
     has_moved.store(true, Ordering::SeqCst);
     refresh(&cluster).await;
     assert!(held[0].is_closed(), "a producer would go on with it");
+
     for (handle, use_) in uses {
         assert_eq!(
             i32::from(
@@ -120,6 +126,7 @@ async fn connections_follow_a_broker_to_its_new_address() {
             "{use_:?}"
         );
     }
+
     refresh(&cluster).await;
     assert_eq!(new.requests::<MetadataRequest>().len(), 1);
 }
@@ -149,6 +156,7 @@ async fn an_error_does_not_make_the_client_believe_older_metadata() {
 async fn broker_with_stale_epoch() -> FakeBroker {
     let bound = coordinator(vec![vec![0]], |_| ErrorCode::None).await;
     let port = bound.port();
+
     let since_told = Arc::new(AtomicUsize::new(0));
     let told = Arc::clone(&since_told);
     let bound = bound.on::<OffsetFetchRequest>(move |_, _| {
@@ -173,6 +181,7 @@ async fn broker_with_stale_epoch() -> FakeBroker {
             ..Default::default()
         })
     });
+
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         let asked = since_told.load(Ordering::SeqCst);
         since_told.store(asked + usize::from(asked > 0), Ordering::SeqCst);
@@ -181,6 +190,7 @@ async fn broker_with_stale_epoch() -> FakeBroker {
             metadata(&[(1, port)], &[("t", &[1])], i32::from(asked > 5)),
         )
     });
+
     let bound = bound.on::<OffsetForLeaderEpochRequest>(|request, _| {
         let (leader_epoch, end_offset) =
             if request.topics[0].partitions[0].current_leader_epoch == 0 {
@@ -203,6 +213,7 @@ async fn broker_with_stale_epoch() -> FakeBroker {
             ..Default::default()
         })
     });
+
     let log = [
         (0, 2, batch(0, &["a", "b"])),
         (2, 5, batch(2, &["c", "d", "e"])),
@@ -267,6 +278,7 @@ async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_know
         (0, 3, batch(0, &["a", "b", "c"])),
         (3, 5, batch(3, &["d", "e"])),
     ];
+
     let bound = bound.on::<FetchRequest>(move |request, _| {
         let end = if stale_answers.load(Ordering::SeqCst) > 3 {
             2
@@ -275,6 +287,7 @@ async fn another_id_of_the_topic_resets_nothing_while_the_leader_serves_the_know
         };
         fetch_response(&request, |offset| from_log(&log[..end], offset))
     });
+
     let broker = bound.start();
     let consumer = consumer(
         &broker,
@@ -303,6 +316,7 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
             metadata_for(&request, metadata(&brokers, &[("t", &[1 + epoch])], epoch))
         })
     };
+
     let after = |gate: &Gate, data: PartitionData| {
         let gate = gate.clone();
         move |request: FetchRequest, _| match fetch_response(&request, |_| data.clone()) {
@@ -310,6 +324,7 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
             other => other,
         }
     };
+
     let late = Gate::new();
     let later = Gate::new();
     let out_of_range = PartitionData {
@@ -325,6 +340,7 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
             from_log(&[(0, 4, batch(0, &["a", "b", "c", "d"]))], 0),
         ))
         .start();
+
     let consumer = consumer(
         &old,
         &[
@@ -339,6 +355,7 @@ async fn the_late_answer_of_a_former_leader_resets_nothing() {
     moved.store(true, Ordering::SeqCst);
     new.wait_for::<FetchRequest>(1).await;
     late.open();
+
     // Let the former leader's response arrive first.
     tokio::time::sleep(Duration::from_millis(200)).await;
     later.open();
@@ -360,6 +377,7 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
             )
         })
     };
+
     let after = |gate: &Gate, action| match action {
         Action::Answer(response) => Action::AnswerAfter(gate.clone(), response),
         other => other,
@@ -369,6 +387,7 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
     let gate = later.clone();
     let is_alive = Arc::clone(&alive);
     let log = [(0, 4, batch(0, &["a", "b", "c", "d"]))];
+
     let leader = script(leader).on::<FetchRequest>(move |request, _| {
         match is_alive.load(Ordering::SeqCst) {
             2 => fetch_response(&request, |_| PartitionData {
@@ -382,6 +401,7 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
             ),
         }
     });
+
     let gate = late.clone();
     let follower = script(follower).on::<FetchRequest>(move |request, _| {
         after(
@@ -392,6 +412,7 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
             }),
         )
     });
+
     let leader = leader.start();
     let follower = follower.start();
     let consumer = consumer(
@@ -411,8 +432,10 @@ async fn a_late_response_from_an_abandoned_follower_resets_no_offset() {
             .expect("no error")
             .is_empty()
     );
+
     leader.wait_for::<FetchRequest>(2).await;
     late.open();
+
     // Let the follower's response arrive first.
     tokio::time::sleep(Duration::from_millis(200)).await;
     later.open();
@@ -429,6 +452,7 @@ async fn a_deleted_topics_offset_is_not_used_after_recreation() {
         all.topics[0].topic_id = successor;
         metadata_for(&request, all)
     });
+
     let bound = bound.on::<OffsetFetchRequest>(move |request, _| {
         let asked = request.groups[0].topics.clone().expect("topics").remove(0);
         let committed_offset = if asked.topic_id == successor { 2 } else { 500 };
@@ -452,6 +476,7 @@ async fn a_deleted_topics_offset_is_not_used_after_recreation() {
             ..Default::default()
         })
     });
+
     let broker = bound.start();
     let consumer = consumer(
         &broker,

@@ -71,6 +71,7 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
         .versions(ApiKey::TxnOffsetCommit, 0, 6);
     let mut all = metadata(&[(1, port)], &[("t", &[1, 1])], 0);
     all.topics[0].topic_id = Uuid::from_u128(7);
+
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, all.clone()));
     let find = answers(ApiKey::FindCoordinator);
     let bound = bound.on::<FindCoordinatorRequest>(move |request, _| {
@@ -83,12 +84,14 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
             error_code,
             ..Default::default()
         };
+
         let coordinators = request.coordinator_keys.iter().map(coordinator).collect();
         Action::Answer(FindCoordinatorResponse {
             coordinators,
             ..Default::default()
         })
     });
+
     let init = answers(ApiKey::InitProducerId);
     let bound = bound.on::<InitProducerIdRequest>(move |request, _| {
         let producer_epoch = request.producer_epoch + 1;
@@ -99,6 +102,7 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
             ..Default::default()
         })
     });
+
     let add = answers(ApiKey::AddPartitionsToTxn);
     let bound = bound.on::<AddPartitionsToTxnRequest>(move |request, _| {
         let error = add();
@@ -116,11 +120,13 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
                 ..Default::default()
             }
         });
+
         Action::Answer(AddPartitionsToTxnResponse {
             results_by_topic_v3_and_below: topics.collect(),
             ..Default::default()
         })
     });
+
     let offsets = answers(ApiKey::AddOffsetsToTxn);
     let bound = bound.on::<AddOffsetsToTxnRequest>(move |_, _| {
         Action::Answer(AddOffsetsToTxnResponse {
@@ -129,6 +135,7 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
         })
     });
     let commit = answers(ApiKey::TxnOffsetCommit);
+
     let bound = bound.on::<TxnOffsetCommitRequest>(move |request, _| {
         let error_code = commit();
         let topics = request.topics.into_iter().map(|topic| {
@@ -145,11 +152,13 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
                 ..Default::default()
             }
         });
+
         Action::Answer(TxnOffsetCommitResponse {
             topics: topics.collect(),
             ..Default::default()
         })
     });
+
     let end = answers(ApiKey::EndTxn);
     let bound = bound.on::<EndTxnRequest>(move |request, version| {
         let (producer_id, producer_epoch) = if version >= 5 {
@@ -164,12 +173,14 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
             ..Default::default()
         })
     });
+
     let produce = answers(ApiKey::Produce);
     let bound = bound.on::<ProduceRequest>(move |request, _| {
         let error_code = produce();
         if error_code == ErrorCode::RequestTimedOut.code() {
             return Action::Silence;
         }
+
         let topics = request.topic_data.into_iter().map(|topic| {
             let partitions = topic.partition_data.into_iter();
             let partitions = partitions.map(|it| PartitionProduceResponse {
@@ -183,11 +194,13 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
                 ..Default::default()
             }
         });
+
         Action::Answer(ProduceResponse {
             responses: topics.collect(),
             ..Default::default()
         })
     });
+
     bound.start()
 }
 
@@ -256,6 +269,7 @@ fn produced_batches(broker: &FakeBroker) -> Vec<(i16, i16, i32, bool)> {
             ));
         }
     }
+
     all
 }
 
@@ -308,6 +322,7 @@ async fn the_classic_protocol_adds_partitions_and_offsets_and_keeps_the_epoch() 
             .expect("committed");
         producer.commit_transaction().await.expect("committed");
     }
+
     let transaction = [
         ApiKey::AddPartitionsToTxn,
         ApiKey::Produce,
@@ -337,6 +352,7 @@ async fn the_classic_protocol_adds_partitions_and_offsets_and_keeps_the_epoch() 
             .collect::<Vec<_>>(),
         [4, 4]
     );
+
     assert_eq!(broker.requests::<TxnOffsetCommitRequest>()[0].0, 4);
     assert_eq!(broker.requests::<AddPartitionsToTxnRequest>()[0].0, 3);
 }
@@ -358,6 +374,7 @@ async fn a_batch_that_is_too_large_is_halved_within_its_transaction() {
     for _ in 0..200 {
         send(&producer, 0).await.expect("accepted");
     }
+
     producer.commit_transaction().await.expect("committed");
     assert_eq!(
         produced_batches(&broker),
@@ -374,6 +391,7 @@ async fn transaction_version_2_leaves_the_adding_to_brokers_and_changes_the_epoc
         member_id: "m".to_owned(),
         ..ConsumerGroupMetadata::new("g")
     };
+
     for _ in 0..2 {
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
@@ -384,6 +402,7 @@ async fn transaction_version_2_leaves_the_adding_to_brokers_and_changes_the_epoc
             .expect("committed");
         producer.commit_transaction().await.expect("committed");
     }
+
     let transaction = [ApiKey::Produce, ApiKey::TxnOffsetCommit, ApiKey::EndTxn];
     assert_eq!(
         requested_apis(&broker),
@@ -398,12 +417,14 @@ async fn transaction_version_2_leaves_the_adding_to_brokers_and_changes_the_epoc
         produced_batches(&broker),
         [(12, 0, 0, true), (12, 1, 0, true)]
     );
+
     let ends: Vec<(i16, i16)> = broker
         .requests::<EndTxnRequest>()
         .iter()
         .map(|(version, end)| (*version, end.producer_epoch))
         .collect();
     assert_eq!(ends, [(5, 0), (5, 1)]);
+
     let (version, commit) = &broker.requests::<TxnOffsetCommitRequest>()[1];
     assert_eq!(
         (
@@ -446,6 +467,7 @@ async fn nothing_can_be_sent_before_or_between_transactions() {
             .to_string()
             .contains("initTransactions")
     );
+
     producer.init_transactions().await.expect("initialized");
     assert!(
         send(&producer, 0)
@@ -454,6 +476,7 @@ async fn nothing_can_be_sent_before_or_between_transactions() {
             .to_string()
             .contains("while in state READY")
     );
+
     producer.begin_transaction().expect("begins");
     producer
         .commit_transaction()
@@ -469,6 +492,7 @@ async fn transient_coordinator_errors_are_retried() {
         ErrorCode::CoordinatorLoadInProgress,
         ErrorCode::ConcurrentTransactions,
     ];
+
     let script = Script::from_errors(&[
         (ApiKey::FindCoordinator, &passing[..1]),
         (ApiKey::InitProducerId, &passing),
@@ -477,6 +501,7 @@ async fn transient_coordinator_errors_are_retried() {
         (ApiKey::TxnOffsetCommit, &passing[..2]),
         (ApiKey::EndTxn, &passing),
     ]);
+
     let broker = broker(1, script).await;
     let producer = initialized_producer(&broker).await;
     producer.begin_transaction().expect("begins");
@@ -525,6 +550,7 @@ async fn a_refused_record_makes_the_commit_fail_and_the_abort_possible() {
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
         producer.flush().await;
+
         let error = producer
             .commit_transaction()
             .await
@@ -533,6 +559,7 @@ async fn a_refused_record_makes_the_commit_fail_and_the_abort_possible() {
             is_abortable(&error) && error.is(ErrorCode::InvalidRecord),
             "{error}"
         );
+
         producer.abort_transaction().await.expect("aborted");
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
@@ -543,6 +570,7 @@ async fn a_refused_record_makes_the_commit_fail_and_the_abort_possible() {
             .map(|(_, end)| end.committed)
             .collect();
         assert_eq!(ends, [false, true]);
+
         // Before transaction.version 2, the client bumps its epoch with another InitProducerId.
         assert_eq!(
             broker.requests::<InitProducerIdRequest>().len(),
@@ -579,6 +607,7 @@ async fn a_record_that_expires_in_a_transaction_makes_it_abortable() {
             .await
             .expect_err("not committed")
     ));
+
     producer.abort_transaction().await.expect("aborted");
     producer.begin_transaction().expect("begins");
 }
@@ -667,6 +696,7 @@ async fn records_that_were_not_sent_fail_with_the_abort() {
     .await;
     producer.init_transactions().await.expect("initialized");
     producer.begin_transaction().expect("begins");
+
     let record = ProducerRecord {
         topic: "t",
         value: Some(b"v"),
@@ -726,6 +756,7 @@ async fn a_call_that_times_out_can_be_repeated() {
             .to_string()
             .contains("must be retried")
     );
+
     while let Err(error) = producer.init_transactions().await {
         assert!(matches!(error, ClientError::TimedOut { .. }), "{error}");
     }
@@ -740,6 +771,7 @@ async fn the_sequence_of_a_batch_without_an_answer_is_not_used_again() {
             Script::from_errors(&[(ApiKey::Produce, &[ErrorCode::RequestTimedOut])]),
         )
         .await;
+
         let producer = producer(
             &broker,
             &[
@@ -753,6 +785,7 @@ async fn the_sequence_of_a_batch_without_an_answer_is_not_used_again() {
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
         broker.wait_for::<ProduceRequest>(1).await;
+
         if commits {
             assert!(is_abortable(
                 &producer
@@ -761,6 +794,7 @@ async fn the_sequence_of_a_batch_without_an_answer_is_not_used_again() {
                     .expect_err("the record expired")
             ));
         }
+
         producer.abort_transaction().await.expect("aborted");
         producer.begin_transaction().expect("begins");
         send(&producer, 0).await.expect("accepted");
@@ -775,6 +809,7 @@ async fn the_sequence_of_a_batch_without_an_answer_is_not_used_again() {
             "version {level}; expired during the commit: {commits}"
         );
     };
+
     tokio::join!(
         attempt(1, true),
         attempt(1, false),
@@ -795,6 +830,7 @@ async fn offset_commits_use_the_topic_id_if_it_is_known() {
     let producer = initialized_producer(&broker).await;
     producer.begin_transaction().expect("begins");
     send(&producer, 0).await.expect("accepted");
+
     let offsets = BTreeMap::from([(TopicPartition::new("t", 0), OffsetAndMetadata::from(5))]);
     let group = ConsumerGroupMetadata::new("g");
     producer
@@ -805,11 +841,13 @@ async fn offset_commits_use_the_topic_id_if_it_is_known() {
         .send_offsets_to_transaction(&offsets, &group)
         .await
         .expect("committed by name");
+
     let error = producer
         .send_offsets_to_transaction(&offsets, &group)
         .await
         .expect_err("the epoch is stale");
     assert!(error.is(ErrorCode::IllegalGeneration), "{error}");
+
     let versions: Vec<i16> = broker
         .requests::<TxnOffsetCommitRequest>()
         .iter()

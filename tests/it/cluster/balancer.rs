@@ -199,6 +199,7 @@ fn an_unusable_balancer_setting_is_rejected() {
     ] {
         assert_fails(&cluster, &format!("{SET} {config}"), words);
     }
+
     assert_fails(
         &cluster,
         "kafka-configs --alter --broker 1 --add-config balancer.mode=heal",
@@ -209,6 +210,7 @@ fn an_unusable_balancer_setting_is_rejected() {
         "ottla cluster balancer stop",
         "balancer takes status, pause or resume",
     );
+
     set(&cluster, "balancer.mode=off");
     await_output(
         &cluster,
@@ -233,18 +235,22 @@ fn an_unusable_balancer_setting_is_rejected() {
 #[ignore = "slow"]
 async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
     let mut cluster = Cluster::new_unformatted();
+
     // Keep the high watermark checkpoints stale, so that they are useless after the crash.
     cluster.nodes[2].add_properties("replica.high.watermark.checkpoint.interval.ms=3600000");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
     create(&cluster, "lost", "3:2");
     create(&cluster, "trimmed", "3:2");
+
     let long = "l".repeat(230);
     for topic in ["beheaded", "healed", &long] {
         create(&cluster, topic, "3:1");
         fill(&cluster, topic, 1).await;
     }
+
     cluster.take(2).kill();
+
     // Make broker 3 the only broker that has these records.
     for topic in ["lost", "trimmed"] {
         run_ok(
@@ -261,12 +267,14 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
         );
         fill(&cluster, topic, 1).await;
     }
+
     cluster.take(3).kill();
     cluster.start_nodes(&[2]);
     set(
         &cluster,
         "balancer.mode=heal,balancer.broker.failure.ms=1000",
     );
+
     for topic in ["beheaded", "healed", &long, "lost", "trimmed"] {
         await_output(
             &cluster,
@@ -274,6 +282,7 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
             |said| said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t"),
         );
     }
+
     fill(&cluster, "trimmed", 1).await;
     let deleted = cluster
         .admin()
@@ -287,6 +296,7 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
         )
         .await;
     assert!(deleted.values().all(Result::is_ok), "{deleted:?}");
+
     cluster.start_nodes(&[3]);
     let strays = || {
         let names = std::fs::read_dir(cluster.dir.path().join("data-3"))
@@ -300,12 +310,14 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
             .map(|name| name.split('-').next().unwrap_or_default().to_owned())
             .collect::<BTreeSet<_>>()
     };
+
     // The status note counts only the strays that are kept.
     let all = |note: &str| {
         note.starts_with("broker 3 has 14.") && note.ends_with("see balancer.delete.strays")
     };
     wait_for_status(&cluster, |it| it["notes"][0].as_str().is_some_and(all));
     assert_eq!(strays().len(), 5);
+
     set(&cluster, "balancer.delete.strays=true");
     wait_for_status(&cluster, |it| {
         it["notes"][0]
@@ -333,8 +345,10 @@ async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_uncle
     });
     fill(&cluster, "lost", 1).await;
     set(&cluster, "balancer.mode=heal");
+
     let frozen = cluster.take(3);
     frozen.signal(Signal::STOP);
+
     // Keep the tools from contacting the frozen broker.
     cluster.nodes.pop();
     cluster.start_nodes(&[2]);

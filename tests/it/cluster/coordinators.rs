@@ -29,6 +29,7 @@ async fn assert_exactly_once(group: Vec<(&'static str, &'static str)>) {
         CrashCountdown::new(i64::MAX),
     ));
     wait_until_copied(&servers, &running).await;
+
     let mut count = 100;
     for (topic, key) in [
         ("__consumer_offsets", "copiers"),
@@ -44,6 +45,7 @@ async fn assert_exactly_once(group: Vec<(&'static str, &'static str)>) {
         wait_until_copied(&servers, &running).await;
         cluster.start_nodes(&[u16::try_from(victim).expect("a small id")]);
     }
+
     running.abort();
     assert_eq!(committed_output(&servers).await, expected_output(count));
     cluster.stop_and_compare(&[]);
@@ -69,6 +71,7 @@ async fn each_record_counts_once_with_a_consumer_group() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
     const STATE: &str = "__transaction_state";
+
     let mut cluster = Cluster::start();
     let producer =
         Producer::connect(&cluster.config(ClientKind::Producer, &[("transactional.id", "other")]))
@@ -78,6 +81,7 @@ async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
         .init_transactions()
         .await
         .expect("the topic is created");
+
     let id = cluster.whole(STATE).await[&java_hash::partition_for("ahead", 3)];
     let mut connection = cluster
         .nodes
@@ -86,6 +90,7 @@ async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
         .and_then(|node| node.process.as_ref())
         .expect("it runs")
         .connect();
+
     let transactions::Producer {
         producer_id, epoch, ..
     } = transactions::Producer::new(&mut connection, "ahead", true);
@@ -98,6 +103,7 @@ async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
             committed: true,
             ..Default::default()
         };
+
         let transactional_id = "ahead".to_owned();
         let group_id = "g".to_owned();
         let add = AddOffsetsToTxnRequest {
@@ -107,18 +113,21 @@ async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
             group_id,
             ..Default::default()
         };
+
         [
             connection.call(&end, 5).error_code,
             connection.call(&add, 3).error_code,
         ]
         .map(ErrorCode::from_code)
     };
+
     assert_eq!(
         errors(epoch),
         [ErrorCode::InvalidTxnState, ErrorCode::ProducerFenced]
     );
 
     assert_eq!(cluster.take(id % 3 + 1).terminate(), Some(0));
+
     let topic = ConfigResource::new(ConfigResourceType::Topic, STATE);
     let all = AlterConfigOp {
         name: "min.insync.replicas".to_owned(),
@@ -137,6 +146,7 @@ async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
         ErrorCode::ProducerFenced,
         "an old epoch needs no write"
     );
+
     let end = Instant::now() + TIMEOUT;
     while errors(epoch) != [ErrorCode::CoordinatorNotAvailable; 2] {
         assert!(Instant::now() < end, "{:?}", errors(epoch));
@@ -162,6 +172,7 @@ async fn produce_numbers(
 #[ignore = "slow"]
 async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
     const PARTITIONS: i32 = 6;
+
     let mut cluster = Cluster::start();
     cluster.create("shared", PARTITIONS).await;
     let group = ConfigResource::new(ConfigResourceType::Group, "sharers");
@@ -176,6 +187,7 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
         .incremental_alter_configs(&[(group.clone(), vec![earliest])].into(), false)
         .await;
     altered[&group].as_ref().expect("altered");
+
     let builder = ClientConfig::builder(ClientKind::Consumer)
         .of_share_group()
         .flag("bootstrap.servers", cluster.bootstrap());
@@ -188,6 +200,7 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
     .await
     .expect("connects");
     consumer.subscribe(["shared"]);
+
     let mut seen = BTreeSet::new();
     let end = Instant::now() + TIMEOUT;
     for round in 0..2 {
@@ -207,6 +220,7 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
                 seen.insert(String::from_utf8(value.to_vec()).expect("text"));
             }
         }
+
         if round == 0 {
             // The share partition states are spread across all brokers.
             assert!(
@@ -220,6 +234,7 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
             cluster.take(leaders[&0]).kill();
         }
     }
+
     consumer.close(CLOSE_TIMEOUT).await;
     cluster.stop_and_compare(&[]);
 }

@@ -12,12 +12,14 @@ use test_support::programs::{program, tool};
 #[ignore = "slow"]
 async fn copy_survives_a_leader_failure() {
     const BATCHES: usize = 300;
+
     let mut cluster = Cluster::start();
     let mut leaders = Vec::new();
     for topic in ["source", "target"] {
         cluster.create(topic, 3).await;
         leaders.push(cluster.whole(topic).await);
     }
+
     let connect = |cluster: &Cluster, id: i32| {
         cluster.nodes[id as usize - 1]
             .process
@@ -25,6 +27,7 @@ async fn copy_survives_a_leader_failure() {
             .expect("it runs")
             .connect()
     };
+
     for (&partition, &leader) in &leaders[0] {
         let mut connection = connect(&cluster, leader);
         for number in 0..BATCHES {
@@ -45,7 +48,9 @@ async fn copy_survives_a_leader_failure() {
             );
         }
     }
+
     let bootstrap = cluster.bootstrap();
+
     // Prevent batch merging, so that the copy is still running when the leader dies.
     tool(
         "kafka-configs",
@@ -59,6 +64,7 @@ async fn copy_survives_a_leader_failure() {
             "max.message.bytes=8000",
         ],
     );
+
     let mut copy = program("ottla");
     copy.args([
         "copy",
@@ -69,6 +75,7 @@ async fn copy_survives_a_leader_failure() {
         "--journal-dir",
     ])
     .arg(cluster.dir.path());
+
     let mut copy = copy
         .env_clear()
         .stdin(Stdio::null())
@@ -76,11 +83,13 @@ async fn copy_survives_a_leader_failure() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
+
     let mut watched = connect(&cluster, leaders[1][&0]);
     while watched.fetch("target", 0, 0).high_watermark == 0 && copy.try_wait().unwrap().is_none() {}
     cluster.take(leaders[1][&0]).kill();
     let output = copy.wait_with_output().unwrap();
     assert!(output.status.success(), "{output:?}");
+
     for partition in ["0", "1", "2"] {
         let words = [
             "--bootstrap-server",
@@ -93,6 +102,7 @@ async fn copy_survives_a_leader_failure() {
             "0",
             "--exit-at-end",
         ];
+
         let numbers: Vec<usize> = tool("kafka-console-consumer", &words)
             .lines()
             .map(|line| line.trim().parse().unwrap())

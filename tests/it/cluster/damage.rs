@@ -52,6 +52,7 @@ async fn run_tool_json(line: &str) -> (Option<i32>, Value) {
 async fn start_with_records() -> Cluster {
     let cluster = Cluster::start();
     let servers = cluster.bootstrap();
+
     let create = [
         "--create",
         "--topic",
@@ -61,11 +62,13 @@ async fn start_with_records() -> Cluster {
         "--config",
         "segment.bytes=1048576",
     ];
+
     tool(
         "kafka-topics",
         &[&["--bootstrap-server", &servers][..], &create].concat(),
     );
     cluster.whole("t").await;
+
     let line = format!(
         "kafka-console-producer --bootstrap-server {servers} --topic t --command-property acks=all"
     );
@@ -77,6 +80,7 @@ async fn start_with_records() -> Cluster {
             .status
             .success()
     );
+
     wait_until_async("all have the segments", async || {
         (1..=3)
             .all(|id| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 4)
@@ -92,10 +96,12 @@ async fn a_read_repairs_a_corrupt_leader_and_a_scrub_repairs_the_followers() {
     let servers = cluster.bootstrap();
     let first =
         |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(0);
+
     // Corrupt the same block on two nodes, and a second block on the leader.
     for (id, position) in [(1, 0), (2, 0), (1, 400_000)] {
         overwrite(&first(id), position, &[0; 4096]);
     }
+
     let read = call(&format!(
         "kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning \
          --exit-at-end"
@@ -107,6 +113,7 @@ async fn a_read_repairs_a_corrupt_leader_and_a_scrub_repairs_the_followers() {
         "{}",
         String::from_utf8_lossy(&read.stderr)
     );
+
     overwrite(&first(3), 800_000, &[0; 4096]);
     let (code, outcome) =
         run_tool_json(&format!("kafka-cluster scrub --bootstrap-server {servers}")).await;
@@ -127,6 +134,7 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     let data = cluster.dir.path().join(format!("data-{leader}"));
     let aside = block_repairs(&cluster, leader);
     overwrite(&segment_paths(&data.join("t-0"))[0], 0, &[0; 4096]);
+
     let read = call(&format!(
         "kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning \
          --exit-at-end"
@@ -139,11 +147,13 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
         String::from_utf8_lossy(&read.stderr)
     );
     assert_ne!(cluster.whole("t").await[&0], leader);
+
     let (code, report) = run_tool_json(&format!("ottla health --bootstrap-server {servers}")).await;
     assert!(
         code == Some(1) && report.to_string().contains("logDamaged"),
         "{report:#}"
     );
+
     std::fs::remove_file(aside).expect("removed");
     assert_eq!(
         run_tool_json(&format!(
@@ -206,6 +216,7 @@ async fn start_with_hole_in_leader(index: usize) -> Cluster {
         r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2]}]}"#,
     )
     .expect("written");
+
     tool(
         "kafka-reassign-partitions",
         &[
@@ -216,6 +227,7 @@ async fn start_with_hole_in_leader(index: usize) -> Cluster {
             &plan.to_string_lossy(),
         ],
     );
+
     tool(
         "kafka-configs",
         &[
@@ -228,11 +240,13 @@ async fn start_with_hole_in_leader(index: usize) -> Cluster {
             "unclean.leader.election.enable=true",
         ],
     );
+
     // A clean stop syncs the segments and the high watermark.
     assert_eq!(cluster.take(1).terminate(), Some(0));
     cluster.start_nodes(&[1]);
     await_two_in_sync(&cluster);
     assert_eq!(cluster.take(2).terminate(), Some(0));
+
     drop(cluster.take(1));
     remove_segment(&cluster, 2, index);
     cluster.start_nodes(&[2]);
@@ -245,6 +259,7 @@ async fn start_with_hole_in_leader(index: usize) -> Cluster {
         (1..lines().len()).contains(&consumed_bytes(&cluster).await),
         "the leader serves what it has"
     );
+
     cluster
 }
 
@@ -281,6 +296,7 @@ async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_rep
     let readable = consumed_bytes(&cluster).await;
     block_repairs(&cluster, 2);
     cluster.start_nodes(&[1]);
+
     let health = format!("ottla health --bootstrap-server {}", cluster.bootstrap());
     wait_until_async("the hole is found", async || {
         run_tool_json(&health)
@@ -292,6 +308,7 @@ async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_rep
     .await;
     assert_eq!(cluster.take(1).terminate(), Some(0));
     assert!(consumed_bytes(&cluster).await >= readable);
+
     cluster.start_nodes(&[1]);
     let count = |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len();
     wait_until_async("the log is copied again", async || count(2) >= count(1)).await;
@@ -305,6 +322,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
     let mut cluster = Cluster::start();
     let servers = cluster.bootstrap();
     cluster.create("t", 1).await;
+
     let create = [
         "--create",
         "--topic",
@@ -314,10 +332,12 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
         "--config",
         "cleanup.policy=compact",
     ];
+
     tool(
         "kafka-topics",
         &[&["--bootstrap-server", &servers][..], &create].concat(),
     );
+
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[]))
         .await
         .expect("connects");
@@ -333,13 +353,16 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
             offset,
             "--execute",
         ];
+
         tool(
             "kafka-consumer-groups",
             &[&["--bootstrap-server", &servers][..], &reset].concat(),
         );
     }
+
     let partition = ottla::coordinator::java_hash::partition_for("readers", 3);
     let leader = cluster.whole("__consumer_offsets").await[&partition];
+
     // Corrupt a different byte on each follower, so the new leader needs the other's copy.
     for (id, is_first) in (1..=3).filter(|id| *id != leader).zip([true, false]) {
         let path = segment_paths(
@@ -349,6 +372,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
                 .join(format!("data-{id}/__consumer_offsets-{partition}")),
         )
         .swap_remove(0);
+
         let names = || -> Vec<u64> {
             let content = std::fs::read(&path).expect("read");
             (0..)
@@ -358,6 +382,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
                 .collect()
         };
         wait_until_async("both commits are copied", async || names().len() >= 2).await;
+
         overwrite(
             &path,
             if is_first {
@@ -368,6 +393,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
             b"l",
         );
     }
+
     assert_eq!(cluster.take(leader).terminate(), Some(0));
     let (code, groups) = run_tool_json(&format!(
         "kafka-consumer-groups --bootstrap-server {servers} --describe --group readers"
@@ -480,8 +506,10 @@ async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partitio
             "1:2",
         ],
     );
+
     let [leader, follower] = [0, 1].map(|n| cluster.nodes[n].process.as_ref().expect("it runs"));
     let mut connection = leader.connect();
+
     wait_until_async("node 1 leads", async || {
         leader
             .connect()
@@ -490,7 +518,9 @@ async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partitio
             == 0
     })
     .await;
+
     follower.signal(rustix::process::Signal::STOP);
+
     // The pending fetch gets the first batch, so none is in flight when the second is written.
     let path = segment_paths(&cluster.dir.path().join("data-1/t-0")).swap_remove(0);
     assert_eq!(
@@ -503,12 +533,14 @@ async fn a_leader_whose_followers_refuse_an_uncommitted_batch_hands_the_partitio
             .error_code,
         0
     );
+
     overwrite(
         &path,
         std::fs::metadata(&path).expect("there").len() - 3,
         b"x",
     );
     follower.signal(rustix::process::Signal::CONT);
+
     send(
         &Producer::connect(&cluster.config(ClientKind::Producer, &[]))
             .await

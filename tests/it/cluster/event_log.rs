@@ -242,12 +242,14 @@ fn an_uncommitted_decision_is_not_logged_as_done() {
     for &id in ALL.iter().filter(|&&id| id != leader) {
         cluster.take(id).kill();
     }
+
     let topic = CreatableTopic {
         name: "ghost".to_owned(),
         num_partitions: 1,
         replication_factor: 1,
         ..Default::default()
     };
+
     let response = connection.call(
         &CreateTopicsRequest {
             topics: vec![topic],
@@ -257,6 +259,7 @@ fn an_uncommitted_decision_is_not_logged_as_done() {
         7,
     );
     assert_ne!(response.topics[0].error_code, 0);
+
     wait_for_log_line(
         &cluster,
         &[leader],
@@ -270,6 +273,7 @@ fn an_uncommitted_decision_is_not_logged_as_done() {
 fn a_cluster_id_mismatch_is_logged() {
     let mut cluster = Cluster::new_unformatted();
     (1..=2).for_each(|id| cluster.format(id));
+
     tool(
         "kafka-storage",
         &[
@@ -280,8 +284,10 @@ fn a_cluster_id_mismatch_is_logged() {
             &cluster.nodes[2].properties.display().to_string(),
         ],
     );
+
     let _stranger = Process::spawn(logging_command(&cluster.nodes[2]).stdout(Stdio::null()));
     cluster.start_nodes_with(&[1, 2], logging_command);
+
     wait_for_log_line(
         &cluster,
         &[3],

@@ -73,6 +73,7 @@ async fn nothing_is_lost_when_a_leader_is_killed_and_comes_back() {
         3,
         "the partitions are spread: {leaders:?}"
     );
+
     let written = AtomicU32::new(0);
     let is_over = AtomicBool::new(false);
     let victim = leaders[&0];
@@ -85,6 +86,7 @@ async fn nothing_is_lost_when_a_leader_is_killed_and_comes_back() {
     });
     cluster.start_nodes(&[u16::try_from(victim).expect("a small id")]);
     cluster.whole("t").await;
+
     let expected: Vec<String> = (0..count).map(|number| number.to_string()).collect();
     for partition in 0..PARTITIONS {
         assert_eq!(
@@ -102,6 +104,7 @@ async fn a_rolling_restart_loses_nothing() {
     let mut cluster = Cluster::start();
     cluster.create("t", PARTITIONS).await;
     cluster.whole("t").await;
+
     let written = AtomicU32::new(0);
     let is_over = AtomicBool::new(false);
     let mut total = 0;
@@ -110,6 +113,7 @@ async fn a_rolling_restart_loses_nothing() {
         is_over.store(false, Ordering::SeqCst);
         let topic = format!("round-{id}");
         cluster.create(&topic, PARTITIONS).await;
+
         let (count, ()) = tokio::join!(write(&cluster, &topic, &written, &is_over), async {
             wait_for_count(&written, 10).await;
             assert_eq!(
@@ -121,8 +125,10 @@ async fn a_rolling_restart_loses_nothing() {
             wait_for_count(&written, 10).await;
             is_over.store(true, Ordering::SeqCst);
         });
+
         cluster.start_nodes(&[u16::try_from(id).expect("a small id")]);
         cluster.whole(&topic).await;
+
         for partition in 0..PARTITIONS {
             assert_eq!(
                 values(&cluster, &topic, partition, count).await.len(),
@@ -131,6 +137,7 @@ async fn a_rolling_restart_loses_nothing() {
         }
         total += count;
     }
+
     assert!(total >= 60);
     cluster.stop_and_compare(&["t", "round-1", "round-2", "round-3"]);
 }
@@ -167,12 +174,14 @@ async fn write_concurrently(
 #[ignore = "slow"]
 async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     const MANY_PARTITIONS: i32 = 450;
+
     let mut cluster = Cluster::start();
     cluster.create("t", MANY_PARTITIONS).await;
     cluster.whole("t").await;
     let busy: Vec<i32> = (0..MANY_PARTITIONS).step_by(20).collect();
     let written = Arc::new(AtomicU32::new(0));
     let is_over = Arc::new(AtomicBool::new(false));
+
     // Write from a separate thread, because stopping or starting a node blocks this thread.
     let writer = {
         let runtime = tokio::runtime::Handle::current();
@@ -184,6 +193,7 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
             runtime.block_on(write_concurrently(&config, &busy, &written, &is_over))
         })
     };
+
     wait_for_count(&written, 2).await;
     for id in 1..=3_u16 {
         assert_eq!(
@@ -195,6 +205,7 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
         cluster.start_nodes(&[id]);
         cluster.whole("t").await;
     }
+
     is_over.store(true, Ordering::SeqCst);
     writer.join().expect("all records were delivered");
     cluster.whole("t").await;
@@ -210,12 +221,14 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
         .await
         .expect("connects");
     consumer.assign(partitions.clone());
+
     consumer.seek_to_beginning(&partitions).expect("assigned");
     let mut found: BTreeMap<i32, Vec<String>> = busy
         .iter()
         .map(|&partition| (partition, Vec::new()))
         .collect();
     let end = Instant::now() + TIMEOUT;
+
     while found.values().any(|texts| texts.len() < expected.len()) {
         assert!(
             Instant::now() < end,
@@ -231,6 +244,7 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
             found.entry(record.partition).or_default().push(text);
         }
     }
+
     for (partition, texts) in found {
         assert_eq!(texts, expected, "partition {partition}");
     }
@@ -246,6 +260,7 @@ async fn a_node_that_lost_its_disk_can_lead_again() {
     std::fs::remove_dir_all(cluster.dir.path().join("data-1")).expect("removed");
     cluster.format(1);
     cluster.start_nodes(&[1]);
+
     let end = Instant::now() + TIMEOUT;
     while !cluster.whole("t").await.values().any(|&leader| leader == 1) {
         assert!(Instant::now() < end, "node 1 leads nothing");
@@ -282,17 +297,20 @@ async fn a_fetch_response_names_only_the_leaders_that_exist() {
         .expect("created")
         .topic_id;
     assert_eq!(cluster.take(3).terminate(), Some(0));
+
     let mut request = fetch_request("", 0, 0);
     request.topics[0].topic_id = topic_id;
     request.topics[0]
         .partitions
         .append(&mut fetch_request("", 1, 0).topics[0].partitions);
+
     let mut connection = cluster.nodes[0]
         .process
         .as_ref()
         .expect("it runs")
         .connect();
     let mut leaders = Vec::new();
+
     wait_until("broker 1 knows that only partition 0 has a leader", || {
         let partitions = connection
             .call(&request, 16)

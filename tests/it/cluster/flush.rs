@@ -55,6 +55,7 @@ async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
         "copied",
     )
     .await;
+
     let segment = cluster
         .dir
         .path()
@@ -62,6 +63,7 @@ async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
     let follower = cluster.take(leader % 3 + 1);
     let leader = cluster.take(leader);
     follower.signal(Signal::STOP);
+
     let mut connection = leader.connect();
     for value in ["first", "second"] {
         connection.send(
@@ -72,6 +74,7 @@ async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
             9,
         );
     }
+
     let end = Instant::now() + TIMEOUT;
     while !String::from_utf8_lossy(&std::fs::read(&segment).expect("read")).contains("second") {
         assert!(
@@ -80,11 +83,13 @@ async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     assert_eq!(
         leader.connect().everything("t").len(),
         1,
         "neither is committed"
     );
+
     follower.signal(Signal::CONT);
     connection.read_frame().expect("the first response");
     let response = connection
@@ -98,6 +103,7 @@ async fn the_next_request_is_appended_while_the_first_waits_for_a_follower() {
 async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
     let (mut cluster, leader) = stable_isr_cluster().await;
     let follower = leader % 3 + 1;
+
     send(
         &Producer::connect(&cluster.config(ClientKind::Producer, &[]))
             .await
@@ -107,6 +113,7 @@ async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
         "copied",
     )
     .await;
+
     // A log's first fsync opens this file, so making it a FIFO blocks the sync.
     let pipe = cluster
         .dir
@@ -114,6 +121,7 @@ async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
         .join(format!("data-{follower}/t-0/partition.metadata"));
     std::fs::remove_file(&pipe).expect("removed");
     crate::broker::hung_disks::make_pipe(&pipe);
+
     tool(
         "kafka-configs",
         &[
@@ -126,6 +134,7 @@ async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
             "flush.messages=1",
         ],
     );
+
     let leader = cluster.take(leader);
     let follower = cluster.take(follower);
     let end = Instant::now() + TIMEOUT;
@@ -136,6 +145,7 @@ async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     let mut request = produce_request("t", 0, batch(&["not synced everywhere"]), -1);
     request.timeout_ms = 1500;
     let response = leader.connect().call(&request, 9);

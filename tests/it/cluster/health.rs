@@ -110,9 +110,11 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
             "1:2",
         ],
     );
+
     // The new replica is on a dead broker, so the reassignment cannot complete.
     cluster.take(3).kill();
     await_problems(&cluster, "--quiet", &["brokerFenced", "voterSilent"]).await;
+
     let partition = ottla::client::TopicPartition::new("t", 0);
     let targets = BTreeMap::from([(partition.clone(), Some(vec![1, 2, 3]))]);
     cluster
@@ -123,6 +125,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
         .remove(&partition)
         .expect("an outcome")
         .expect("begun");
+
     let end = Instant::now() + TIMEOUT;
     loop {
         let output = call(&format!("ottla health --bootstrap-server {servers}"))
@@ -135,6 +138,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
         }
         assert!(Instant::now() < end, "{output:?}");
     }
+
     let declaration =
         "CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='JSON', REPLICAS=2)";
     let declared = call(&format!("ottla sql -b {servers}"))

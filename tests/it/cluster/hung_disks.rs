@@ -34,6 +34,7 @@ fn leaders_and_isrs(broker: &Broker) -> BTreeMap<i32, (i32, Vec<i32>)> {
             12,
         )
         .topics;
+
     let partitions = topics
         .into_iter()
         .filter(|topic| topic.name.as_deref() == Some("t"))
@@ -69,6 +70,7 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
         )
     });
     create(&cluster, "t", "1:2:3,1:2:3,2:1:3,2:1:3");
+
     let [first, second] = [1, 2].map(|id| cluster.take(id));
     let on =
         |disk: &str, partition: i32| cluster.dir.path().join(format!("{disk}-1/t-{partition}"));
@@ -80,6 +82,7 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     wait_until("all brokers copy", || {
         is_acknowledged(&first, 1) && is_acknowledged(&second, 3)
     });
+
     let mut held_up = [(&first, 0), (&second, 2)].map(|(leader, partition)| {
         make_pipe(&epoch_file(&on("a", partition)));
         let mut connection = leader.connect();
@@ -92,6 +95,7 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
         );
         connection
     });
+
     // All replicas must replicate these records, because lag cannot shrink the ISR here.
     wait_until("the sound disk works beside the hung one", || {
         is_acknowledged(&first, 1) && is_acknowledged(&second, 3)
@@ -109,6 +113,7 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
             .error_code,
         0
     );
+
     wait_until("all partitions work", || {
         is_acknowledged(&first, 1) && [0, 2, 3].iter().all(|&it| is_acknowledged(&second, it))
     });
@@ -129,11 +134,13 @@ fn a_stalled_leader_hands_over_only_to_working_disks_and_rejoins() {
         )
     });
     create(&cluster, "t", "1:2,1:3");
+
     let first = cluster.take(1);
     let path = |name: &str| cluster.dir.path().join(name);
     wait_until("the logs exist", || {
         path("a-1/t-0").exists() && is_acknowledged(&first, 1)
     });
+
     let pipe = epoch_file(&path("a-1/t-0"));
     make_pipe(&pipe);
     make_pipe(&path("a-3/.write-test"));
@@ -151,12 +158,14 @@ fn a_stalled_leader_hands_over_only_to_working_disks_and_rejoins() {
         read_error_code(&mut send(0)),
         ErrorCode::NotLeaderOrFollower.code()
     );
+
     let mut waiting = send(1);
     let _end = unblock_fifo(&pipe);
     assert_eq!(
         [&mut blocked, &mut waiting].map(read_error_code),
         [ErrorCode::NotLeaderOrFollower.code(), 0]
     );
+
     wait_until("broker 1 rejoins", || {
         leaders_and_isrs(&first)[&0].1 == [1, 2]
     });
@@ -241,6 +250,7 @@ fn a_node_exits_when_its_metadata_disk_times_out() {
             .path()
             .join("metadata-1/__cluster_metadata-0/quorum-state.tmp"),
     );
+
     // Force an election, which makes node 1 write the blocked file.
     [2, 3].into_iter().for_each(|id| cluster.take(id).kill());
     cluster.start_nodes(&[2, 3]);
@@ -261,9 +271,11 @@ fn the_last_node_stops_without_waiting_for_a_controller() {
         )
     });
     create(&cluster, "t", "1,1");
+
     let (last, log) = restart_node_1_with_log(&mut cluster);
     let says = |words: &str| std::fs::read_to_string(&log).expect("read").contains(words);
     [2, 3].into_iter().for_each(|id| cluster.take(id).kill());
+
     // Fail a log directory, which the broker must report to the controller.
     std::fs::rename(
         cluster.dir.path().join("b-1"),

@@ -252,6 +252,7 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
         "kafka-cluster decommission --id 3 --yes",
         "lost-0 has no leader",
     );
+
     run_ok(&cluster, "kafka-topics --delete --topic lost");
     await_output(&cluster, "kafka-topics --list", |said| said == "kept\n");
     assert_eq!(
@@ -261,6 +262,7 @@ async fn a_dead_broker_is_decommissioned_unless_it_has_the_last_replica() {
         ),
         "Broker 3 is no longer registered.\n"
     );
+
     await_output(&cluster, "kafka-topics --describe --topic kept", |said| {
         !said.is_empty() && !said.contains("throttled")
     });
@@ -281,6 +283,7 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
     await_output(&cluster, "kafka-cluster list-endpoints", |said| {
         said.lines().count() == 3
     });
+
     let said = run_tool(
         &cluster,
         "kafka-cluster decommission --id 3 --throttle 1g --yes",
@@ -293,6 +296,7 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
             && !said.2.contains("again when"),
         "{said:?}"
     );
+
     let has_no_throttle = |said: &str| !said.is_empty() && !said.contains("throttled");
     await_output(
         &cluster,
@@ -316,11 +320,13 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
         "kafka-cluster decommission --id 3 --yes",
         "the cluster has no broker 3",
     );
+
     run_ok(
         &cluster,
         "kafka-configs --alter --topic large --add-config \
          leader.replication.throttled.replicas=00:01",
     );
+
     for id in [1, 2] {
         let describe = [
             "--describe",
@@ -329,6 +335,7 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
             "--bootstrap-server",
             &format!("127.0.0.1:{}", cluster.nodes[id - 1].port),
         ];
+
         let end = Instant::now() + TIMEOUT;
         while !tool("kafka-configs", &describe).contains("00:01") {
             assert!(
@@ -337,6 +344,7 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
             );
         }
     }
+
     run_ok(&cluster, "kafka-cluster decommission --id 3 --yes");
     await_output(
         &cluster,
@@ -373,10 +381,12 @@ fn a_broker_without_the_listener_is_not_treated_as_gone() {
         )
     });
     create(&cluster, "t", "1:2");
+
     let end = Instant::now() + TIMEOUT;
     while tool("kafka-topics", &["--list", "--bootstrap-server", &outside]) != "t\n" {
         assert!(Instant::now() < end, "broker 1 does not learn of the topic");
     }
+
     for (command, id) in [("add-broker", "1"), ("decommission", "2")] {
         let said = test_support::programs::run(
             "kafka-cluster",
@@ -389,12 +399,14 @@ fn a_broker_without_the_listener_is_not_treated_as_gone() {
                 &outside,
             ],
         );
+
         let words = "broker 2 is in sync for t-0, but has no address on this listener";
         assert!(
             !said.status.success() && String::from_utf8_lossy(&said.stderr).contains(words),
             "{command}: {said:?}"
         );
     }
+
     let words = [
         "--execute",
         "--topic",
@@ -405,6 +417,7 @@ fn a_broker_without_the_listener_is_not_treated_as_gone() {
         "--bootstrap-server",
         &outside,
     ];
+
     let said = test_support::programs::run("kafka-reassign-partitions", &words);
     assert!(
         String::from_utf8_lossy(&said.stderr).contains("has no address on this listener"),
@@ -415,6 +428,7 @@ fn a_broker_without_the_listener_is_not_treated_as_gone() {
 #[test]
 fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n";
+
     // Without a super user, the voters would deny each other's requests until the ACLs are loaded.
     let mut cluster = start_with(&[1, 2, 3], &|text: String| {
         let first = |key: &str| {
@@ -434,11 +448,13 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
         )
     });
     create(&cluster, "hidden", "3");
+
     run_ok(
         &cluster,
         "kafka-acls --add --allow-principal User:other --operation Describe --topic *",
     );
     cluster.take(3).kill();
+
     // Metadata is applied in order, so a broker that sees the fencing also has the ACL.
     for node in &cluster.nodes[..2] {
         let server = format!("127.0.0.1:{}", node.port);
@@ -454,11 +470,13 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
             assert!(Instant::now() < end, "broker 3 is not fenced");
         }
     }
+
     assert_fails(
         &cluster,
         "kafka-cluster decommission --id 3 --yes",
         "broker 3 does not report its replicas",
     );
+
     let said = run_tool(&cluster, "kafka-cluster unregister --id 3 --dry-run");
     assert!(
         said.0 && said.2.contains("no permission to describe all topics"),
@@ -479,6 +497,7 @@ fn the_active_controller_unregisters_its_own_former_broker() {
                 .next()
         })
         .expect("a voter");
+
     let combined = format!("{text}controller.quorum.voters=1@{voter}\n");
     std::fs::write(&file, &combined).expect("written");
     cluster.format(1);
@@ -495,12 +514,14 @@ fn the_active_controller_unregisters_its_own_former_broker() {
         format!("{combined}process.roles=controller\nlisteners=CONTROLLER://{voter}\n"),
     )
     .expect("written");
+
     let checked = test_support::programs::run("ottla", &["check", "--config", &file]);
     assert!(
         String::from_utf8_lossy(&checked.stdout)
             .contains("problem: settings: process.roles lacks broker"),
         "{checked:?}"
     );
+
     cluster.start_nodes(&[1]);
     let said = tool(
         "kafka-cluster",
@@ -526,6 +547,7 @@ async fn in_sync_replicas_are_not_throttled() {
         &cluster,
         "kafka-configs --alter --topic busy --add-config follower.replication.throttled.replicas=*",
     );
+
     let said = run_tool(
         &cluster,
         "kafka-reassign-partitions --execute --topic large --to-brokers 2 --dry-run",
@@ -534,10 +556,12 @@ async fn in_sync_replicas_are_not_throttled() {
         said.0 && said.2.contains("large-0 will reject acks=all"),
         "{said:?}"
     );
+
     run_ok(
         &cluster,
         "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes",
     );
+
     // Broker 2's first fetch exhausts its throttle for longer than replica.lag.time.max.ms.
     let admin = cluster.admin().await;
     let end = Instant::now() + TIMEOUT;
@@ -548,6 +572,7 @@ async fn in_sync_replicas_are_not_throttled() {
             .remove(&2)
             .expect("an outcome")
             .expect("described");
+
         if directories
             .values()
             .flat_map(|it| it.replicas.values())
@@ -555,9 +580,11 @@ async fn in_sync_replicas_are_not_throttled() {
         {
             break;
         }
+
         assert!(Instant::now() < end, "nothing is copied");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     // The reassignment bumps the leader epoch. If broker 2 were throttled now, it would leave the
     // ISR.
     run_ok(
@@ -568,6 +595,7 @@ async fn in_sync_replicas_are_not_throttled() {
     await_output(&cluster, "kafka-topics --describe --topic busy", |said| {
         said.contains("Replicas: 1,2\t")
     });
+
     let once = [
         ("acks", "all"),
         ("retries", "0"),
@@ -579,6 +607,7 @@ async fn in_sync_replicas_are_not_throttled() {
     for _ in 0..10 {
         send(&producer, "busy", 0, "in the ISR").await;
     }
+
     // As in Kafka, the replica that is being added counts towards min.insync.replicas.
     let record = ProducerRecord {
         topic: "large",

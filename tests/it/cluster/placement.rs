@@ -94,6 +94,7 @@ fn every_plan_spreads_a_partition_over_the_racks() {
         ),
         json!([[1, 2], [2, 1]])
     );
+
     let gathered = run_tool(
         &cluster,
         "kafka-reassign-partitions --generate --topic three --replication-factor 2 --remove-broker \
@@ -116,6 +117,7 @@ fn a_down_broker_is_reported_and_blocks_only_operations_that_need_it() {
     await_output(&cluster, "kafka-cluster list-endpoints", |said| {
         said.lines().count() == 3
     });
+
     for (line, succeeds, printed) in [
         ("kafka-configs --describe --broker 3", false, ""),
         (
@@ -180,6 +182,7 @@ fn a_down_broker_is_reported_and_blocks_only_operations_that_need_it() {
             "{line}: {said:?}"
         );
     }
+
     assert!(
         !run_tool(&cluster, "kafka-configs --describe --broker 1")
             .1
@@ -202,6 +205,7 @@ fn a_down_broker_is_reported_and_blocks_only_operations_that_need_it() {
         proposal(&cluster, "--topic other --replication-factor 2"),
         json!([[1, 2]])
     );
+
     let moved = run_tool(
         &cluster,
         "kafka-reassign-partitions --execute --remove-broker 3 --throttle 1000000 --yes",

@@ -111,6 +111,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
     let endpoints: Vec<String> = cluster.nodes.iter().map(enable_metrics).collect();
     cluster.start_nodes(&[1, 2, 3]);
     let servers = cluster.bootstrap();
+
     // Two of the three partitions have no replica on the group coordinator.
     let assignment = [
         "--replica-assignment",
@@ -118,6 +119,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
         "--config",
         "min.insync.replicas=1",
     ];
+
     tool(
         "kafka-topics",
         &[
@@ -126,12 +128,14 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
         ]
         .concat(),
     );
+
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[]))
         .await
         .expect("connects");
     for partition in [0, 1, 1, 2, 2, 2, 2] {
         send(&producer, "t", partition, "x").await;
     }
+
     let reset = [
         "--bootstrap-server",
         &servers,
@@ -143,6 +147,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
         "--to-earliest",
         "--execute",
     ];
+
     let sum = |name: &str| -> f64 {
         let pages: Vec<String> = endpoints
             .iter()
@@ -156,6 +161,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
             .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
             .sum()
     };
+
     let end = Instant::now() + TIMEOUT;
     while !run("kafka-consumer-groups", &reset).status.success()
         || [
@@ -169,6 +175,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
             sum("kafka_consumergroup_lag")
         );
     }
+
     // The record age comes from each partition's leader, two of which are not the coordinator.
     for partition in ["t:0", "t:1", "t:2"] {
         tool(
@@ -182,6 +189,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
             }),
         );
         assert_eq!(sum("kafka_consumergroup_lag_seconds"), 0.0);
+
         tool(
             "kafka-consumer-groups",
             &reset.map(|word| if word == "t" { partition } else { word }),

@@ -25,6 +25,7 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
         .add_properties("log.initial.task.delay.ms=0\nlog.retention.check.interval.ms=100");
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2, 3]);
+
     let data = cluster.dir.path().join("data-3");
     for topic in ["compacted", "deleted", "endless", "t", "u"] {
         create(&cluster, topic, "1:3");
@@ -35,7 +36,9 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
             b"y",
         );
     }
+
     run_ok(&cluster, "ottla cluster scrub --id 3");
+
     // Apache Kafka and earlier releases leave no marker.
     let old = format!("t-0.{}-stray", "0".repeat(32));
     std::fs::create_dir(data.join(&old)).expect("created");
@@ -45,6 +48,7 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
     await_output(&cluster, "ottla health", |said| {
         said.contains("quarantine       ok       2.39 MiB in 6 logs")
     });
+
     // The subdirectory determines the kind of an entry.
     let mut paths = std::fs::read_dir(&data).expect("listed").flatten();
     let truncated = paths
@@ -57,6 +61,7 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
     });
 
     run_ok(&cluster, "kafka-topics --delete --topic deleted");
+
     for (topic, configs) in [
         ("compacted", "1,cleanup.policy=compact"),
         ("endless", "-1"),
@@ -68,6 +73,7 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
             &format!("kafka-configs --alter --topic {topic} --add-config retention.ms={configs}"),
         );
     }
+
     let kept = [
         "compacted damaged: compacted topic",
         "deleted damaged: deleted or unknown topic",
@@ -83,11 +89,13 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
         &format!("ottla cluster quarantine purge --yes --name {old} --name t-0"),
         "matches --name 't-0'",
     );
+
     let table = run_ok(&cluster, "ottla cluster quarantine list --output table");
     assert!(
         table.contains("PARTITION") && table.lines().any(|line| line.ends_with(&old)),
         "{table}"
     );
+
     for (selection, remaining) in [
         ("--dry-run", 5),
         ("--id 1,2", 5),
@@ -102,6 +110,7 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
         );
         assert_eq!(entries(&cluster), kept[..remaining], "{selection}");
     }
+
     wait_until("the files are gone", || {
         std::fs::read_dir(&data)
             .expect("listed")

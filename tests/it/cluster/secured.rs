@@ -24,11 +24,13 @@ fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> 
         cluster.dir.path().join(name).display().to_string()
     };
     write("renewal.pem", &renewal(&authority));
+
     let trust = format!(
         "ssl.truststore.type=PEM\nssl.truststore.location={}",
         write("ca.pem", authority.certificate())
     );
     let jaas = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"node\" password=\"p\";";
+
     let more = format!(
         "listener.security.protocol.map=BROKER:SASL_SSL,CONTROLLER:{controllers}\n{trust}\nssl.keystore.type=PEM\n\
          ssl.keystore.location={}\nssl.client.auth=required\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
@@ -37,6 +39,7 @@ fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> 
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:node;User:CN=node\n",
         write("node.pem", &keystore)
     );
+
     for node in &cluster.nodes {
         let plain = std::fs::read_to_string(&node.properties).expect("read");
         std::fs::write(
@@ -44,6 +47,7 @@ fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> 
             plain.replace("PLAINTEXT", "BROKER") + &more,
         )
         .expect("written");
+
         let file = node.properties.display().to_string();
         tool(
             "kafka-storage",
@@ -58,6 +62,7 @@ fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> 
             ],
         );
     }
+
     let client =
         format!("security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-256\n{trust}\n{jaas}");
     cluster.credentials = ottla::common::properties::parse(&client).expect("properties");
@@ -108,6 +113,7 @@ async fn a_renewed_certificate_with_another_name_is_not_used_between_nodes() {
     });
     let [file, renewal, old] =
         ["node.pem", "renewal.pem", "old.pem"].map(|name| cluster.dir.path().join(name));
+
     // Give the node that will restart its own copy of the old certificate.
     std::fs::copy(&file, &old).expect("copied");
     let properties = std::fs::read_to_string(&cluster.nodes[0].properties).expect("read");
@@ -117,12 +123,15 @@ async fn a_renewed_certificate_with_another_name_is_not_used_between_nodes() {
     )
     .expect("written");
     std::fs::rename(renewal, file).expect("renamed");
+
     // Wait longer than the certificate reload interval. Too short a wait cannot fail the test.
     tokio::time::sleep(Duration::from_secs(6)).await;
     cluster.take(1).kill();
     cluster.start_nodes(&[1]);
+
     // After this kill, a majority requires the restarted node and its new connections.
     cluster.take(2).kill();
+
     let topic = NewTopic {
         name: "t".to_owned(),
         num_partitions: Some(1),
@@ -150,11 +159,13 @@ async fn a_new_leader_sends_waiting_dead_letters_to_another_broker() {
         .map(|(name, value)| format!("{name}={value}"))
         .collect();
     std::fs::write(&file, lines.join("\n")).expect("written");
+
     let connection = format!(
         "--bootstrap-server {} --command-config {}",
         cluster.bootstrap(),
         file.display()
     );
+
     let run = |name: &str, words: &str| {
         tool(
             name,
@@ -164,6 +175,7 @@ async fn a_new_leader_sends_waiting_dead_letters_to_another_broker() {
         )
     };
     run("kafka-features", "upgrade --feature share.version=2");
+
     let queue =
         "errors.deadletterqueue.topic.name=dlq.g,errors.deadletterqueue.copy.record.enable=true";
     run(
@@ -174,12 +186,14 @@ async fn a_new_leader_sends_waiting_dead_letters_to_another_broker() {
         "kafka-topics",
         "--create --topic t --replica-assignment 1:2:3",
     );
+
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[]))
         .await
         .expect("connects");
     send(&producer, "t", 0, "first").await;
     let reject = "--topic t --group g --reject --max-messages 1 --timeout-ms 60000";
     assert_eq!(run("kafka-console-share-consumer", reject), "first\n");
+
     cluster.take(1).kill();
     send(&producer, "t", 0, "second").await;
     run(
@@ -188,6 +202,7 @@ async fn a_new_leader_sends_waiting_dead_letters_to_another_broker() {
          errors.deadletterqueue.group.enable=true",
     );
     assert_eq!(run("kafka-console-share-consumer", reject), "second\n");
+
     let letters = run(
         "kafka-console-consumer",
         "--topic dlq.g --partition 0 --offset 0 --max-messages 2 --timeout-ms 60000",

@@ -168,6 +168,7 @@ fn write_everywhere(connection: &mut Connection, topic_id: Uuid, round: i32) -> 
         topics,
         ..Default::default()
     };
+
     // Subscribe to an unused topic, so that no group needs an assignment.
     let member_id = format!("member-{round}");
     let topics = Some(vec!["other".to_owned()]);
@@ -179,12 +180,14 @@ fn write_everywhere(connection: &mut Connection, topic_id: Uuid, round: i32) -> 
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
+
     let share = ShareGroupHeartbeatRequest {
         group_id: "sharers".to_owned(),
         member_id,
         subscribed_topic_names: topics,
         ..Default::default()
     };
+
     [
         connection.call(&commit, 8).topics[0].partitions[0].error_code,
         connection.call(&consume, 1).error_code,
@@ -235,6 +238,7 @@ fn offsets_of(group_id: &str) -> OffsetFetchRequestGroup {
 fn read_everything(connection: &mut Connection, topic_id: Uuid) -> Vec<String> {
     use describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
     use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
+
     let groups = || {
         ["offsets", "consumers", "sharers"]
             .map(str::to_owned)
@@ -250,12 +254,15 @@ fn read_everything(connection: &mut Connection, topic_id: Uuid) -> Vec<String> {
         topics: None,
         ..Default::default()
     };
+
     let transactional_ids = ["producer-1", "producer-2"].map(str::to_owned).to_vec();
+
     macro_rules! responses {
         ($($version:literal: $request:ident { $($fields:tt)* })*) => {
             vec![$(format!("{:?}", connection.call(&$request { $($fields)* ..Default::default() }, $version))),*]
         };
     }
+
     responses! {
         5: ListGroupsRequest {}
         5: DescribeGroupsRequest { groups: groups(), }

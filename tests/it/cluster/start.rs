@@ -38,10 +38,12 @@ async fn the_last_node_describes_topics_without_a_controller() {
     while !describe().status.success() {
         assert!(Instant::now() < end, "node 1 does not learn of the topic");
     }
+
     [2, 3]
         .map(|id| cluster.take(id))
         .into_iter()
         .for_each(Broker::kill);
+
     // As the active controller, node 1 may respond until it notices that it has lost the quorum.
     loop {
         let output = describe();
@@ -64,16 +66,19 @@ fn a_node_that_waits_for_the_others_can_be_stopped() {
     std::fs::write(&clean_stop, r#"{"version":0,"brokerEpoch":7}"#).expect("written");
     let file = cluster.nodes[0].properties.display().to_string();
     let mut waiting = command(&["--config", &file]).spawn().expect("started");
+
     let end = Instant::now() + TIMEOUT;
     while !cluster.dir.path().join("data-1/.lock").exists() {
         assert!(Instant::now() < end, "the node does not begin to start");
         std::thread::sleep(Duration::from_millis(10));
     }
+
     rustix::process::kill_process(
         rustix::process::Pid::from_child(&waiting),
         rustix::process::Signal::TERM,
     )
     .expect("signalled");
+
     // If the node kept waiting for the other nodes, startup would fail after a minute.
     assert_eq!(waiting.wait().expect("ended").code(), Some(0));
     assert_eq!(
@@ -93,6 +98,7 @@ async fn one_command_runs_three_nodes() {
         "{}",
         cluster.ready
     );
+
     let described = tool(
         "kafka-metadata-quorum",
         &[

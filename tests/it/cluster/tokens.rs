@@ -37,8 +37,10 @@ fn every_broker_manages_tokens_for_its_client_at_every_version() {
         .nodes
         .iter()
         .for_each(|node| node.add_properties(SASL_PROPERTIES));
+
     let client = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=node\nsasl.password=p";
     cluster.credentials = ottla::common::properties::parse(client).expect("properties");
+
     let cluster = cluster.started();
     for (port, version) in cluster
         .nodes
@@ -49,6 +51,7 @@ fn every_broker_manages_tokens_for_its_client_at_every_version() {
         let hmac = alice
             .call(&CreateDelegationTokenRequest::default(), version)
             .hmac;
+
         let tokens = alice
             .call(
                 &DescribeDelegationTokenRequest {
@@ -75,6 +78,7 @@ fn every_broker_manages_tokens_for_its_client_at_every_version() {
             ErrorCode::DelegationTokenOwnerMismatch.code()
         );
         assert_eq!(alice.call(&renew, version.min(2)).error_code, 0);
+
         let expire = ExpireDelegationTokenRequest {
             hmac,
             expiry_time_period_ms: -1,

@@ -43,6 +43,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
         refusal.contains("kafka-features upgrade --feature kraft.version=1"),
         "{refusal}"
     );
+
     let upgraded = tool_when_ready(
         "kafka-features",
         &[
@@ -76,6 +77,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
         )
     };
     let (dead, dead_directory) = names(0);
+
     let (living, living_directory) = names(1);
     cluster.take(followers[0].replica_id).kill();
     let refusal = refused_removal(&servers, &living, &living_directory, &["--dry-run"]);
@@ -85,6 +87,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
         )),
         "{refusal}"
     );
+
     let remove = ["--bootstrap-server", &servers, "remove-controller", "-i"];
     tool(
         "kafka-metadata-quorum",
@@ -100,6 +103,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
         ]
         .concat(),
     );
+
     tool(
         "kafka-metadata-quorum",
         &[&remove[..], &[dead.as_str(), "-d", &dead_directory][..]].concat(),
@@ -119,6 +123,7 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
             .len(),
         2
     );
+
     let file = cluster.nodes[usize::from(id) - 1]
         .properties
         .display()
@@ -133,8 +138,10 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
             "add-controller",
         ],
     );
+
     // Prove that the new voter counts: the other survivor cannot elect a leader alone.
     cluster.take(quorum.leader_id).kill();
+
     let new = NewTopic {
         name: "t".to_owned(),
         num_partitions: Some(1),
@@ -156,6 +163,7 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
     let mut cluster = Cluster::new_unformatted();
     (1..=3).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2]);
+
     let servers = cluster.bootstrap();
     let early = run(
         "kafka-features",
@@ -171,12 +179,14 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
         String::from_utf8_lossy(&early.stderr).contains("controller 3 has not registered"),
         "{early:?}"
     );
+
     let refusal = refused_removal(&servers, "2", "AAAAAAAAAAAAAAAAAAAABw", &["--unregister"]);
     assert!(
         refusal.contains("needs metadata.version 4.4-IV2")
             && refusal.contains("--feature metadata.version=33"),
         "{refusal}"
     );
+
     cluster.start_nodes(&[3]);
     tool_when_ready(
         "kafka-features",
@@ -188,6 +198,7 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
             "4.4",
         ],
     );
+
     cluster.sync_metadata();
 
     let quorum = cluster
@@ -203,6 +214,7 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
         .expect("a follower");
     let id = leaving.replica_id.to_string();
     let directory = leaving.replica_directory_id.to_string();
+
     let leader = format!("127.0.0.1:{}", quorum.nodes[&quorum.leader_id][0].port);
     let wait_for_controllers = |count: usize| {
         let listed = || {
@@ -217,6 +229,7 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
         wait_until("the controllers are listed", || listed() == count);
     };
     wait_for_controllers(3);
+
     // A running controller re-registers after it is unregistered.
     tool(
         "kafka-cluster",
@@ -228,10 +241,12 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
             &servers,
         ],
     );
+
     cluster.sync_metadata();
     wait_for_controllers(3);
 
     assert_eq!(cluster.take(leaving.replica_id).terminate(), Some(0));
+
     let words = [
         "--bootstrap-server",
         &servers,
@@ -242,6 +257,7 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
         &directory,
         "--unregister",
     ];
+
     let said = tool("kafka-metadata-quorum", &words);
     assert_eq!(
         said,

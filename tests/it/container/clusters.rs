@@ -67,6 +67,7 @@ fn a_container_that_cannot_join_the_cluster_fails_to_start() {
         || Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller}");
     let bootstrap = format!("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS={other}");
     let initial = format!("KAFKA_INITIAL_CONTROLLERS=2@{other}:{id}");
+
     for (container, words) in [
         (
             zookeeper().with("KAFKA_BROKER_ID=1 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3"),
@@ -154,6 +155,7 @@ fn a_dynamic_quorum_begins_with_its_initial_controllers_and_others_join() {
     let containers = [first.with(&initial), second.with(&initial), late]
         .map(|container| container.with(&servers));
     let _nodes = start_all(&containers);
+
     for (id, container) in ["1", "2", "3"].into_iter().zip(&containers) {
         let quorum = tool(
             "kafka-metadata-quorum",
@@ -195,6 +197,7 @@ fn internal_replication_factors_follow_the_broker_count_that_the_settings_imply(
     ];
     let containers = containers.map(|container| container.with(&voters));
     let _nodes = start_all(&containers);
+
     for ((id, replicas, in_sync), container) in [
         ("1", "2", "1"),
         ("2", "2", "1"),
@@ -298,6 +301,7 @@ fn containers_that_formatted_themselves_wait_for_the_third_voter_also_after_a_re
                 log,
             )
         });
+
         for (_, log) in &launched {
             wait_until("the notice", || {
                 std::fs::read_to_string(log)

@@ -128,6 +128,7 @@ impl Container {
             node.kill().expect("killed");
             String::from_utf8(node.wait_with_output().expect("ended").stderr).expect("text")
         });
+
         assert!(
             error.contains(words) && !self.dir.path().join("data").exists(),
             "{:?}\n{error}",
@@ -175,6 +176,7 @@ fn the_node_sees_the_variables_to_which_its_file_refers() {
          broker.rack=${env:KAFKA_ZONE}\nlog.dirs=${env:DATA}\nlisteners=PLAINTEXT://${env:ADDRESS}",
     );
     assert!(!container.configure().expect("configured").contains("zone="));
+
     for _ in 0..2 {
         assert!(!container.is_healthy());
         let node = container.start();
@@ -276,12 +278,14 @@ fn one_variable_configures_tiered_storage() {
     let container = Container::with_roles(1)
         .with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller} OTTLA_REMOTE={dir}/store");
     let node = container.start();
+
     // Disable retention, because `batch` uses old timestamps.
     node.connect().create_topic_with(
         "t",
         1,
         &[("internal.segment.bytes", "1500"), ("retention.ms", "-1")],
     );
+
     for _ in 0..2 {
         assert_eq!(
             node.connect()
@@ -295,6 +299,7 @@ fn one_variable_configures_tiered_storage() {
             0
         );
     }
+
     let read = || {
         container
             .ottla(&["consume", "--remote", "store", "t"])

@@ -49,8 +49,10 @@ fn bitnamis_users_log_in_and_its_default_user_does_not() {
          KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL=SCRAM-SHA-512",
     );
     container.mount("passwords", "one,two\n");
+
     let _node = container.start();
     assert!(container.is_healthy());
+
     for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
         assert!(
             can_log_in(&container, mechanism, "bob", "two")
@@ -135,6 +137,7 @@ fn bitnamis_certificates_keep_out_clients_without_one() {
         .keystore();
     let trusting =
         "security.protocol=SSL\nssl.ca.location={dir}/bitnami/certs/kafka.truststore.pem";
+
     for (variables, needs_certificate) in [
         ("", true),
         ("KAFKA_TLS_CLIENT_AUTH=required", true),
@@ -156,6 +159,7 @@ fn bitnamis_certificates_keep_out_clients_without_one() {
         if !variables.contains("LISTENER_NAME") && needs_certificate {
             container.refuses("has no truststore");
         }
+
         container.mount(
             "bitnami/certs/kafka.truststore.pem",
             authority.certificate(),

@@ -55,6 +55,7 @@ fn damaged_messages_allocate_little_and_never_panic() {
             .collect();
         let version = sample["version"].as_i64().expect("a version") as i16;
         let entry = entries[sample["name"].as_str().expect("a name")];
+
         for _ in 0..20 {
             let mut damaged = bytes.clone();
             for _ in 0..=random.below(3) {

@@ -31,10 +31,12 @@ fn generated_files_are_fresh() {
             stale.push(name);
         }
     }
+
     assert!(
         stale.is_empty(),
         "run `cargo run --example protocol_generator`; stale: {stale:?}"
     );
+
     let committed = std::fs::read_dir(root.join("messages"))
         .expect("the folder is there")
         .count();

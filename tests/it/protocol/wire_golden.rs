@@ -76,12 +76,14 @@ fn check(entries: &BTreeMap<&str, &Entry>, sample: &Value) -> Result<(), String>
     let message = (entry.decode)(bytes.clone(), version)
         .map_err(|error| format!("{name} v{version}: {error}"))?;
     let json = with_kafkas_names(message.to_json(version), name);
+
     if !is_same_json(&json, &sample["json"]) {
         return Err(format!(
             "{name} v{version}:\nours   {json}\ntheirs {}",
             sample["json"]
         ));
     }
+
     let again = message
         .to_bytes(version)
         .map_err(|error| format!("{name} v{version}: {error}"))?;
@@ -90,6 +92,7 @@ fn check(entries: &BTreeMap<&str, &Entry>, sample: &Value) -> Result<(), String>
             "{name} v{version}: encodes to other bytes\nours   {again:02x?}\ntheirs {bytes:02x?}"
         ));
     }
+
     Ok(())
 }
 

@@ -23,6 +23,7 @@ impl Mock {
             requests: Arc::default(),
         };
         let requests = Arc::clone(&mock.requests);
+
         std::thread::spawn(move || {
             for mut stream in listener.incoming().map_while(Result::ok) {
                 let head: Vec<String> = BufReader::new(&stream)
@@ -35,6 +36,7 @@ impl Mock {
                     .lock()
                     .expect("not poisoned")
                     .push(request.to_owned());
+
                 let (status, body) = answer(request);
                 let _ = write!(
                     stream,
@@ -42,6 +44,7 @@ impl Mock {
                 );
             }
         });
+
         mock
     }
 
@@ -148,6 +151,7 @@ async fn a_shared_reference_is_fetched_once_and_a_cycle_is_refused() {
         subject: subject.to_owned(),
         version: 1,
     };
+
     let server = Mock::start(move |request| {
         let needs: &[&str] = match request.split('/').nth(2) {
             Some("top") => &["left", "right"],
@@ -156,6 +160,7 @@ async fn a_shared_reference_is_fetched_once_and_a_cycle_is_refused() {
             Some("pong") => &["ping"],
             _ => &[],
         };
+
         let references: Vec<Value> = needs
             .iter()
             .map(|subject| reference(subject).to_json())
@@ -165,6 +170,7 @@ async fn a_shared_reference_is_fetched_once_and_a_cycle_is_refused() {
             json!({"schema": "{}", "references": references}),
         )
     });
+
     let registry = registry(&server.url);
     let found = registry
         .references("", vec![reference("top")])
@@ -179,6 +185,7 @@ async fn a_shared_reference_is_fetched_once_and_a_cycle_is_refused() {
         ["base", "left", "right", "top"]
     );
     assert_eq!(server.requests().len(), 4);
+
     let refusal = registry
         .references("", vec![reference("ping")])
         .await

@@ -67,6 +67,7 @@ async fn produce_orders(broker: &Broker, registry: &Registry) -> i64 {
 async fn filters_and_formats_see_the_decoded_text() {
     let (broker, registry) = start();
     let id = produce_orders(&broker, &registry).await;
+
     let read = |rest: &str| {
         tool(
             &broker,
@@ -76,6 +77,7 @@ async fn filters_and_formats_see_the_decoded_text() {
             ),
         )
     };
+
     let first = "{\"id\":9007199254740993,\"note\":\"x\"}";
     assert_eq!(
         run_ok(read(&format!("{ALL} --format %k=%s;"))).await,
@@ -89,6 +91,7 @@ async fn filters_and_formats_see_the_decoded_text() {
         run_ok(read("--group g --from-beginning --max-messages 1")).await,
         format!("{first}\n")
     );
+
     let line: Value = serde_json::from_str(
         &run_ok(read(&format!("{ALL} --filter-key ^\"a\"$ --output json"))).await,
     )
@@ -162,6 +165,7 @@ async fn bad_records_are_reported_and_processing_continues() {
         &["line 2: the value does not fit its schema", "id"],
     )
     .await;
+
     let (code, out, err) = run(tool(
         &broker,
         &format!(
@@ -190,6 +194,7 @@ async fn no_group_loses_records_to_a_registry_that_is_down() {
     produce_orders(&broker, &registry).await;
     set_reset_to_earliest(&broker, "workers").await;
     let down = format!("http://{}", free_address());
+
     // A share group stops redelivering a record after five attempts.
     for (reader, runs, stop) in [
         (
@@ -211,6 +216,7 @@ async fn no_group_loses_records_to_a_registry_that_is_down() {
                 ),
             )
         };
+
         for _ in 0..runs {
             for call in [
                 read(&format!(" --schema-registry {down}")),
@@ -219,6 +225,7 @@ async fn no_group_loses_records_to_a_registry_that_is_down() {
                 assert_fails(call, &[stop, "cannot reach the schema registry"]).await;
             }
         }
+
         assert!(
             run_ok(read(&format!(" --schema-registry {}", registry.url)))
                 .await
@@ -267,6 +274,7 @@ async fn a_search_decodes_records_regardless_of_the_output_format() {
             .await
             .ends_with("0400\n")
     );
+
     let confluents = run_ok(tool(
         &broker,
         &format!("avro-console-consumer {url} --where .note==\"x\""),
@@ -295,6 +303,7 @@ async fn local_files_need_no_registry() {
         broker.connect().create_topic(topic, 1);
         let file = dir.path().join(name);
         std::fs::write(&file, text).expect("written");
+
         let flags = format!("--topic {topic} --value-schema {}{message}", file.display());
         for id in ["", " --value-schema-id 7"] {
             run_ok(
@@ -303,10 +312,12 @@ async fn local_files_need_no_registry() {
             )
             .await;
         }
+
         assert_eq!(
             run_ok(tool(&broker, &format!("console-consumer {ALL} {flags}"))).await,
             line.repeat(2)
         );
+
         let bytes = run_ok(tool(
             &broker,
             &format!("console-consumer {ALL} --topic {topic}"),
@@ -328,12 +339,14 @@ async fn protobuf_is_found_by_its_text_and_unknown_fields_are_counted() {
         "PROTOBUF",
         "edition = '2023'; message M { string name = 1; int32 age = 2; }",
     );
+
     let topic = format!("--topic t --schema-registry {}", registry.url);
     run_ok(
         tool(&broker, &format!("console-producer {topic}"))
             .input(b"{\"name\":\"O'Brien\"}\n{\"age\":1}\n{\"age\":2}\n"),
     )
     .await;
+
     let found = run(tool(
         &broker,
         &format!("console-consumer {ALL} {topic} --filter-value O'Brien"),
@@ -351,6 +364,7 @@ async fn protobuf_is_found_by_its_text_and_unknown_fields_are_counted() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("older.proto");
     std::fs::write(&file, "edition = '2023'; message M { string name = 1; }").expect("written");
+
     for (flags, effect) in [
         ("", "the output leaves out"),
         (" --where .name", "the search has not seen"),
@@ -363,6 +377,7 @@ async fn protobuf_is_found_by_its_text_and_unknown_fields_are_counted() {
             ),
         ))
         .await;
+
         let notice = format!(
             "the schema lacks 2 fields of 2 records, first at offset 1 of t-0, which {effect}"
         );
@@ -397,6 +412,7 @@ async fn confluents_tools_take_its_properties_and_print_its_text() {
             );
             producer.input(format!("5\t{value}\n").as_bytes())
         };
+
         let subject = format!("/subjects/{format}-value/versions/1");
         assert_fails(
             write(bad)
@@ -410,12 +426,14 @@ async fn confluents_tools_take_its_properties_and_print_its_text() {
             404,
             "a bad line registers nothing"
         );
+
         run_ok(
             write(good)
                 .argument("--property")
                 .argument(&format!("value.schema={schema}")),
         )
         .await;
+
         let shown =
             "--property print.key=true --property print.schema.ids=true --key-deserializer long";
         let printed = run_ok(tool(
@@ -428,6 +446,7 @@ async fn confluents_tools_take_its_properties_and_print_its_text() {
             format!("5\t{good}\t{}\n", registry.get(&subject)["id"])
         );
     }
+
     let by_class = format!(
         "console-consumer --topic avro {ALL} {url} --formatter \
          io.confluent.kafka.formatter.AvroMessageFormatter"
@@ -441,6 +460,7 @@ async fn confluents_tools_take_its_properties_and_print_its_text() {
         &["rule.executors is not supported"],
     )
     .await;
+
     let reader = format!(
         "console-producer --topic avro {url} --line-reader \
          io.confluent.kafka.formatter.AvroMessageReader"
@@ -472,6 +492,7 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
     broker.connect().create_topic("t", 1);
     registry.register("t-key", "AVRO", "\"string\"");
     registry.register("t-value", "AVRO", "\"int\"");
+
     let write = |rest: &str, input: &str| {
         tool(
             &broker,
@@ -482,6 +503,7 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
         )
         .input(input.as_bytes())
     };
+
     let ways = [
         ("--key 17", "1"),
         ("--key \"17\"", "1"),
@@ -500,9 +522,11 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
             r#"{"key": {"base64": "AAAAAAEEMTc="}, "value": 1}"#,
         ),
     ];
+
     for (flags, input) in ways {
         run_ok(write(flags, input)).await;
     }
+
     run_ok(write("--key 17 --plain-keys", "1")).await;
     let (code, _, err) = run(write(
         "--input json",
@@ -513,6 +537,7 @@ async fn every_way_to_give_a_key_finds_the_topics_key_schema() {
         code == Some(0) && err.contains("exported without a schema are sent as they are"),
         "{err}"
     );
+
     let keys = run_ok(tool(
         &broker,
         &format!("console-consumer --topic t {ALL} --format %k;"),
@@ -575,6 +600,7 @@ async fn a_file_is_resolved_against_the_schema_that_wrote_each_record() {
         json!({"type": "record", "name": "Order", "fields": fields}).to_string(),
     )
     .expect("written");
+
     let flags = format!(
         "--topic t {ALL} --schema-registry {} --value-schema {} --where .id==2",
         registry.url,

@@ -149,6 +149,7 @@ fn a_resumed_zombie_leader_assigns_no_duplicate_id() {
     let old = &both[index];
     let new = &both[1 - index];
     old.signal(Signal::STOP);
+
     let url = old.url.clone();
     let waiting = std::thread::spawn(move || register(&url, "late"));
     eventually("the other leads", || is_leader(new).then_some(()));
@@ -158,6 +159,7 @@ fn a_resumed_zombie_leader_assigns_no_duplicate_id() {
         .write_all(format!("GET /schemas/ids/{} HTTP/1.0\r\n\r\n", ids["c"]).as_bytes())
         .expect("sent");
     old.signal(Signal::CONT);
+
     let answer = std::io::read_to_string(asking).expect("a response");
     assert_eq!(answer.split(' ').nth(1), Some("200"), "{answer}");
     ids.insert("late".to_owned(), waiting.join().expect("an id"));

@@ -29,6 +29,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
     std::fs::write(&file, TEXT)?;
     let file = file.display();
     let url = &registry.url;
+
     // Test the global config last, because it also affects the other topics.
     for (topic, method, path, body) in [
         (
@@ -51,6 +52,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
         ),
     ] {
         broker.connect().create_topic(topic, 1);
+
         // Register a version without rules, which a lookup by schema text will find.
         let id = registry.register(&format!("{topic}-value"), "AVRO", TEXT);
         call_ok(&registry, method, path, body);
@@ -61,6 +63,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
             )
             .input(b"\"SECRET\"\n")
         };
+
         for line in [
             "console-producer".to_owned(),
             "console-producer --value-schema-version 1".to_owned(),
@@ -77,6 +80,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
             )
             .await;
         }
+
         for choice in [
             SchemaChoice::Register,
             SchemaChoice::LookUp,
@@ -97,6 +101,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
                 );
             }
         }
+
         let stored = || {
             run_ok(tool(
                 &broker,
@@ -104,6 +109,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
             ))
         };
         assert_eq!(stored().await, "");
+
         run_ok(write("console-producer --ignore-rules")).await;
         run_ok(write(&format!(
             "avro-console-producer --reader-property value.schema={TEXT} --reader-property \
@@ -112,6 +118,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
         .await;
         assert_eq!(stored().await.matches("SECRET").count(), 2);
     }
+
     let unregistered = tool(
         &broker,
         &format!("console-producer --topic new --schema-registry {url} --value-schema {file}"),
@@ -121,6 +128,7 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
         registry.call("GET", "/subjects/new-value/versions", None).0,
         404
     );
+
     Ok(())
 }
 
@@ -135,6 +143,7 @@ async fn schema_rules_apply_under_any_subject_and_readers_warn_once() {
         json!({"schema": TEXT, "ruleSet": encryption_rules()}),
     )["id"]
         .clone();
+
     let flags = format!("--topic t --schema-registry {}", registry.url);
     let write = |rest: &str| {
         tool(
@@ -144,6 +153,7 @@ async fn schema_rules_apply_under_any_subject_and_readers_warn_once() {
         .input(b"\"a\"\n\"b\"\n")
     };
     assert_fails(write(""), &[&format!("schema {id} has the rule 'hide'")]).await;
+
     run_ok(write(" --ignore-rules")).await;
     let (code, out, err) = run(tool(
         &broker,
@@ -170,6 +180,7 @@ fn a_deserializer_logs_a_rule_of_readers_once() {
         "/subjects/t-value/versions",
         json!({"schema": TEXT, "ruleSet": encryption_rules()}),
     );
+
     let client = RegistryClient::new(&registry.url).expect("a client");
     let schema = Schema::avro(TEXT).expect("a schema");
     let deserializer = Deserializer::<String>::avro(&client, &schema).expect("a deserializer");
@@ -177,6 +188,7 @@ fn a_deserializer_logs_a_rule_of_readers_once() {
         .enable_all()
         .build()
         .expect("a runtime");
+
     let warnings = capture_warnings(&mut || {
         for topic in ["t", "u"] {
             let read = runtime.block_on(deserializer.deserialize(

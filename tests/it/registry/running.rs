@@ -58,6 +58,7 @@ fn a_topic_that_would_lose_schemas_is_rejected_with_a_fix() {
 fn a_topic_that_was_created_again_gets_no_write() {
     let (broker, registry) = start();
     registry.register("a", "AVRO", r#""int""#);
+
     let mut connection = broker.connect();
     connection.call(
         &DeleteTopicsRequest {
@@ -67,6 +68,7 @@ fn a_topic_that_was_created_again_gets_no_write() {
         },
         5,
     );
+
     connection.create_topic_with("_schemas", 1, &[("cleanup.policy", "compact")]);
     eventually("it notices", || {
         registry
@@ -76,6 +78,7 @@ fn a_topic_that_was_created_again_gets_no_write() {
             .contains("created again")
             .then_some(())
     });
+
     let (status, body) = registry.call(
         "POST",
         "/subjects/b/versions",
@@ -97,6 +100,7 @@ fn the_users_of_a_jaas_realm_log_in_also_through_a_follower() {
     let passwords = dir.path().join("passwords");
     let jaas = dir.path().join("jaas");
     std::fs::write(&passwords, "ann: secret,admin\r\nbob: secret,guest").expect("written");
+
     let module = "org.eclipse.jetty.jaas.spi.PropertyFileLoginModule";
     std::fs::write(
         &jaas,
@@ -106,6 +110,7 @@ fn the_users_of_a_jaas_realm_log_in_also_through_a_follower() {
         ),
     )
     .expect("written");
+
     let options = format!("-Djava.security.auth.login.config={}", jaas.display());
     let [_leader, follower] = ["leader.eligibility=true", "leader.eligibility=false"].map(|role| {
         let properties = [
@@ -118,6 +123,7 @@ fn the_users_of_a_jaas_realm_log_in_also_through_a_follower() {
             command(&broker.address.to_string(), &properties).env("SCHEMA_REGISTRY_OPTS", &options),
         )
     });
+
     let register = |login: &str| {
         let header = format!("Authorization: Basic {}", STANDARD.encode(login));
         http(
@@ -130,6 +136,7 @@ fn the_users_of_a_jaas_realm_log_in_also_through_a_follower() {
         .expect("a response")
         .0
     };
+
     eventually("ann may register", || {
         (register("ann:secret") == 200).then_some(())
     });

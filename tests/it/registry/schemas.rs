@@ -276,6 +276,7 @@ fn imports_become_references_unless_the_file_breaks_consumers() {
         )
     };
     money("int64 cents = 1;");
+
     order("Money total = 1;");
     user.says(
         "register order.proto --subject orders-value",
@@ -286,6 +287,7 @@ fn imports_become_references_unless_the_file_breaks_consumers() {
         user.json("show orders-value", 0)["references"],
         json!([{"name": "money.proto", "subject": "money.proto", "version": 1}])
     );
+
     user.says(
         "delete money.proto",
         1,
@@ -303,6 +305,7 @@ fn imports_become_references_unless_the_file_breaks_consumers() {
         0,
         "already",
     );
+
     order("int32 total = 1; Money tax = 2;");
     user.says(
         "register order.proto --subject orders-value",
@@ -320,6 +323,7 @@ fn check_against_resolves_each_versions_imports_separately() {
     };
     let order =
         r#"syntax = "proto3"; import "common/money.proto"; message Order { Money total = 1; }"#;
+
     for (tree, kind) in [("v1", "int64"), ("v2", "string"), ("new", "string")] {
         user.write(&format!("{tree}/shop/order.proto"), order);
         user.write(
@@ -327,6 +331,7 @@ fn check_against_resolves_each_versions_imports_separately() {
             &format!("syntax = \"proto3\"; message Money {{ {kind} cents = 1; }}"),
         );
     }
+
     let check = "check new/shop/order.proto --include new";
     user.says(
         &format!("{check} --against v1/shop/order.proto"),
@@ -334,6 +339,7 @@ fn check_against_resolves_each_versions_imports_separately() {
         "Money.cents",
     );
     user.run(&format!("{check} --ag v2/shop/order.proto"), 0);
+
     let both = format!(
         "{check} --against v1/shop/order.proto --against v2/shop/order.proto --level \
          BACKWARD_TRANSITIVE"
@@ -363,6 +369,7 @@ fn check_against_resolves_each_versions_imports_separately() {
         0,
         "so a change there is not checked",
     );
+
     user.says(
         &format!("{check} --against single/shop/order.proto --strict --quiet"),
         1,
@@ -398,6 +405,7 @@ fn other_include_folders_make_no_new_version() {
         0,
         "is version 1 of 'a' already",
     );
+
     user.says(
         "register tree/shop/order.json --subject a",
         0,
@@ -450,6 +458,7 @@ fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
     let properties =
         |a: &str, b: &str| json!({"properties": {"a": {"$ref": a}, "b": {"$ref": b}}}).to_string();
     user.write("top.json", &properties("a/x.json", "b/x.json"));
+
     for (folder, kind) in [("a", "string"), ("b", "integer")] {
         user.write(
             &format!("{folder}/x.json"),
@@ -460,12 +469,14 @@ fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
             &json!({"type": kind}).to_string(),
         );
     }
+
     user.run("register top.json --subject top", 0);
     user.says("register top.json --subject top", 0, "already");
     assert_eq!(
         registry.get("/subjects"),
         json!(["a/id.json", "a/x.json", "b/id.json", "b/x.json", "top"])
     );
+
     // The registry must resolve the references the same way as the tool.
     user.write("b/id.json", r#"{"type": "string"}"#);
     let found = user.json("diff top top.json", 0)["incompatibilities"].clone();
@@ -480,6 +491,7 @@ fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
             .to_string()
     };
     registry.register("common.json", "JSON", &common(1));
+
     let schema = properties("common.json", "common.json");
     let references = json!([{"name": "common.json", "subject": "common.json", "version": 1}]);
     let request = json!({"schemaType": "JSON", "schema": schema, "references": references});
@@ -489,6 +501,7 @@ fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
             .0,
         200
     );
+
     user.write("shop/order.json", &schema);
     user.write("shop/common.json", &common(1));
     user.says(
@@ -507,6 +520,7 @@ fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
         "bank/common.json",
         r#"{"$id": "https://bank.example/common.json", "type": "integer"}"#,
     );
+
     user.says(
         "register bank/order.json --subject bank",
         0,
@@ -536,6 +550,7 @@ fn two_projects_may_each_have_a_common_json_without_an_id() {
         user.says(&register, 0, &format!("Registered the import {import}."));
         user.says(&register, 0, "already");
     }
+
     assert_eq!(
         registry.get("/subjects/common.json/versions"),
         json!([1, 2])
@@ -556,6 +571,7 @@ fn a_compatible_change_that_harms_records_is_a_warning_and_fails_with_strict() {
             &json!({"type": "record", "name": "Order", "fields": fields}).to_string(),
         );
     }
+
     user.run("register old.avsc --subject a --strict", 0);
     for check in [
         "check new.avsc --subject a",
@@ -570,10 +586,12 @@ fn a_compatible_change_that_harms_records_is_a_warning_and_fails_with_strict() {
             (&json!("LOGICAL_TYPE_CHANGED"), &Value::Null)
         );
     }
+
     assert_eq!(
         user.json("register new.avsc --subject a --strict", 1)["verdict"],
         "harmful"
     );
+
     user.says(
         "register new.avsc --subject a",
         0,
@@ -673,11 +691,13 @@ fn a_hard_delete_needs_a_soft_delete_and_confirmation() {
         0,
         "Would soft delete versions 1, 2 of 'a'.",
     );
+
     user.says("delete a", 0, "Soft deleted versions 1, 2 of 'a'.");
     assert_eq!(
         [user.run("list", 0), user.run("list --deleted", 0)],
         ["b\n", "a\nb\n"]
     );
+
     user.says("delete a --permanent", 1, "add --yes");
     user.says("mode a --set IMPORT", 1, "--force");
     user.says(
@@ -725,6 +745,7 @@ fn a_subject_of_another_context_is_not_used_as_a_fallback() {
         "Registered new.avsc as version 1",
     );
     assert_eq!(registry.get("/subjects/b/versions"), json!([1]));
+
     let staging = User {
         folder: user.folder,
         url: format!("{}/contexts/.staging", registry.url),
@@ -754,6 +775,7 @@ fn imports_lie_in_the_context_of_their_schema_however_it_is_named() {
             .0,
         200
     );
+
     user.says(
         "register order.proto --subject far",
         0,
@@ -764,6 +786,7 @@ fn imports_lie_in_the_context_of_their_schema_however_it_is_named() {
         r#"syntax = "proto3"; message Money { int64 cents = 1; }"#,
     );
     user.run("register order.proto --subject a", 0);
+
     let staging = User {
         folder: user.folder,
         url: format!("{}/contexts/.staging", registry.url),

@@ -122,6 +122,7 @@ async fn the_options_choose_the_subject_the_version_and_the_place_of_the_id() ->
             .expect_err("not registered")
             .is_not_found()
     );
+
     first()?
         .subject_name_strategy(SubjectNameStrategy::RecordName)
         .serialize("t", &sample_record())
@@ -130,6 +131,7 @@ async fn the_options_choose_the_subject_the_version_and_the_place_of_the_id() ->
         .subject_name_strategy(SubjectNameStrategy::TopicRecordName)
         .serialize("t", &sample_record())
         .await?;
+
     let key = first()?
         .for_keys()
         .id_in_header()
@@ -143,6 +145,7 @@ async fn the_options_choose_the_subject_the_version_and_the_place_of_the_id() ->
         (&key.bytes[..], &key.headers[0].key[..]),
         (&b"\x06tea"[..], &b"__key_schema_id"[..])
     );
+
     let keys = Deserializer::avro(&registry, &avro(SCHEMA_V1))?.for_keys();
     assert_eq!(
         keys.deserialize("t", &key.headers, Some(&key.bytes))
@@ -165,6 +168,7 @@ async fn the_options_choose_the_subject_the_version_and_the_place_of_the_id() ->
             .bytes,
         b"\0\0\0\0\x02\x02\x06tea"
     );
+
     let second = Serializer::avro(&registry, &avro(SCHEMA_V2))?.schema_choice(SchemaChoice::Latest);
     let refusal = second
         .serialize(
@@ -181,6 +185,7 @@ async fn the_options_choose_the_subject_the_version_and_the_place_of_the_id() ->
         "the latest version: Order.quantity: the schema has no such field, so its value would be \
          lost"
     );
+
     Ok(())
 }
 
@@ -199,6 +204,7 @@ fn file(
         type_name: field_type.map(str::to_owned),
         ..Default::default()
     };
+
     let message = |name: &&str| DescriptorProto {
         name: Some((*name).to_owned()),
         field: vec![field.clone()],
@@ -271,6 +277,7 @@ async fn a_json_schema_is_validated_with_the_files_that_it_refers_to() -> anyhow
         folder.path().join("quantity.json"),
         r#"{"type": "integer", "minimum": 1}"#,
     )?;
+
     let serializer = Serializer::json(
         &registry,
         &Schema::load(folder.path().join("order.json"), &[])?,
@@ -300,6 +307,7 @@ async fn a_json_schema_is_validated_with_the_files_that_it_refers_to() -> anyhow
             .await
             .is_err()
     );
+
     let refusal = Deserializer::<RecordV1>::avro(&registry, &avro(SCHEMA_V1))?
         .deserialize("t", &[], Some(&value))
         .await
@@ -308,6 +316,7 @@ async fn a_json_schema_is_validated_with_the_files_that_it_refers_to() -> anyhow
         refusal.to_string(),
         "schema 2: the schema is of type JSON, and not AVRO"
     );
+
     Ok(())
 }
 
@@ -323,6 +332,7 @@ async fn a_secured_registry_needs_its_ca_and_credentials() -> anyhow::Result<()>
             .status
             .success()
     );
+
     std::fs::write(format!("{folder}/passwords"), "ann: secret")?;
     let keystore = format!("ssl.keystore.location={folder}/made/server/server.pem");
     let passwords = format!("authentication.password.file={folder}/passwords");
@@ -333,6 +343,7 @@ async fn a_secured_registry_needs_its_ca_and_credentials() -> anyhow::Result<()>
         "authentication.method=BASIC",
         &passwords,
     ];
+
     let server = Registry::start(&broker, &secured);
 
     let authority = format!("{folder}/made/server/ca.pem");
@@ -355,6 +366,7 @@ async fn a_secured_registry_needs_its_ca_and_credentials() -> anyhow::Result<()>
             .to_string()
             .starts_with("cannot reach the schema registry at https://")
     );
+
     assert!(
         write(3)
             .await
@@ -362,6 +374,7 @@ async fn a_secured_registry_needs_its_ca_and_credentials() -> anyhow::Result<()>
             .to_string()
             .contains("asks for a login")
     );
+
     write(4).await?;
     Ok(())
 }

@@ -61,6 +61,7 @@ fn verify(
     else {
         return None;
     };
+
     let mac = |key: &[u8], text: &str| {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes())
     };
@@ -94,6 +95,7 @@ fn verify_connect(host: &str, fields: &Fields) -> Option<String> {
                 text.replace(plain, escape)
             })
     };
+
     let credential = field("x-amz-credential");
     let time = field("x-amz-date");
     let token = field("x-amz-security-token");
@@ -104,11 +106,13 @@ fn verify_connect(host: &str, fields: &Fields) -> Option<String> {
         "x-amz-signedheaders",
     ]
     .map(field);
+
     if fixed != ["kafka-cluster:Connect", "AWS4-HMAC-SHA256", "900", "host"]
         || field("user-agent").is_empty()
     {
         return None;
     }
+
     let query = format!(
         "Action=kafka-cluster%3AConnect&X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential={}&X-Amz-Date={time}&X-Amz-Expires=900{}\
          &X-Amz-SignedHeaders=host",
@@ -119,6 +123,7 @@ fn verify_connect(host: &str, fields: &Fields) -> Option<String> {
             format!("&X-Amz-Security-Token={}", encode(token))
         }
     );
+
     verify(
         &format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", hash("")),
         credential,
@@ -139,6 +144,7 @@ pub(super) fn verify_login(host: &str, message: &[u8]) -> Option<String> {
         return verify_connect(host, &fields)
             .filter(|_| fields["version"] == "2020_10_22" && fields["host"] == host);
     };
+
     let url = String::from_utf8(
         BASE64_URL_SAFE_NO_PAD
             .decode(token.strip_suffix("\x01\x01")?)
@@ -176,12 +182,14 @@ impl Msk {
         let bound = bound.on(move |_: MetadataRequest, _| {
             Action::Answer(metadata(&[(1, port)], &[("orders", &[1])], 0))
         });
+
         let bound = bound.on(move |request: SaslAuthenticateRequest, _| {
             at_login();
             let mut response = SaslAuthenticateResponse {
                 session_lifetime_ms,
                 ..Default::default()
             };
+
             match verify_login("127.0.0.1", &request.auth_bytes) {
                 Some(who) => seen.lock().expect("not poisoned").push(who),
                 None => {
@@ -191,11 +199,14 @@ impl Msk {
                     )
                 }
             }
+
             if request.auth_bytes.starts_with(b"{") {
                 response.auth_bytes = r#"{"version":"2020_10_22","request-id":"1"}"#.into();
             }
+
             Action::Answer(response)
         });
+
         Msk {
             broker: bound.start(),
             logins,
@@ -221,16 +232,19 @@ pub(super) fn verify_request(asked: &HttpRequest) -> Option<String> {
         .headers
         .keys()
         .filter(|name| *name == "host" || name.starts_with("x-amz-"));
+
     if !names.split(';').is_sorted()
         || !required.all(|name| names.split(';').any(|signed| signed == name))
     {
         return None;
     }
+
     let headers: String = names
         .split(';')
         .map(|name| format!("{name}:{}\n", asked.header(name)))
         .collect();
     let canonical = format!("POST\n/\n\n{headers}\n{names}\n{}", hash(&asked.body));
+
     verify(
         &canonical,
         credential,
@@ -253,6 +267,7 @@ pub(super) fn sts() -> MockHttpServer {
             || fields
                 .get("WebIdentityToken")
                 .is_some_and(|token| token == "s3cret.jwt");
+
         if !is_known || role == "denied" {
             let error = format!(
                 "<Code>AccessDenied</Code><Message>You may not &apos;{role}&apos;\n{SESSION_TOKEN}</Message>"
@@ -262,6 +277,7 @@ pub(super) fn sts() -> MockHttpServer {
                 format!("<ErrorResponse><Error>{error}</Error></ErrorResponse>"),
             );
         }
+
         let credentials = format!(
             "<AccessKeyId>ASIA-{role}</AccessKeyId><SecretAccessKey>s3cret/ASIA-{role}</SecretAccessKey>\
              <SessionToken>\n  {SESSION_TOKEN}\n</SessionToken><Expiration>2999-01-01T00:00:00Z</Expiration>"

@@ -89,12 +89,14 @@ async fn a_password_command_runs_once_per_process_and_does_not_consume_stdin() {
 #[tokio::test]
 async fn the_tui_releases_the_terminal_for_a_password_prompt() {
     use crate::tools::screen::{Screen, is_normal, text};
+
     let node = SecuredBroker::start("");
     run_ok(
         node.tool("PLAINTEXT", "", "kafka-console-producer --topic t")
             .input(b"hello\n"),
     )
     .await;
+
     let script = Script::new(
         "if [ -f ask ]; then rm ask; printf Passphrase: >/dev/tty; head -n 1 /dev/tty >typed; fi; \
          echo s3cret-a",
@@ -103,6 +105,7 @@ async fn the_tui_releases_the_terminal_for_a_password_prompt() {
     let mut screen = Screen::start(node.tool("SASL_PLAINTEXT", &login, "ottla browse"));
     screen.shows(&[" t 1 1 "]).await;
     std::fs::write(script.dir.path().join("ask"), "").expect("written");
+
     // Fetching records opens a separate connection, which prompts for the passphrase.
     screen
         .keys("\r")
@@ -150,6 +153,7 @@ async fn a_failure_reports_the_program_and_its_error_but_no_secret() {
         .await;
         assert_eq!(script.runs(), 1, "{text}");
     }
+
     let login = "sasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password.command";
     for (more, said) in [
         (

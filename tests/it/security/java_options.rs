@@ -41,6 +41,7 @@ fn unsupported_options_stop_nodes_and_tools_in_any_variable() {
         "javax.net.ssl.trustStoreType=Windows-ROOT",
         "com.redhat.fips=true",
     ];
+
     for (variable, option) in VARIABLES.into_iter().zip(refused) {
         let options = format!("-Xmx1G -D{option}");
         let named = format!(
@@ -64,6 +65,7 @@ fn unsupported_options_stop_nodes_and_tools_in_any_variable() {
             "without TLS it has no bearing"
         );
     }
+
     node.write("options", "# -Dcom.redhat.fips=true\n-Docsp.enable=true");
     assert_refused(
         &list(&node, "SSL", "", "KAFKA_OPTS", "@options"),
@@ -82,11 +84,13 @@ fn a_tool_applies_the_supported_options() {
             .revoke(&[], Validity::days(1))
             .expect("a list"),
     );
+
     let no_truststore = "ssl.truststore.location=";
     let token = "sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:ca.pem";
     let jaas = "sasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
                 username=\"alice\" password=\"s3cret-a\";";
     let provider = "config.providers=e\nconfig.providers.e.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+
     for (protocol, more, options, refusal) in [
         (
             "SSL",
@@ -185,6 +189,7 @@ async fn a_listener_defaults_to_the_truststore_in_java_options_and_not_to_system
             first.write("system.pem", public.certificate()),
         );
     first.broker.kill();
+
     let log = std::fs::File::create(first.dir.path().join("log")).expect("a file");
     let node = SecuredBroker {
         broker: Broker::start_command(
@@ -195,6 +200,7 @@ async fn a_listener_defaults_to_the_truststore_in_java_options_and_not_to_system
         ),
         ..first
     };
+
     for (authority, gets_in) in [(&node.authority, true), (&public, false)] {
         let keystore = node.write(
             "client.pem",

@@ -28,6 +28,7 @@ fn a_listener_that_cannot_be_secured_fails_startup() {
         ])
         .output()
         .expect("runs");
+
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(
             output.status.code() == Some(1) && error.lines().count() == 1 && error.contains(reason),
@@ -52,6 +53,7 @@ fn the_log_warns_of_ineffective_security_settings() {
     let node = SecuredBroker::start("listener.name.SSL.ssl.keystore.type=PEM");
     node.logged("listener.name.SSL.ssl.keystore.type has no effect");
     node.write("other-certificates", "");
+
     let mut open = command(&[
         "server.properties",
         "--data",
@@ -60,6 +62,7 @@ fn the_log_warns_of_ineffective_security_settings() {
         "127.0.0.1:0",
         "--until-stdin-ends",
     ]);
+
     let output = open
         .args(["--override", "ssl.key.password=s3cret"])
         .current_dir(&node.dir)
@@ -67,6 +70,7 @@ fn the_log_warns_of_ineffective_security_settings() {
         .output()
         .expect("runs");
     let log = String::from_utf8_lossy(&output.stderr);
+
     for warning in [
         "--listen leaves only PLAINTEXT://",
         "without --secure this node lets everybody in",
@@ -104,6 +108,7 @@ async fn a_dynamic_sasl_setting_that_would_break_a_restart_is_rejected() {
          listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
          required username=\"alice\" password=\"s3cret-a\" user_alice=\"s3cret-a\";",
     );
+
     for (setting, refusal) in [
         ("sasl.enabled.mechanisms=junk", "junk is not supported"),
         (
@@ -129,6 +134,7 @@ async fn a_dynamic_sasl_setting_that_would_break_a_restart_is_rejected() {
             .expect_err(setting);
         assert!(said.contains(refusal), "{said}");
     }
+
     node.configs("--alter --broker 1 --add-config sasl.enabled.mechanisms=PLAIN")
         .await
         .expect("set");
@@ -149,12 +155,14 @@ async fn the_properties_secure_a_listener_whatever_an_old_dynamic_map_says() {
     ))
     .await
     .expect("set");
+
     let properties =
         std::fs::read_to_string(node.dir.path().join("server.properties")).expect("read");
     node.write(
         "server.properties",
         &properties.replace("SSL:PLAINTEXT", "SSL:SSL"),
     );
+
     let node = node.restart();
     node.connect("SSL", "").await.expect("TLS");
     node.configs(&format!("--alter --broker 1 --delete-config {map}"))

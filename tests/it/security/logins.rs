@@ -65,6 +65,7 @@ async fn an_unknown_user_and_a_wrong_password_differ_only_in_the_brokers_log() {
     node.configs("--alter --user alice --add-config SCRAM-SHA-512=[password=s3cret-a]")
         .await
         .expect("a user");
+
     for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
         node.connect("SASL_SSL", &login(mechanism, "alice", "s3cret-a"))
             .await
@@ -128,6 +129,7 @@ async fn a_scram_password_changes_at_once_and_survives_a_restart() {
         "wrong password",
     )
     .await;
+
     let node = node.restart();
     node.connect("SASL_PLAINTEXT", &new)
         .await
@@ -164,6 +166,7 @@ fn no_api_is_served_before_the_login_is_complete() {
         assert!(connection.is_closed());
         node.logged(&format!(": {} came before the login", api.api.name()));
     }
+
     let mut halfway = Connection::open(address);
     assert_eq!(handshake(&mut halfway, "PLAIN", 1), ErrorCode::None);
     assert!(!is_served(&mut halfway));
@@ -173,6 +176,7 @@ fn no_api_is_served_before_the_login_is_complete() {
         ErrorCode::SaslAuthenticationFailed.code()
     );
     assert!(!is_served(&mut refused));
+
     let mut greedy = Connection::open(address);
     greedy.write(&600_000u32.to_be_bytes());
     node.logged("larger than sasl.server.max.receive.size=524288");
@@ -233,10 +237,12 @@ fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
     plain.create_topic_with("t", 1, &[("flush.messages", "1")]);
     assert_eq!(plain.produce("t", 0, batch(&["before"]), -1).error_code, 0);
     assert_eq!(node.broker.terminate(), Some(0));
+
     let node = SecuredBroker {
         broker: serve(&node.dir),
         ..node
     };
+
     // The first fsync after startup opens partition.metadata, so making it a FIFO blocks the sync.
     let pipe = node.dir.path().join("data/t-0/partition.metadata");
     std::fs::remove_file(&pipe).expect("removed");
@@ -267,6 +273,7 @@ async fn clients_renew_their_sessions_until_their_user_is_deleted() {
     let producer = Producer::connect(&config).await.expect("connects");
     let end = Instant::now() + TIMEOUT;
     let renewals = "kafka_server_socketservermetrics_successful_reauthentication_total{listener=\"SASL_SSL\",mechanism=\"SCRAM-SHA-256\"}";
+
     while node.metric(renewals) < 2.0 {
         assert!(Instant::now() < end, "the sessions do not end");
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -283,9 +290,11 @@ async fn clients_renew_their_sessions_until_their_user_is_deleted() {
             .await
             .expect("delivered");
     }
+
     node.configs("--alter --user carol --add-config SCRAM-SHA-256=[password=s3cret-2]")
         .await
         .expect("changed");
+
     // The idle admin client's session has expired: it is older than those the producer renewed.
     let error = admin
         .describe_topics(&["t".to_owned()])
@@ -363,6 +372,7 @@ fn scram_accepts_gs2_flag_y_and_checks_the_repeated_header() {
             handshake(&mut connection, "SCRAM-SHA-256", 1),
             ErrorCode::None
         );
+
         let mut say = |text: String| {
             connection
                 .call(
@@ -374,6 +384,7 @@ fn scram_accepts_gs2_flag_y_and_checks_the_repeated_header() {
                 )
                 .auth_bytes
         };
+
         let challenge = say(format!("{header}n=eve,r=1"));
         say(format!(
             "c={binding},{},p=AA==",

@@ -61,6 +61,7 @@ impl SecuredBroker {
              listener.name.sasl_plaintext.plain.sasl.jaas.config={users}\nmetrics.listener=127.0.0.1:0\n\
              group.initial.rebalance.delay.ms=0\noffsets.topic.num.partitions=1\n{more}"
         );
+
         let keystore = issue(&authority).keystore();
         for (name, text) in [
             ("ca.pem", authority.certificate()),
@@ -69,6 +70,7 @@ impl SecuredBroker {
         ] {
             std::fs::write(dir.path().join(name), text).expect("written");
         }
+
         SecuredBroker {
             broker: serve(&dir),
             authority,

@@ -129,6 +129,7 @@ async fn credentials_come_in_the_order_of_the_sdk() {
         "other",
         "[default]\raws_access_key_id=other\raws_secret_access_key=s3cret/other",
     );
+
     let cases: [(_, &[(&str, &str)], _); 8] = [
         ("", &[], "default eu-west-1"),
         ("", &[("AWS_PROFILE", "work")], "work us-east-2"),
@@ -161,6 +162,7 @@ async fn credentials_come_in_the_order_of_the_sdk() {
         ),
         ("awsProfileName=\"process\"", &[], "ASIA-process eu-west-1"),
     ];
+
     for (options, variables, who) in cases {
         for form in [IAM, OAUTH] {
             assert_eq!(
@@ -170,6 +172,7 @@ async fn credentials_come_in_the_order_of_the_sdk() {
             assert_eq!(user.msk.take(), [who], "{options} {variables:?}");
         }
     }
+
     assert_eq!(user.asked(), [""; 0]);
     let debug = user
         .list(IAM, "awsDebugCreds=true", &[("KAFKA_LOG", "debug")])
@@ -199,6 +202,7 @@ async fn roles_are_assumed() {
         &["variable us-east-1 Action=AssumeRole msk&RoleSessionName=aws-msk-iam-auth"],
     )
     .await;
+
     let all = "awsRoleSessionName=p awsRoleExternalId=e awsStsRegion=\"us-west-2\" \
                awsRoleAccessKeyId=own awsRoleSecretAccessKey=\"s3cret/own\"";
     check(
@@ -208,11 +212,13 @@ async fn roles_are_assumed() {
         &["own us-west-2 Action=AssumeRole msk&RoleSessionName=p&ExternalId=e"],
     )
     .await;
+
     let chain = [
         "work eu-west-1 Action=AssumeRole first&RoleSessionName=ottla&ExternalId=x",
         "ASIA-first eu-west-1 Action=AssumeRole second&RoleSessionName=ottla",
     ];
     check("awsProfileName=second", &[], "second", &chain).await;
+
     let pod = [
         ("AWS_ROLE_ARN", "arn:aws:iam::1:role/pod"),
         (
@@ -294,6 +300,7 @@ async fn the_role_of_the_instance_or_pod_comes_last() {
 async fn a_failed_credential_source_never_falls_back_to_another_identity() {
     let user = User::new().await;
     user.process("ASIA-old", "2001-01-01T00:00:00Z");
+
     let none = "/nonexistent";
     let damaged = user.write("damaged", "[default]\n\ns3cret");
     let pasted = user.write(
@@ -399,6 +406,7 @@ async fn a_failed_credential_source_never_falls_back_to_another_identity() {
             "contains no AWS region: set AWS_REGION",
         ),
     ];
+
     for (options, variables, said) in cases {
         assert_fails(user.list(IAM, options, variables), said).await;
         assert_eq!(user.msk.take(), [""; 0], "{options}");
@@ -416,6 +424,7 @@ async fn a_connection_logs_in_again_with_new_keys() {
         )
         .expect("written")
     };
+
     // With a 1 ms lifetime, each session expires before its first request.
     user.msk = Msk::start(1, rotate).await;
     assert_eq!(run_ok(user.list(IAM, "", &[])).await, "orders\n");
@@ -445,6 +454,7 @@ fn the_signer_gives_the_signatures_that_aws_publishes() {
         service: "service",
         now_ms: 1_440_938_160_999,
     };
+
     let request = |method, query: &[(&'static str, &str)]| SignedRequest {
         method,
         path: "/",
@@ -455,6 +465,7 @@ fn the_signer_gives_the_signatures_that_aws_publishes() {
         headers: vec![("host", "example.amazonaws.com".to_owned())],
         body: b"",
     };
+
     // Cases from AWS's SigV4 suite: get-vanilla, post-vanilla and get-vanilla-query-order-key-case.
     let unordered = [("Param2", "value2"), ("Param1", "value1")];
     for (signed, signature) in [
@@ -503,6 +514,7 @@ fn regions_and_endpoints_have_the_names_that_aws_gives_them() {
     ] {
         assert_eq!(region_of_host(host).as_deref(), region);
     }
+
     for (region, uses_fips, host) in [
         (None, false, "sts.amazonaws.com"),
         (Some("us-east-2"), true, "sts-fips.us-east-2.amazonaws.com"),

@@ -43,6 +43,7 @@ impl Issuer {
             .take_while(|line| !line.is_empty())
             .collect();
         let key = self.key.load(Ordering::SeqCst);
+
         let (status, body) = if head.starts_with("GET /keys ") {
             (
                 200,
@@ -53,12 +54,14 @@ impl Issuer {
         } else {
             (401, json!({"error": "invalid_client"}))
         };
+
         let body = body.to_string();
         write!(
             socket,
             "HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
         )?;
+
         // Closing a socket with unread bytes would reset the connection.
         socket.read_to_end(&mut Vec::new())
     }
@@ -130,11 +133,13 @@ async fn a_tool_acts_as_the_subject_of_its_token() {
             .output()
             .await
     };
+
     let refused = String::from_utf8(create("stranger").await.stderr).expect("text");
     assert!(
         refused.contains("401 Unauthorized: \"invalid_client\"") && refused.lines().count() == 1,
         "{refused}"
     );
+
     let created = create("orders").await;
     assert!(
         created.status.success() && created.stderr.is_empty(),
@@ -155,6 +160,7 @@ async fn the_log_says_what_is_wrong_with_a_token() {
             "algorithm is \"none\"",
         )
         .await;
+
     for (token, reason) in [
         (token(1, "mail", 3600), "audience is \"mail\""),
         (token(1, "kafka", -60), "the token of \"orders\" expired"),
@@ -184,6 +190,7 @@ async fn any_audience_is_accepted_only_on_request() {
         .connect("SASL_SSL", &with_token_file(&secured, &of_mail))
         .await
         .expect("logs in");
+
     for properties in [
         keys,
         format!("{allowed}\nsasl.oauthbearer.expected.audience=kafka"),
@@ -236,6 +243,7 @@ async fn the_files_of_librdkafka_and_of_strimzis_handler_work() {
          required oauth.client.id=\"orders\" oauth.client.secret=\"{SECRET}\" \
          oauth.token.endpoint.uri=\"{url}\";"
     );
+
     for properties in [librdkafka, strimzi] {
         let output = node
             .tool("SASL_SSL", &properties, "kafka-topics --list")

@@ -34,6 +34,7 @@ async fn client_and_broker_validate_chains_per_rfc_5280() {
     let usual = server_certificate(&authority, Validity::days(1));
     let path = lists.path().display().to_string();
     let mut wrong = Vec::new();
+
     for case in golden["cases"].as_array().expect("cases") {
         let [title, refusal, chain, trusted, crl, host] =
             ["title", "refusal", "chain", "trusted", "lists", "host"]
@@ -44,6 +45,7 @@ async fn client_and_broker_validate_chains_per_rfc_5280() {
             ("ssl.keystore.certificate.chain", chain),
             ("ssl.truststore.certificates", authority.certificate()),
         ]);
+
         let of_judge = Settings::from_iter([
             ("ssl.keystore.key", usual.key.expose()),
             ("ssl.keystore.certificate.chain", usual.certificate.as_str()),
@@ -58,6 +60,7 @@ async fn client_and_broker_validate_chains_per_rfc_5280() {
                 if host.is_empty() { "" } else { "https" },
             ),
         ]);
+
         let server =
             |settings| ServerTls::new(settings, SecurityProtocol::Ssl).map_err(|error| error.0);
         let by_client = match ClientTls::new(&of_judge) {
@@ -67,6 +70,7 @@ async fn client_and_broker_validate_chains_per_rfc_5280() {
         let by_listener = server(&of_judge).and_then(|judge| {
             handshake_in_memory(&ClientTls::new(&of_peer).expect("usable"), &judge).map(drop)
         });
+
         for verdict in [by_client, by_listener] {
             if !verdict.as_ref().map_or_else(
                 |said| !refusal.is_empty() && said.contains(refusal),
@@ -76,5 +80,6 @@ async fn client_and_broker_validate_chains_per_rfc_5280() {
             }
         }
     }
+
     assert!(wrong.is_empty(), "{wrong:#?}");
 }

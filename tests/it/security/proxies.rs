@@ -18,10 +18,12 @@ fn proxy(target: String) -> MockHttpServer {
         {
             return drop(client.write_all(b"HTTP/1.1 407 Who\r\n\r\n"));
         }
+
         let server = TcpStream::connect(&target).expect("connects");
         client
             .write_all(b"HTTP/1.1 200 OK\r\nvia: test\r\n\r\n")
             .expect("written");
+
         for (from, to) in [(&client, &server), (&server, &client)] {
             let mut from = from.try_clone().expect("a socket");
             let mut to = to.try_clone().expect("a socket");
@@ -138,9 +140,11 @@ fn the_no_proxy_list_matches_domains_addresses_and_networks() {
         "2001:db8::1",
         "fd12::1",
     ];
+
     for host in exempt.into_iter().chain(["localhost", "127.0.0.2", "::1"]) {
         assert!(is_no_proxy_host(list, host, 443), "{host}");
     }
+
     for host in [
         "mycorp.example",
         "corp.example.org",

@@ -10,6 +10,7 @@ async fn responses_never_reveal_config_provider_values() {
     let allowed = files.path().join("allowed").display().to_string();
     let private = files.path().display().to_string();
     std::fs::create_dir(&allowed).expect("created");
+
     for (folder, name, text) in [
         (&allowed, "word", SECRET),
         (&allowed, "size", "4711"),
@@ -18,6 +19,7 @@ async fn responses_never_reveal_config_provider_values() {
     ] {
         std::fs::write(format!("{folder}/{name}"), text).expect("written");
     }
+
     let node = SecuredBroker::start(&format!(
         "config.providers=limited,all\nconfig.providers.limited.class={CLASS}\nconfig.providers.limited.param.allowed.paths={allowed}\n\
          config.providers.all.class={CLASS}"
@@ -29,6 +31,7 @@ async fn responses_never_reveal_config_provider_values() {
         ))
         .await
     };
+
     for (configs, reason) in [
         (
             format!(
@@ -77,6 +80,7 @@ async fn responses_never_reveal_config_provider_values() {
             "{configs}: {error}"
         );
     }
+
     let own = format!("config.providers=limited\nconfig.providers.limited.class={CLASS}");
     set(&format!("{own}\nmessage.max.bytes=${{limited:{allowed}:size}}\nlistener.name.ssl.ssl.key.password=${{all:{private}:word}}"))
         .await
@@ -99,6 +103,7 @@ async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
         "new.pem",
         &server_certificate(&node.authority, Validity::days(300)).keystore(),
     );
+
     for (name, text) in [
         ("path", &*keystore),
         ("word", SECRET),
@@ -107,6 +112,7 @@ async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
     ] {
         node.write(name, text);
     }
+
     let dir = node.dir.path().display().to_string();
     let set = async |node: &SecuredBroker, configs: &str| {
         node.configs(&format!(
@@ -115,6 +121,7 @@ async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
         ))
         .await
     };
+
     let provider = format!("config.providers=x\nconfig.providers.x.class={CLASS}");
     let configs = format!(
         "{provider}\nlistener.name.ssl.ssl.keystore.location=${{x:{dir}:path}}\nlistener.name.ssl.ssl.key.password=${{x:{dir}:word}}\n\
@@ -132,6 +139,7 @@ async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
         );
         node.restart()
     };
+
     let node = restart(node, &dir);
     set(&node, &format!("message.max.bytes=${{x:{dir}:size}}"))
         .await
@@ -150,6 +158,7 @@ async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
         described.contains(&format!("location={keystore} ")) && !described.contains(SECRET),
         "{described}"
     );
+
     set(&node, "log.retention.ms=1000000")
         .await
         .expect("stored references do not hold up other changes");

@@ -30,6 +30,7 @@ fn bad_keystores(authority: &Authority) -> Vec<(String, &'static str)> {
             .expect("issued")
             .keystore()
     };
+
     vec![
         (issue("CN=broker", &hosts, PAST), "expired on 2020"),
         (
@@ -95,6 +96,7 @@ async fn every_reload_path_rejects_bad_keystores_and_accepts_good_ones() {
             force_reload(&node).await;
             None
         };
+
         for (keystore, reason) in bad_keystores(&node.authority) {
             match offer(&keystore).await {
                 Some(error) => assert!(error.contains(reason), "{way}: {error}"),
@@ -102,10 +104,12 @@ async fn every_reload_path_rejects_bad_keystores_and_accepts_good_ones() {
             }
             assert_eq!(node.metric(EXPIRY_METRIC).round(), 90.0, "{way}: {reason}");
         }
+
         assert_eq!(
             offer(&server_certificate(&node.authority, Validity::days(300)).keystore()).await,
             None
         );
+
         node.logged("listener SSL uses its new certificates");
         assert_eq!(node.metric(EXPIRY_METRIC).round(), 300.0, "{way}");
     }
@@ -121,6 +125,7 @@ async fn a_renewal_needs_client_auth_where_nodes_show_certificates() {
         )
         .expect("read")
     };
+
     let golden: serde_json::Value = serde_json::from_str(&golden("paths.json")).expect("JSON");
     let [root, both, server_only] = ["root", "forBoth", "forServers"]
         .map(|key| golden[key].as_str().expect("text").replace('\n', " "));
@@ -128,6 +133,7 @@ async fn a_renewal_needs_client_auth_where_nodes_show_certificates() {
     let key = golden["key"].as_str().expect("a key").replace('\n', " ");
     let file = dir.path().join("chain.pem");
     std::fs::write(&file, both).expect("written");
+
     let node = SecuredBroker::start(&format!(
         "{INTER_NODE_CONFIG}\nssl.keystore.location=\nssl.key.pem={key}\nssl.certificate.location={}\nssl.truststore.location=\nssl.ca.pem={root}",
         file.display()
@@ -158,6 +164,7 @@ async fn the_ca_can_be_rotated_in_steps() {
         "ca.pem",
         &[node.authority.certificate(), next.certificate()].concat(),
     );
+
     let end = Instant::now() + TIMEOUT;
     while node.metric(EXPIRY_METRIC).round() != 300.0 {
         assert!(Instant::now() < end, "the node does not take the new key");
@@ -191,6 +198,7 @@ async fn a_revocation_applies_without_a_restart_and_an_invalid_crl_does_not_undo
         "crl.pem",
         &list(&[&left.certificate], Validity::days(9)),
     );
+
     let end = Instant::now() + TIMEOUT;
     while node.connect("SSL", &holder(&node, &left)).await.is_ok() {
         assert!(
@@ -199,12 +207,14 @@ async fn a_revocation_applies_without_a_restart_and_an_invalid_crl_does_not_undo
         );
         force_reload(&node).await;
     }
+
     node.logged("the certificate \"CN=left\" is revoked");
     replace(
         &node,
         "server.pem",
         &server_certificate(&node.authority, Validity::days(90)).keystore(),
     );
+
     let forged = new_authority("CN=test ca")
         .revoke(&[], Validity::days(9))
         .expect("a list");
@@ -347,6 +357,7 @@ fn a_node_does_not_start_if_peers_would_reject_its_certificate() {
     let write =
         |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
     write("ca.pem", authority.certificate());
+
     for (listener, protocols) in [
         ("BROKER", "BROKER:SSL,CONTROLLER:PLAINTEXT"),
         ("CONTROLLER", "BROKER:PLAINTEXT,CONTROLLER:SSL"),
@@ -364,6 +375,7 @@ fn a_node_does_not_start_if_peers_would_reject_its_certificate() {
             "kafka-storage",
             &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file],
         );
+
         // At startup, a node may use a certificate with a different name.
         for (keystore, reason) in bad_keystores(&authority)
             .into_iter()
@@ -392,6 +404,7 @@ fn a_node_starts_if_peers_may_accept_its_certificate() {
     let in_cluster = "controller.quorum.voters=1@127.0.0.1:0,2@127.0.0.1:0,3@127.0.0.1:0\nprocess.roles=broker,controller\nnode.id=1\n\
                       listeners=BROKER://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
     let only_broker = "controller.quorum.voters=1@127.0.0.1:0\nprocess.roles=broker\nnode.id=4\nlisteners=BROKER://127.0.0.1:0";
+
     for (roles, protocol, validity, warning) in [
         (
             in_cluster,
@@ -421,6 +434,7 @@ fn a_node_starts_if_peers_may_accept_its_certificate() {
             path("data")
         );
         let trusted = others.each_ref().map(Authority::certificate).concat();
+
         for (name, text) in [
             ("ca.pem", trusted),
             ("node.pem", server_certificate(&own, validity).keystore()),
@@ -428,6 +442,7 @@ fn a_node_starts_if_peers_may_accept_its_certificate() {
         ] {
             std::fs::write(path(name), text).expect("written");
         }
+
         test_support::programs::tool(
             "kafka-storage",
             &[
@@ -438,6 +453,7 @@ fn a_node_starts_if_peers_may_accept_its_certificate() {
                 &path("properties"),
             ],
         );
+
         let mut command = command(&["--config", &path("properties")]);
         let mut node = command
             .current_dir(&dir)

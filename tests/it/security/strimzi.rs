@@ -43,6 +43,7 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
         ("OAUTH_CLIENT_ID", "other"),
         ("OAUTH_ACCESS_TOKEN", "other"),
     ];
+
     let cases: [(_, &[(&str, &str)], _, &str); 9] = [
         (
             "oauth.client.secret=s3cret oauth.scope=a oauth.audience=b",
@@ -105,6 +106,7 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
             "client_credentials",
         ),
     ];
+
     for (options, variables, login, grant) in cases {
         let call = node.tool(
             "SASL_SSL",
@@ -116,6 +118,7 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
             |call, (name, value)| call.variable(name, value),
         ))
         .await;
+
         let [asked] = &web.take()[..] else {
             panic!("not one request for {options}")
         };
@@ -127,12 +130,14 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
             (login.as_bytes(), format!("grant_type={grant}"))
         );
     }
+
     let by_kafkas_names = client(&format!(
         "oauth.token.endpoint.uri=\"{url}\" clientId=id clientSecret=s3cret"
     ));
     let by_strimzis = client(&format!(
         "oauth.token.endpoint.uri=\"{url}\" oauth.client.id=id oauth.client.secret=s3cret"
     ));
+
     for login in [by_kafkas_names, by_strimzis] {
         let call = node
             .tool("SASL_SSL", &login, "kafka-topics --list")
@@ -148,6 +153,7 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
             format!("Basic {}", BASE64_STANDARD.encode("id:s3cret"))
         );
     }
+
     let token = token(1, "kafka", 3600);
     for options in [
         format!("oauth.access.token=\"{token}\""),
@@ -158,6 +164,7 @@ async fn each_credential_gives_the_request_that_strimzi_sends() {
     ] {
         run_ok(node.tool("SASL_SSL", &client(&options), "kafka-topics --list")).await;
     }
+
     for (options, said) in [
         (
             "oauth.client.secrte=s3cret",
@@ -192,6 +199,7 @@ async fn retries_expiry_and_extensions_follow_their_options() {
             json!({"access_token": format!("t{count}"), "expires_in": 3600}).to_string(),
         ),
     });
+
     let options = "oauth.http.retries=1 oauth.max.token.expiry.seconds=100 oauth.include.accept.header=false oauth.sasl.extension.pool=p";
     let options = format!(
         "oauth.token.endpoint.uri=\"http://{}\" oauth.client.id=id oauth.client.secret=s {options}",
@@ -212,6 +220,7 @@ async fn retries_expiry_and_extensions_follow_their_options() {
             .collect::<Vec<_>>(),
         ["", ""]
     );
+
     for (now_ms, token) in [(0, "t3"), (79_000, "t3"), (86_000, "t4")] {
         assert_eq!(
             client.begin(now_ms).await.expect("a token").1,
@@ -233,6 +242,7 @@ async fn the_broker_checks_what_strimzis_validator_checks() {
          super.users=User:ann;User:client-app\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         issuer.url
     ));
+
     let now = UNIX_EPOCH.elapsed().expect("a clock").as_secs();
     let with = |key: u8, claim: &str, value: Value| {
         let mut claims = json!({"iss": "me", "aud": ["a", "kafka"], "typ": "Bearer", "exp": now + 3600, "name": "ann", "client": "app"});
@@ -251,6 +261,7 @@ async fn the_broker_checks_what_strimzis_validator_checks() {
         "kafka-topics --create --topic b",
     ))
     .await;
+
     let denied = node
         .tool(
             "SASL_SSL",
@@ -263,6 +274,7 @@ async fn the_broker_checks_what_strimzis_validator_checks() {
         !denied.status.success() && format!("{denied:?}").contains("uthoriz"),
         "{denied:?}"
     );
+
     for (key, claim, value, reason) in [
         (1, "iss", json!("you"), "issuer is \"you\""),
         (1, "aud", json!("a"), "audience does not include"),

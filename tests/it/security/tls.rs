@@ -50,6 +50,7 @@ async fn records_of_every_size_pass_every_protocol_unchanged() {
             .output()
             .await;
         assert!(produced.status.success(), "{produced:?}");
+
         let consumer = format!(
             "kafka-console-consumer --topic {protocol} --from-beginning --max-messages {}",
             sizes.len()
@@ -71,6 +72,7 @@ async fn client_and_broker_report_a_protocol_mismatch() {
         "listener SSL: this port speaks TLS",
     )
     .await;
+
     node.refuses(
         "PLAINTEXT",
         "security.protocol=SSL",
@@ -78,6 +80,7 @@ async fn client_and_broker_report_a_protocol_mismatch() {
         "this is a TLS handshake",
     )
     .await;
+
     node.refuses(
         "SASL_SSL",
         "security.protocol=SSL",
@@ -85,6 +88,7 @@ async fn client_and_broker_report_a_protocol_mismatch() {
         "Metadata came before the login",
     )
     .await;
+
     node.refuses(
         "SSL",
         &format!("security.protocol=SASL_SSL\n{ALICE}"),
@@ -102,6 +106,7 @@ async fn a_client_says_what_is_wrong_with_the_brokers_certificate() {
             .refuses("SSL", "", told, failed)
             .await;
     }
+
     let unchecked = "ssl.endpoint.identification.algorithm=";
     let foreign = SecuredBroker::with_certificate("", |_| {
         server_certificate(&new_authority("CN=other ca"), Validity::days(90))
@@ -109,6 +114,7 @@ async fn a_client_says_what_is_wrong_with_the_brokers_certificate() {
     foreign
         .refuses("SSL", unchecked, "CN=other ca", failed)
         .await;
+
     let misnamed = SecuredBroker::with_certificate("", |authority| {
         authority
             .issue("CN=b", &["broker-1"], Validity::days(90))
@@ -137,6 +143,7 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
         "the TLS handshake failed",
     )
     .await;
+
     node.refuses(
         "SSL",
         &with_client_cert(&node, &node.authority, subject, PAST),
@@ -144,6 +151,7 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
         "expired on 2020-01-26",
     )
     .await;
+
     node.refuses(
         "SSL",
         &with_client_cert(&node, &new_authority("CN=test ca"), subject, valid),
@@ -151,6 +159,7 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
         "sign",
     )
     .await;
+
     node.refuses(
         "SSL",
         &with_client_cert(&node, &node.authority, "CN=Eve", valid),
@@ -158,6 +167,7 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
         "CN=Eve",
     )
     .await;
+
     node.connect(
         "SSL",
         &with_client_cert(&node, &node.authority, subject, valid),
@@ -168,6 +178,7 @@ async fn a_clients_certificate_is_checked_and_names_its_principal() {
     node.connect("SASL_SSL", ALICE)
         .await
         .expect("without the listener's prefix, a login needs no certificate");
+
     // A failed handshake is counted only after connection.failed.authentication.delay.ms.
     let failed = || {
         node.metric("kafka_server_socketservermetrics_failed_authentication_total{listener=\"SSL\",mechanism=\"\"}")
@@ -184,6 +195,7 @@ async fn a_replaced_keystore_is_loaded_once_fully_written() {
     node.logged(
         "listener SSL: the certificate \"CN=broker\" in its keystore expires within 10 days",
     );
+
     let [new, other] = [(); 2].map(|()| server_certificate(&node.authority, Validity::days(200)));
     node.write(
         "server.pem",
@@ -193,11 +205,13 @@ async fn a_replaced_keystore_is_loaded_once_fully_written() {
         }
         .keystore(),
     );
+
     node.logged("listener SSL keeps its certificates");
     node.connect("SSL", "")
         .await
         .expect("the old certificate still serves");
     assert_eq!(node.metric(EXPIRY_METRIC).round(), 10.0);
+
     node.write("server.pem", &new.keystore());
     node.logged("listener SSL uses its new certificates");
     assert_eq!(node.metric(EXPIRY_METRIC).round(), 200.0);
@@ -212,6 +226,7 @@ async fn kafka_configs_replaces_a_keystore_for_good() {
         ))
         .await
     };
+
     node.write(
         "other.pem",
         &node
@@ -220,6 +235,7 @@ async fn kafka_configs_replaces_a_keystore_for_good() {
             .expect("issued")
             .keystore(),
     );
+
     for (config, reason) in [
         ("ssl.keystore.location=missing.pem", "missing.pem"),
         ("ssl.keystore.location=other.pem", "CN=other"),
@@ -231,6 +247,7 @@ async fn kafka_configs_replaces_a_keystore_for_good() {
         let error = set(config).await.expect_err("refused");
         assert!(error.contains(reason), "{error}");
     }
+
     node.configs("--alter --broker 1 --add-config ssl.client.auth=requested")
         .await
         .expect("accepted, as by Kafka");
@@ -244,6 +261,7 @@ async fn kafka_configs_replaces_a_keystore_for_good() {
         .expect("accepted");
     node.logged("listener SSL uses its new certificates");
     node.connect("SSL", "").await.expect("the new certificate");
+
     let node = node.restart();
     node.connect("SSL", "").await.expect("the new certificate");
     node.refuses(

@@ -27,6 +27,7 @@ fn alter(
         mechanism: mechanism.code(),
         ..Default::default()
     });
+
     let upsertions = set
         .iter()
         .map(|(mechanism, password)| ScramCredentialUpsertion {
@@ -37,6 +38,7 @@ fn alter(
             salted_password: mechanism.salted_password(password, b"salt", 4096).into(),
             ..Default::default()
         });
+
     let request = AlterUserScramCredentialsRequest {
         deletions: deletions.collect(),
         upsertions: upsertions.collect(),

@@ -28,6 +28,7 @@ impl HttpRequest {
             .map(|(name, value)| (name.to_lowercase(), value.to_owned()));
         let headers: BTreeMap<String, String> = headers.collect();
         let mut body = String::new();
+
         reader
             .take(
                 headers
@@ -36,6 +37,7 @@ impl HttpRequest {
             )
             .read_to_string(&mut body)
             .ok()?;
+
         Some(HttpRequest {
             line: head.first()?.rsplit_once(' ')?.0.to_owned(),
             headers,

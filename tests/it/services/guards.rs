@@ -37,6 +37,7 @@ fn the_port_list_covers_every_http_server() {
             folders.extend((path.is_dir() && !path.ends_with("tests")).then_some(path));
         }
     }
+
     assert!(
         matches!(&servers[..], [only] if only.ends_with("service/src/http_server/mod.rs")),
         "{servers:?}"
@@ -62,6 +63,7 @@ fn every_port_rejects_cross_site_requests() {
                 );
             }
         }
+
         node.logs(&[
             &format!("{name}: refused User:ANONYMOUS at 127.0.0.1: DELETE /a"),
             "Pages of http://other.test",
@@ -72,6 +74,7 @@ fn every_port_rejects_cross_site_requests() {
             "{name}"
         );
     }
+
     for host in ["schema-registry:8081", "host.docker.internal:8081"] {
         assert_eq!(
             node.status(
@@ -114,6 +117,7 @@ fn silent_and_slow_connections_keep_nobody_out_and_cost_the_broker_nothing() {
         r#"ulimit -n 256 && exec "$0" "$@""#,
         env!("CARGO_BIN_EXE_ottla"),
     ]);
+
     let node = Node::start_with_command(limited, "all", &[]);
     for (name, request) in PORTS {
         for beginning in ["", "GET / HT"] {
@@ -132,12 +136,14 @@ fn silent_and_slow_connections_keep_nobody_out_and_cost_the_broker_nothing() {
                     .success(),
                 "{name}"
             );
+
             silent[0]
                 .set_read_timeout(Some(TIMEOUT))
                 .expect("a timeout");
             assert!(!matches!(silent[0].read(&mut [0]), Ok(1)), "{name}");
         }
     }
+
     assert!(
         !node.log().contains("Too many open files"),
         "{}",
@@ -155,6 +161,7 @@ fn one_client_cannot_have_all_requests_in_progress() {
         r#"ulimit -n 256 && exec "$0" "$@""#,
         env!("CARGO_BIN_EXE_ottla"),
     ]);
+
     let file = format!(
         "schema-registry.authentication.password.file={}",
         dir.path().join("users").display()
@@ -162,6 +169,7 @@ fn one_client_cannot_have_all_requests_in_progress() {
     let node = Node::start_with_command(limited, "schema-registry", &["--override", &file]);
     let [ann, bob] = ["ann:secret", "bob:secret"]
         .map(|login| format!("Authorization: {}", basic_auth_header(login)));
+
     let begin = |_| {
         let mut stream = TcpStream::connect(node.address("schema-registry")).expect("connected");
         write!(
@@ -171,6 +179,7 @@ fn one_client_cannot_have_all_requests_in_progress() {
         .expect("sent");
         stream
     };
+
     let _unfinished: Vec<TcpStream> = (0..128).map(begin).collect();
     eventually("ann has her share", || {
         (node.status("schema-registry", "GET /subjects", &[&ann]) == 429).then_some(())
@@ -185,6 +194,7 @@ fn one_client_cannot_have_all_requests_in_progress() {
 fn every_port_logs_who_is_refused_and_who_changes_something() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("users"), "carla: carla-secret\n").expect("written");
+
     let mut overrides = ["schema-registry", "connect", "sql"]
         .map(|name| {
             format!(
@@ -193,6 +203,7 @@ fn every_port_logs_who_is_refused_and_who_changes_something() {
             )
         })
         .to_vec();
+
     overrides.extend(
         [
             "--override=metrics.username=carla",
@@ -200,12 +211,14 @@ fn every_port_logs_who_is_refused_and_who_changes_something() {
         ]
         .map(str::to_owned),
     );
+
     let node = Node::start(
         "all",
         &overrides.iter().map(String::as_str).collect::<Vec<_>>(),
     );
     let [right, wrong] = ["carla:carla-secret", "carla:a-guess"]
         .map(|login| format!("Authorization: {}", basic_auth_header(login)));
+
     for (name, request) in PORTS.into_iter().filter(|(name, _)| *name != "ui") {
         assert_eq!(
             [&[][..], &[&*wrong], &[&*right]].map(|login| node.status(name, request, login)),
@@ -216,10 +229,12 @@ fn every_port_logs_who_is_refused_and_who_changes_something() {
             "{name}: refused User:carla at 127.0.0.1: {request}: wrong user or password"
         )]);
     }
+
     assert_eq!(
         node.status("ui", r#"POST /api/login {"token": "a-guess"}"#, &[]),
         401
     );
+
     node.logs(&["ui: refused", "at 127.0.0.1: POST /api/login"]);
     let sink = r#"{"connector.class": "FileStreamSink", "topics": "a", "file": "/dev/null"}"#;
     let stream = r#"{"ksql": "CREATE STREAM a (n INT) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='JSON', PARTITIONS=1);"}"#;
@@ -246,6 +261,7 @@ fn every_port_logs_who_is_refused_and_who_changes_something() {
         });
         node.logs(&[&format!("{name}: User:carla at 127.0.0.1: {line}")]);
     }
+
     assert!(!node.log().contains("a-guess") && !node.log().contains("carla-secret"));
 }
 

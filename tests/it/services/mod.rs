@@ -49,6 +49,7 @@ impl Node {
         if !more.contains(&"--nodes") {
             command.args(["--override", &format!("metrics.listener={metrics}")]);
         }
+
         command
             .env("KAFKA_LOG", "info")
             .env("XDG_STATE_HOME", dir.path())
@@ -64,11 +65,13 @@ impl Node {
             dir,
             urls: BTreeMap::new(),
         };
+
         let wanted = 1 + if with == "all" {
             SERVICES.len()
         } else {
             with.split(',').count()
         };
+
         node.urls = eventually("all are ready", || {
             assert!(
                 node.process.try_wait().expect("a state").is_none(),
@@ -84,6 +87,7 @@ impl Node {
                 .collect();
             (urls.len() == wanted).then_some(urls)
         });
+
         node.urls
             .insert("metrics".to_owned(), format!("http://{metrics}"));
         node
@@ -145,6 +149,7 @@ impl Node {
             .chain(headers.iter().copied())
             .map(|line| format!("{line}\r\n"))
             .collect();
+
         let mut stream = TcpStream::connect(address).ok()?;
         let mut response = String::new();
         stream.set_read_timeout(Some(TIMEOUT)).ok()?;

@@ -97,6 +97,7 @@ fn an_exited_service_is_restarted_on_its_port_and_reported() {
                 >= (stat(node.process.id(), 16).parse::<i32>().unwrap() + 5).min(19),
             "{name}"
         );
+
         signal(first, how);
         node.wait_for_finding("serviceRestarted", name);
         assert_ne!(node.process(name), first);
@@ -106,6 +107,7 @@ fn an_exited_service_is_restarted_on_its_port_and_reported() {
         ));
         node.has_metric(&format!("ottla_service_up{{service=\"{name}\"}} 1"));
     }
+
     let token = node.urls["ui"].split_once("#token=").expect("a link").1;
     assert_eq!(
         node.status(
@@ -122,6 +124,7 @@ fn a_service_that_cannot_start_again_is_down_until_it_can() {
     let dir = tempfile::tempdir().expect("a directory");
     let users = dir.path().join("users");
     std::fs::write(&users, "ann: secret").expect("written");
+
     let node = Node::start(
         "schema-registry",
         &[
@@ -133,6 +136,7 @@ fn a_service_that_cannot_start_again_is_down_until_it_can() {
             ),
         ],
     );
+
     std::fs::remove_file(&users).expect("removed");
     signal(node.process("schema-registry"), Signal::KILL);
     node.wait_for_finding("serviceDown", "schema-registry");
@@ -211,10 +215,12 @@ fn a_service_has_the_input_the_output_and_the_log_levels_of_its_node() {
                 .then_some(())
         });
     }
+
     writeln!(node.process.stdin.as_mut().expect("piped"), "a typed line").expect("written");
     eventually("the line comes out", || {
         node.read("out").contains("a typed line\n").then_some(())
     });
+
     let levels = "ottla::connect::storage::topic=WARN,ottla=DEBUG";
     let set = [
         "configs",
@@ -226,6 +232,7 @@ fn a_service_has_the_input_the_output_and_the_log_levels_of_its_node() {
         "--add-config",
         levels,
     ];
+
     eventually("the level is set", || {
         node.tool(&set).status.success().then_some(())
     });
@@ -246,9 +253,11 @@ fn no_write_fails_while_each_service_is_flooded_overloaded_frozen_and_killed() {
         r#"ulimit -n 1024 && ulimit -d 1000000 && exec "$0" "$@""#,
         env!("CARGO_BIN_EXE_ottla"),
     ]);
+
     let mut node = Node::start_with_command(limited, "all", &[]);
     let mut producer = Connection::open(node.urls["ottla"].parse().expect("an address"));
     producer.create_topic("t", 1);
+
     let written = AtomicI64::new(0);
     let writes_go_on = || {
         let before = written.load(Ordering::Relaxed);
@@ -261,6 +270,7 @@ fn no_write_fails_while_each_service_is_flooded_overloaded_frozen_and_killed() {
             .map(|_| TcpStream::connect(node.address(name)).expect("connected"))
             .collect();
         writes_go_on();
+
         // Send incomplete bodies whose total size exceeds the process's memory limit.
         let unfinished = format!(
             "POST /ksql HTTP/1.1\r\nContent-Length: 16000000\r\n\r\n{}",
@@ -276,12 +286,14 @@ fn no_write_fails_while_each_service_is_flooded_overloaded_frozen_and_killed() {
             "ottla_service_restarts_total{{service=\"{name}\"}} 0"
         ));
         drop((flood, load));
+
         for how in [Signal::STOP, Signal::KILL] {
             signal(node.process(name), how);
             writes_go_on();
         }
         node.serves(name);
     };
+
     std::thread::scope(|scope| {
         let harming = scope.spawn(|| SERVICES.into_iter().for_each(harm));
         while !harming.is_finished() {

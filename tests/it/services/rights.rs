@@ -156,6 +156,7 @@ fn register(subject: &str, schema: &Value, references: &[&str]) -> String {
 #[test]
 fn a_subject_uses_the_acls_of_its_topic() {
     const REGISTRY: &str = "schema-registry";
+
     let secured = SecuredNode::with_ann();
     let record = |name: &str, field: &str| json!({ "type": "record", "name": name, "fields": [{ "name": "a", "type": field }] });
     secured.succeeds(
@@ -173,6 +174,7 @@ fn a_subject_uses_the_acls_of_its_topic() {
         REGISTRY,
         &register("Salary", &record("Salary", "long"), &[]),
     );
+
     secured.succeeds(
         &secured.admin,
         REGISTRY,
@@ -182,6 +184,7 @@ fn a_subject_uses_the_acls_of_its_topic() {
         secured.ask(ANN, REGISTRY, "GET /subjects"),
         (200, "[]".to_owned())
     );
+
     secured.allow("--operation Read --topic orders");
     secured.allow("--operation Write --topic written");
     secured.allow("--operation Write --operation AlterConfigs --topic own");
@@ -195,6 +198,7 @@ fn a_subject_uses_the_acls_of_its_topic() {
             .succeeds(ANN, REGISTRY, "GET /schemas")
             .contains("long")
     );
+
     for request in [
         "GET /schemas/ids/1",
         "GET /schemas/ids/2",
@@ -203,6 +207,7 @@ fn a_subject_uses_the_acls_of_its_topic() {
     ] {
         secured.succeeds(ANN, REGISTRY, request);
     }
+
     for (request, right) in [
         ("GET /schemas/ids/3", "describe no topic"),
         ("GET /schemas/ids/4", "describe no topic"),
@@ -263,6 +268,7 @@ fn a_subject_uses_the_acls_of_its_topic() {
     ] {
         secured.is_denied(REGISTRY, request, right);
     }
+
     secured.node.logs(&[
         "schema-registry: refused User:ann at 127.0.0.1: DELETE /subjects/own-value",
         "lacks Delete",
@@ -280,6 +286,7 @@ fn connect_needs_rights_on_the_cluster_from_the_callers_own_address() {
     secured.succeeds(ANN, "connect", "GET /connectors?expand=status");
     secured.is_denied("connect", "GET /connectors?expand=info", "DescribeConfigs");
     secured.is_denied("connect", "GET /connectors/f/config", "DescribeConfigs");
+
     for request in [
         create,
         &format!("PUT /connector-plugins/FileStreamSource/config/validate {config}"),
@@ -287,6 +294,7 @@ fn connect_needs_rights_on_the_cluster_from_the_callers_own_address() {
     ] {
         secured.is_denied("connect", request, "Alter on the cluster");
     }
+
     secured.is_denied("sql", &sql(FILE_SOURCE), "Alter on the cluster");
     secured.allow("--operation Alter --cluster --allow-host 127.0.0.1");
     secured.succeeds(ANN, "sql", &sql(FILE_SOURCE));
@@ -312,6 +320,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
     };
     let totals = "CREATE TABLE totals WITH (KAFKA_TOPIC='totals') AS SELECT k, SUM(n) AS n FROM \
                   pay GROUP BY k;";
+
     secured.succeeds(
         &secured.admin,
         "sql",
@@ -323,7 +332,9 @@ fn a_statement_needs_the_rights_on_its_topics() {
         ]
         .concat()),
     );
+
     let look_up = sql("SELECT * FROM totals WHERE k = 'a';");
+
     // Run the pull query as admin first, which caches its plan for all users.
     secured.succeeds(&secured.admin, "sql", &look_up);
     secured.allow("--operation Read --topic orders");
@@ -337,6 +348,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
             .succeeds(ANN, "sql", &sql("SELECT * FROM orders;"))
             .contains(r#"["a",1]"#)
     );
+
     let listed = secured
         .succeeds(
             ANN,
@@ -348,6 +360,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
         listed.contains("orders") && !listed.contains("pay") && !listed.contains("totals"),
         "{listed}"
     );
+
     for (statement, right) in [
         ("SELECT * FROM pay;", "Read on the topic pay"),
         (
@@ -407,6 +420,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
     ] {
         secured.is_denied("sql", &sql(statement), right);
     }
+
     secured.is_denied(
         "sql",
         "POST /inserts-stream {\"target\": \"orders\"}\n{\"k\": \"b\"}\n",
@@ -423,6 +437,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
         "sql",
         &sql(&[copy("pay", "seen"), copy("seen", "unseen")].concat()),
     );
+
     secured.allow("--operation Describe --topic seen");
     let described = secured
         .succeeds(ANN, "sql", &sql("DESCRIBE seen EXTENDED;"))
@@ -444,6 +459,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
             .contains("PUSH")
             .then_some(())
     });
+
     secured
         .tool("acls --remove --force --allow-principal User:ann --operation Read --topic orders");
     let response = secured
@@ -474,6 +490,7 @@ fn a_sql_only_user_cannot_access_the_other_services() {
         &sql(FILE_SOURCE),
         "Connect rejected your credentials",
     );
+
     for topic in ["_schemas", "ottla-connect-configs"] {
         secured.is_denied(
             "sql",
@@ -486,6 +503,7 @@ fn a_sql_only_user_cannot_access_the_other_services() {
             "holds the state of another service",
         );
     }
+
     assert!(
         secured
             .ask(ANN, "sql", &declare("typed", "AVRO"))

@@ -21,6 +21,7 @@ fn produce_invalid_record(node: &Node, options: &[&str]) -> String {
             .output()
             .expect("it runs")
     };
+
     let created = run(
         "topics --create --topic t --config confluent.value.schema.validation=true",
         Stdio::null(),
@@ -30,6 +31,7 @@ fn produce_invalid_record(node: &Node, options: &[&str]) -> String {
         "{}",
         String::from_utf8_lossy(&created.stderr)
     );
+
     std::fs::write(node.path("record"), b"\0\0\0\0\x07data\n").expect("written");
     let produced = run(
         "console-producer --topic t",
@@ -38,6 +40,7 @@ fn produce_invalid_record(node: &Node, options: &[&str]) -> String {
             .into(),
     );
     assert!(!produced.status.success());
+
     String::from_utf8_lossy(&produced.stderr).into_owned()
 }
 

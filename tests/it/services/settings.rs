@@ -30,17 +30,20 @@ fn anonymous_status(command: &mut Command, path: &str) -> Result<u16, String> {
         .stderr(Stdio::piped())
         .spawn()
         .expect("it runs");
+
     let line = BufReader::new(child.stdout.take().expect("piped"))
         .lines()
         .map_while(Result::ok)
         .next()
         .unwrap_or_default();
+
     let Some(url) = line.split(' ').find(|word| word.starts_with("http://")) else {
         return Err(
             String::from_utf8_lossy(&child.wait_with_output().expect("it ends").stderr)
                 .into_owned(),
         );
     };
+
     let status = http(url, "GET", path, &[], None).map(|(status, _)| status);
     let _ = (child.kill(), child.wait());
     Ok(status.expect("a response"))
@@ -51,7 +54,9 @@ fn authentication_settings_are_never_silently_ignored() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("users"), "ann=secret\n").expect("written");
+
     const FILE: &str = "authentication.password.file=users";
+
     for (words, prefix, java, path) in SERVERS {
         let run = |lines: &str, flags: &[&str], (name, value): (&str, &str)| {
             std::fs::write(dir.path().join("properties"), lines).expect("written");
@@ -66,6 +71,7 @@ fn authentication_settings_are_never_silently_ignored() {
                     &broker.address.to_string(),
                 ])
                 .args(flags);
+
             anonymous_status(
                 command
                     .current_dir(dir.path())
@@ -75,6 +81,7 @@ fn authentication_settings_are_never_silently_ignored() {
                 path,
             )
         };
+
         let variable = &*format!("{prefix}AUTHENTICATION_PASSWORD_FILE");
         let nothing = ("UNUSED", "");
         assert_eq!(
@@ -82,6 +89,7 @@ fn authentication_settings_are_never_silently_ignored() {
             Ok(401),
             "{words:?}"
         );
+
         for (refused, named) in [
             (
                 run(FILE, &["--from-environment"], (variable, "")),
@@ -138,11 +146,13 @@ fn the_file_of_a_node_and_the_options_for_java_secure_its_services() {
         ),
     )
     .expect("written");
+
     std::fs::write(
         &file,
         format!("connect.authentication.password.file={users}\nconnect.group.id=other\nui.read.only=true\nui.login=none"),
     )
     .expect("written");
+
     let mut command = program("ottla");
     command.env("KSQL_OPTS", format!("-Djava.security.auth.login.config={jaas} -Dauthentication.method=BASIC -Dauthentication.realm=R"));
     let node = Node::start_with_command(command, "all", &["--config", &file]);
@@ -171,6 +181,7 @@ fn a_node_says_why_a_service_does_not_start() {
         "ksql.authentication.password.file=users",
     )
     .expect("written");
+
     for (flags, reason) in [
         (
             &["ui", "--override=ui.read.only="][..],
@@ -207,6 +218,7 @@ fn a_node_says_why_a_service_does_not_start() {
             .arg(data.path().join("data"))
             .arg("--with")
             .args(flags);
+
         let refused = anonymous_status(
             command
                 .current_dir(dir.path())

@@ -35,9 +35,11 @@ impl Team {
         .replace("ini\n[Service]\nExecStart=\nExecStart=", "sh\n")
         .replace("/var/lib/ottla-state/", "")
         .replace("/var/lib/ottla", "kafka");
+
         for (port, address) in PORTS.iter().zip(&addresses) {
             page = page.replace(&format!("kafka.example.com:{port}"), address);
         }
+
         let steps = page
             .split("```")
             .filter_map(|block| block.strip_prefix("sh\n"))
@@ -118,6 +120,7 @@ impl Team {
             ("GET", "info", ""),
             ("POST", "api/login", login.as_str()),
         ];
+
         let accepted =
             self.addresses[1..]
                 .iter()
@@ -140,6 +143,7 @@ impl Team {
                         .status()
                         .is_success()
                 });
+
         accepted.count()
             + usize::from(
                 self.shell(&script)
@@ -158,9 +162,11 @@ fn the_team_page_lets_a_second_user_produce_query_and_log_in() {
     assert!(team.ok(&team.steps[2]).contains("lamp"));
     let password = team.password_in("alice.properties");
     assert_eq!(team.open_ports("alice", &password), 5);
+
     team.ok("! grep 'login by .* failed' log");
     team.ok("ottla profile create safe --command-config alice.properties --read-only");
     team.fails("ottla sql 'DROP STREAM orders' --profile safe", "read-only");
+
     // Another URL gets neither the profile's CA nor its password.
     team.fails(
         &format!(
@@ -169,6 +175,7 @@ fn the_team_page_lets_a_second_user_produce_query_and_log_in() {
         ),
         "needs a login",
     );
+
     // Streams rejects unknown keys, but not the URLs in a client file.
     let server = format!(
         "exec ottla sql server --port 0 -b {} --command-config certs/users/admin/client.properties",
@@ -200,6 +207,7 @@ fn a_generated_password_stays_invalid_after_a_change_or_removal() {
     team.restart();
     let [admin, bob, alice] = ["admin", "bob", "alice"]
         .map(|user| team.password_in(&format!("certs/users/{user}/client.properties")));
+
     // Alice has two passwords, like a user of an earlier release.
     let second = team.password_in("alice.properties");
     let old = [
@@ -213,6 +221,7 @@ fn a_generated_password_stays_invalid_after_a_change_or_removal() {
             .map(|(user, password)| team.open_ports(user, password)),
         [5; 4]
     );
+
     team.fails("ottla users remove admin", "last super user");
     team.fails("ottla users add ottla-node", "reserved");
     team.fails(
@@ -227,14 +236,17 @@ fn a_generated_password_stays_invalid_after_a_change_or_removal() {
         team.ok("ottla users password admin --file new.properties 2>&1")
             .contains("still has the old password")
     );
+
     wait_until("the old password is rejected", || {
         team.open_ports("admin", &old[0].1) == 0
     });
+
     // The services still reach the broker and each other.
     assert!(
         team.ok(&team.steps[2].replace("alice.properties", "new.properties"))
             .contains("lamp")
     );
+
     team.restart();
     assert_eq!(
         old.each_ref()
@@ -250,6 +262,7 @@ fn a_generated_password_stays_invalid_after_a_change_or_removal() {
         0
     );
     assert_eq!(team.ok("ottla profile use admin; ottla users"), "admin\n");
+
     let leaked = team.password_in("certs/users/admin/client.properties");
     team.ok("rm -r certs");
     team.restart();
@@ -273,6 +286,7 @@ fn changing_one_mechanism_never_drops_the_other_silently() {
         [0, 5]
     );
     assert!(alter("--delete-config SCRAM-SHA-256").contains("deletes SCRAM-SHA-512 too"));
+
     alter("--add-config 'SCRAM-SHA-512=[password=new]'");
     team.fails(
         "kafka-configs --alter --user app --delete-config SCRAM-SHA-256",
@@ -325,12 +339,14 @@ fn the_documented_acls_suffice_for_each_task() {
         team.ok("ottla sql 'SELECT item FROM orders' --profile analyst")
             .contains("lamp")
     );
+
     team.fails("echo x | ottla produce orders --profile analyst", "uthoriz");
     eventually("the connector runs", || {
         team.ok("ottla connect status")
             .contains("RUNNING")
             .then_some(())
     });
+
     for command in [
         "connect status",
         "connect status ARCHIVE",
@@ -343,6 +359,7 @@ fn the_documented_acls_suffice_for_each_task() {
             "{command}"
         );
     }
+
     team.ok("! grep 'refused.*GET /connectors:' log");
     team.fails(
         "ottla connect show ARCHIVE --profile oncall",

@@ -34,6 +34,7 @@ fn launch(dir: &Path, metrics: &str) -> Broker {
     ]);
     let registry = format!("confluent.schema.registry.url=http://{}", free_address());
     let locks = "group.share.min.record.lock.duration.ms=1000";
+
     for setting in [
         "group.share.assignment.interval.ms=0",
         locks,
@@ -42,6 +43,7 @@ fn launch(dir: &Path, metrics: &str) -> Broker {
     ] {
         command.args(["--override", setting]);
     }
+
     Broker::start_command(
         command
             .env("KAFKA_LOG", "warn")
@@ -126,11 +128,13 @@ impl Fixture {
             if letters.len() as i64 >= data.high_watermark {
                 return letters;
             }
+
             let bytes = data
                 .records
                 .as_ref()
                 .and_then(|records| records.as_bytes())
                 .expect("records");
+
             for record in Batches::new(bytes)
                 .map_while(Result::ok)
                 .flat_map(|batch| batch.records())
@@ -184,14 +188,17 @@ fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
     it.set("share.delivery.count.limit", "2");
     let mut a = Member::join(&it.broker, "a");
     assert_eq!(a.fetch(5), [(0, 4, 1)]);
+
     for (first, last, kind) in [(0, 0, ACCEPT), (1, 1, REJECT), (2, 4, RELEASE)] {
         assert_eq!(a.acknowledge(first, last, kind), ErrorCode::None);
     }
+
     assert_eq!(a.fetch(2), [(2, 3, 2)]);
     assert_eq!(a.acknowledge(2, 2, RELEASE), ErrorCode::None);
     a.leave();
     wait_until("one record is left", || it.lag() == 1);
     it.set("share.record.lock.duration.ms", "1000");
+
     let mut b = Member::join(&it.broker, "b");
     assert_eq!(b.fetch(1), [(4, 4, 2)]);
     let exceeded = |offset| {
@@ -209,6 +216,7 @@ fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
             exceeded(4)
         ]
     );
+
     it.assert_metric(
         "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total",
         4,
@@ -234,6 +242,7 @@ fn copies_that_need_several_rounds_are_complete_and_in_order() {
             .error_code,
         0
     );
+
     it.reject(1499);
     let expected = ["value 0"]
         .into_iter()
@@ -260,6 +269,7 @@ fn records_wait_until_their_queue_is_usable() {
     it.await_log("writing to topic dlq.g fails with INVALID_RECORD");
     it.assert_metric("ottla_share_dead_letters_waiting", 2);
     assert_eq!(it.lag(), 2);
+
     let address = it.broker.address.to_string();
     let is_reported = || {
         let health =
@@ -275,6 +285,7 @@ fn records_wait_until_their_queue_is_usable() {
         it.letters(),
         [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]
     );
+
     it.assert_metric("ottla_share_dead_letters_waiting", 0);
     wait_until("health no longer names the group", || !is_reported());
 }
@@ -292,6 +303,7 @@ fn waiting_records_survive_a_kill_and_their_deletion() {
             .error_code,
         0
     );
+
     let plan = it.dir.path().join("plan.json");
     std::fs::write(
         &plan,
@@ -302,11 +314,13 @@ fn waiting_records_survive_a_kill_and_their_deletion() {
         "kafka-delete-records",
         &format!("--offset-json-file {}", plan.display()),
     );
+
     let mut b = Member::join(&it.broker, "b");
     assert_eq!(b.fetch(10), [(4, 4, 1)]);
     assert_eq!(b.acknowledge(4, 4, REJECT), ErrorCode::None);
     it.connection
         .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
+
     let deleted = |offset| uncopied_dlq_record(offset, "the record was deleted from its topic");
     assert_eq!(
         it.letters(),
@@ -339,6 +353,7 @@ fn an_oversized_record_gets_an_explanatory_dead_letter() {
             .error_code,
         0
     );
+
     it.reject(3);
     let alone = uncopied_dlq_record(1, "its 2000 bytes exceed the queue's max.message.bytes");
     let with_headers = uncopied_dlq_record(2, "the queue refused the copy with MESSAGE_TOO_LARGE");
@@ -397,6 +412,7 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
     it.run("kafka-features", "downgrade --feature share.version=1");
     it.await_log("its dead letter queue dlq.g needs share.version 2");
     it.set(COPY, "true");
+
     for (name, reason) in [
         ("dlq.other", "--feature share.version=2"),
         ("__dlq", "must not start with '__'"),
@@ -412,6 +428,7 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
             "{output:?}"
         );
     }
+
     // A Kafka 4.3 node would leave a record in the archiving state forever.
     it.reject(0);
     assert_eq!(it.lag(), 0);
@@ -434,6 +451,7 @@ async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
         events.contains(r#""ackTypeCounts":{"ACCEPT":1,"REJECT":1,"RENEW":1}"#),
         "{events}"
     );
+
     let mut letters = it.letters();
     letters.sort();
     assert_eq!(
@@ -492,6 +510,7 @@ fn a_record_deleted_while_acquired_is_dead_lettered() {
         .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     let mut a = Member::join(&it.broker, "a");
     assert_eq!(a.fetch(1), [(0, 0, 1)]);
+
     it.run("kafka-delete-records", "--topic t --all --yes");
     assert_eq!(
         it.connection
@@ -500,9 +519,11 @@ fn a_record_deleted_while_acquired_is_dead_lettered() {
         0
     );
     assert_eq!(a.fetch(1), [(2, 2, 1)]);
+
     for offset in [0, 2] {
         assert_eq!(a.acknowledge(offset, offset, REJECT), ErrorCode::None);
     }
+
     assert_eq!(
         it.letters(),
         [rejected_dlq_record(0, None), rejected_dlq_record(2, None)]
@@ -554,6 +575,7 @@ fn a_reset_is_noticed_at_the_stored_start_offset_and_by_a_session_that_gains_the
             "kafka-share-groups",
             "--group g --reset-offsets --topic t --to-earliest --execute",
         );
+
         let mut member = Member::join(&it.broker, name);
         let mut request = member.fetch_request(3);
         if gains_it_later {
@@ -564,11 +586,13 @@ fn a_reset_is_noticed_at_the_stored_start_offset_and_by_a_session_that_gains_the
                 ..member.fetch_request(3)
             };
         }
+
         assert_eq!(
             acquired_ranges(&member.fetched(&request)),
             [(0, 2, 1)],
             "member {name}"
         );
+
         // A single write leaves the stored start offset at 0.
         assert_eq!(member.acknowledge(0, 2, ACCEPT), ErrorCode::None);
         assert_eq!(member.send_heartbeat(-1, None).error_code, 0);

@@ -124,6 +124,7 @@ fn cells(name: &str, current: Option<&str>) -> String {
         }
         DefaultValue::Text(text) => format!("`{}`", text.replace(',', ", ")),
     };
+
     let mode = match definition.update_mode {
         UpdateMode::ReadOnly => "read-only",
         UpdateMode::PerBroker => "per-broker",
@@ -161,22 +162,26 @@ fn the_reference_lists_every_broker_setting() {
             || definition(name).is_some()
             || (!name.starts_with("listener.name.") && is_recognized(name))
     });
+
     names.extend(
         config::broker()
             .iter()
             .chain(config::dynamic_broker().iter())
             .map(|definition| definition.name),
     );
+
     let mut sections = BTreeMap::<_, String>::new();
     for name in names {
         *sections.entry(section(name)).or_default() +=
             &format!("| `{name}` | {} |\n", cells(name, rows.get(name).copied()));
     }
+
     let header = "| Setting | Type | Default | Update mode | Description |\n|---|---|---|---|---|";
     let generated: String = sections
         .iter()
         .map(|((_, heading), rows)| format!("\n## {heading}\n\n{header}\n{rows}"))
         .collect();
+
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, [introduction, MARK, &generated].concat()).expect("a writable page");
     } else {
@@ -186,6 +191,7 @@ fn the_reference_lists_every_broker_setting() {
             path.display()
         );
     }
+
     let incomplete: Vec<&str> = generated
         .lines()
         .filter(|row| row.contains("| ? |"))

@@ -33,6 +33,7 @@ pub(crate) fn cycles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
         .collect();
     let mut cycles = Vec::new();
     let mut rest = vec![edges.keys().copied().collect::<BTreeSet<_>>()];
+
     while let Some(modules) = rest.pop() {
         for cycle in strongly_connected(&edges, &modules) {
             let outermost = cycle
@@ -40,6 +41,7 @@ pub(crate) fn cycles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
                 .copied()
                 .min_by_key(|module| module.len())
                 .expect("a cycle has files");
+
             if cycle.iter().all(|module| module.starts_with(outermost)) {
                 rest.push(
                     cycle
@@ -53,6 +55,7 @@ pub(crate) fn cycles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
             }
         }
     }
+
     cycles.sort();
     cycles
 }
@@ -67,14 +70,17 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
             .iter()
             .map(|name| name.to_string_lossy().into_owned())
             .collect();
+
         if names
             .last()
             .is_some_and(|last| last == "mod" || last == "lib")
         {
             names.pop();
         }
+
         names
     };
+
     static TEST_MODULE: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(
         r#"#\[cfg\(test\)\]\s*(?:#\[path = "([^"]+)\.rs"\]\s*)?(?:pub(?:\([a-z]+\))? )?mod (\w+);"#,
@@ -85,6 +91,7 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
         Regex::new(r##"(?s)//[^\n]*|/\*.*?\*/|r#".*?"#|"(?:\\.|[^"\\])*"|'(?:\\[^']+|[^'\\])'"##)
             .expect("valid")
     });
+
     let mut tests: BTreeSet<Module> = BTreeSet::new();
     let mut texts = BTreeMap::new();
     for file in files {
@@ -99,6 +106,7 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
         }
         texts.insert(module, text);
     }
+
     texts.retain(|module, _| !(0..=module.len()).any(|length| tests.contains(&module[..length])));
     let source = |text: &String| {
         let code = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
@@ -116,8 +124,10 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
 fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
     let mut scope = Scope::new();
     let mut globs = Vec::new();
+
     static DECLARATION: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use [^;]+;").expect("valid"));
+
     for found in DECLARATION.find_iter(text) {
         let (_, tree) = found.as_str().split_once("use ").expect("a declaration");
         for import in expand_use_tree(tree.trim_end_matches(';')) {
@@ -129,6 +139,7 @@ fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
             if names.last().is_some_and(|last| last == "self") {
                 names.pop();
             }
+
             let last = names.last().cloned().unwrap_or_default();
             if last == "*" {
                 names.pop();
@@ -145,6 +156,7 @@ fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
             }
         }
     }
+
     (scope, globs)
 }
 
@@ -157,6 +169,7 @@ fn expand_use_tree(tree: &str) -> Vec<String> {
     let mut depth = 0;
     let mut start = 0;
     let mut parts = Vec::new();
+
     for (at, letter) in inner.char_indices() {
         match letter {
             '{' => depth += 1,
@@ -168,6 +181,7 @@ fn expand_use_tree(tree: &str) -> Vec<String> {
             _ => {}
         }
     }
+
     parts.push(&inner[start..]);
     let parts = parts.into_iter().filter(|part| !part.trim().is_empty());
     parts
@@ -185,6 +199,7 @@ fn used_modules<'a>(
         LazyLock::new(|| Regex::new(r"\b[a-z_]\w*(?:::\w+)+").expect("valid"));
     static CHOSEN: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"((?:\w+::)+)\$").expect("valid"));
+
     let names = |path: &str| {
         path.split("::")
             .filter(|name| !name.is_empty())
@@ -200,6 +215,7 @@ fn used_modules<'a>(
     let mut used: BTreeSet<&Module> = paths
         .filter_map(|path| resolve(sources, module, &path, 0))
         .collect();
+
     // Few files have such a path, and the regex is much slower than this search.
     if source.text.contains("::$") {
         for found in CHOSEN.captures_iter(&source.text) {
@@ -212,6 +228,7 @@ fn used_modules<'a>(
             }
         }
     }
+
     used.remove(module);
     used
 }
@@ -225,6 +242,7 @@ fn resolve<'a>(
 ) -> Option<&'a Module> {
     // Limit the depth, because a self-referential import would recurse forever.
     const MAX_DEPTH: usize = 16;
+
     let (first, mut rest) = path.split_first().filter(|_| depth < MAX_DEPTH)?;
     let mut at = module.clone();
     match first.as_str() {
@@ -249,6 +267,7 @@ fn resolve<'a>(
             }
         }
     }
+
     for (index, name) in rest.iter().enumerate() {
         at.push(name.clone());
         if !sources.contains_key(&at) {
@@ -264,6 +283,7 @@ fn resolve<'a>(
             break;
         }
     }
+
     sources.get_key_value(&at).map(|(module, _)| module)
 }
 
@@ -286,11 +306,13 @@ fn strongly_connected<'a>(
         }
         seen
     };
+
     let reached: BTreeMap<&Module, BTreeSet<&Module>> = modules
         .iter()
         .map(|&module| (module, reaches(module)))
         .collect();
     let mut knots = BTreeSet::new();
+
     for (&module, others) in &reached {
         let knot: BTreeSet<&Module> = others
             .iter()
@@ -301,5 +323,6 @@ fn strongly_connected<'a>(
             knots.insert(knot);
         }
     }
+
     knots.into_iter().collect()
 }

@@ -62,6 +62,7 @@ fn anchors(page: &Path) -> BTreeSet<String> {
         });
         *earlier += 1;
     }
+
     anchors
 }
 
@@ -69,6 +70,7 @@ fn anchors(page: &Path) -> BTreeSet<String> {
 fn links(page: &Path) -> Vec<(PathBuf, Option<String>)> {
     static CODE_OR_LINK: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"`[^`]*`|\]\(([^)#\s]*)(?:#([^)\s]*))?\)").expect("valid"));
+
     let mut links = Vec::new();
     for line in prose(page).iter().filter(|line| line.contains("](")) {
         for found in CODE_OR_LINK.captures_iter(line) {
@@ -87,6 +89,7 @@ fn links(page: &Path) -> Vec<(PathBuf, Option<String>)> {
             links.push((file, found.get(2).map(|anchor| anchor.as_str().to_owned())));
         }
     }
+
     links
 }
 
@@ -94,6 +97,7 @@ fn links(page: &Path) -> Vec<(PathBuf, Option<String>)> {
 fn every_link_leads_to_a_file_and_a_heading() {
     let mut pages = files_below(&root().join("docs"), "md");
     pages.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
+
     let mut checked = 0;
     let mut broken = Vec::new();
     let mut anchors_by_file = BTreeMap::<PathBuf, BTreeSet<String>>::new();
@@ -117,6 +121,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
             }
         }
     }
+
     assert!(checked > 100, "the links are written in another way");
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }

@@ -189,6 +189,7 @@ fn a_mac_can_check_out_every_file() {
         ]
         .map(|name| root().join(name)),
     );
+
     while let Some(folder) = folders.pop() {
         let mut seen = BTreeMap::new();
         for entry in std::fs::read_dir(folder)

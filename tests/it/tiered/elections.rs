@@ -189,6 +189,7 @@ fn an_empty_leader_distrusts_truncated_segment_metadata() {
         lose(&tiered, &["empty-0", LIST]);
         remove_log_tail(&tiered, "short");
         copy_dir(&earlier, &tiered.data(1).join(LIST));
+
         if is_store_down {
             break_store(&tiered);
             tiered.start_node(1);
@@ -199,6 +200,7 @@ fn an_empty_leader_distrusts_truncated_segment_metadata() {
             stop(&mut tiered, 1);
             repair_store(&tiered);
         }
+
         tiered.start_node(1);
         for topic in ["empty", "short"] {
             assert_eq!(offsets(&tiered, topic), (0, 30), "{topic}");
@@ -266,14 +268,17 @@ fn a_sole_replica_with_a_rolled_back_disk_follows_remote_storage() {
         tiered.create(topic, "1", &[KEEPS_ALL]);
         tiered.produce(topic, 0..records);
     }
+
     stop(&mut tiered, 1);
     let snapshot = tiered.dir.path().join("snapshot");
     copy_dir(&tiered.data(1), &snapshot);
     tiered.start_node(1);
+
     for topic in ["longer", "expired"] {
         tiered.produce(topic, 15..35);
         tiered.await_offset(topic, LATEST_TIERED, 29);
     }
+
     assert_eq!(
         [
             tiered.delete_records("cut", 5),
@@ -281,6 +286,7 @@ fn a_sole_replica_with_a_rolled_back_disk_follows_remote_storage() {
         ],
         [ErrorCode::None; 2]
     );
+
     tiered.await_remote_segments("expired", &[]);
     stop(&mut tiered, 1);
 
@@ -289,6 +295,7 @@ fn a_sole_replica_with_a_rolled_back_disk_follows_remote_storage() {
         lose(&tiered, &[&log]);
         copy_dir(&snapshot.join(&log), &tiered.data(1).join(&log));
     }
+
     for name in [
         "recovery-point-offset-checkpoint",
         "log-start-offset-checkpoint",
@@ -296,11 +303,13 @@ fn a_sole_replica_with_a_rolled_back_disk_follows_remote_storage() {
     ] {
         std::fs::copy(snapshot.join(name), tiered.data(1).join(name)).expect("copied");
     }
+
     tiered.start_node(1);
     assert_eq!(
         [offsets(&tiered, "longer"), offsets(&tiered, "expired")],
         [(0, 30), (32, 32)]
     );
+
     tiered.assert_has("longer", 0..30);
     tiered.await_offset("cut", EARLIEST, 5);
 }
@@ -316,6 +325,7 @@ fn the_only_replica_leads_after_a_crash_without_store_or_segment_metadata() {
         ],
     );
     tiered.fill("first", "1");
+
     let lister = tiered
         .partition("__remote_log_metadata")
         .expect("it exists")
@@ -398,6 +408,7 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
     tiered.alter("t", DISABLE_TIERING);
     tiered.start_node(2);
     assert_eq!(offsets(&tiered, "t"), (0, 35));
+
     tiered.alter("t", "remote.storage.enable=true");
     reassign(&tiered, &[2, 3]);
     await_isr(&tiered, "t", &[2, 3]);
@@ -409,6 +420,7 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
     tiered.assert_has("t", 0..35);
     tiered.alter("t", DISABLE_TIERING);
     tiered.await_remote_segments("t", &[]);
+
     // The leader may have uploaded its active segment for the new replica.
     assert!(matches!(offsets(&tiered, "t"), (30 | 35, 35)));
 }
@@ -483,6 +495,7 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
             "remote.backup.interval.ms=200",
         ],
     );
+
     // The first upload creates the remote log metadata topic, which needs all brokers to be up.
     tiered.fill("first", "1");
     tiered.create("t", "2:3", &[UNCLEAN, KEEPS_ALL]);
@@ -494,6 +507,7 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
     tiered.start_node(3);
     tiered.produce("t", 3..6);
     assert_eq!(tiered.delete_records("t", 6), ErrorCode::None);
+
     stop(&mut tiered, 3);
     tiered.start_node(3);
     assert_eq!(offsets(&tiered, "t"), (6, 6));
@@ -505,8 +519,10 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
             .output()
             .expect("runs")
     };
+
     let read = ottla("consume t --remote");
     assert!(read.stdout.is_empty(), "{read:?}");
+
     let restored = eventually("a backup that has the topic", || {
         let report: Value =
             serde_json::from_slice(&ottla("restore --dry-run --output json --from").stdout).ok()?;

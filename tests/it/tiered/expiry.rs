@@ -55,6 +55,7 @@ fn objects_stay_until_the_replicas_in_sync_know_the_new_start() {
             "replica.lag.time.max.ms=600000",
         ],
     );
+
     // Keep the remote log metadata on broker 1 only, so it stays available while broker 2 is
     // paused.
     tiered.configure(
@@ -68,6 +69,7 @@ fn objects_stay_until_the_replicas_in_sync_know_the_new_start() {
     tiered.node(2).signal(Signal::STOP);
     assert_eq!(tiered.delete_records("t", 20), ErrorCode::RequestTimedOut);
     assert_eq!(tiered.delete_records("alone", 20), ErrorCode::None);
+
     tiered.await_remote_segments("alone", &[20]);
     assert_eq!(tiered.remote_segments("t"), [0, 10, 20]);
     tiered.node(2).signal(Signal::CONT);
@@ -113,12 +115,14 @@ fn kafka_15241_two_unclean_elections_leave_one_history() {
         tiered.read("t", 0..55),
         Vec::from_iter((0..15).chain(115..155))
     );
+
     tiered.take(2).terminate();
     tiered.start_node(1);
     tiered.produce("t", 35..45);
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
     tiered.assert_has("t", 0..45);
     assert_eq!(tiered.delete_records("t", 36), ErrorCode::None);
+
     tiered.await_remote_segments("t", &[30]);
     tiered.assert_has("t", 36..45);
 }
@@ -156,6 +160,7 @@ fn a_paused_leader_deletes_nothing_that_its_successor_needs() {
     tiered.await_offset("t", LATEST_TIERED, 29);
     tiered.alter("t", DISABLE_TIERING);
     tiered.await_offset("t", LATEST_TIERED, -1);
+
     let paused = tiered.take(1);
     paused.signal(Signal::STOP);
     tiered.leader("t");
@@ -208,6 +213,7 @@ fn the_copy_lag_and_the_quota_hold_uploads_back() {
             "remote.copy.lag.bytes=20000",
         ],
     );
+
     tiered.produce("t", 0..35);
     tiered.fill("other", "1");
     tiered.await_offset("t", LATEST_TIERED, 9);
@@ -252,6 +258,7 @@ fn kafka_16711_uploads_go_on_after_a_move_between_disks() {
         1,
         &[&format!("log.dirs={},{other}", tiered.data(1).display())],
     );
+
     test_support::programs::tool(
         "kafka-storage",
         &[
@@ -263,6 +270,7 @@ fn kafka_16711_uploads_go_on_after_a_move_between_disks() {
             &tiered.properties(1),
         ],
     );
+
     tiered.start_node(1);
     let path = tiered.dir.path().join("plan.json");
     let moved = format!(r#"{{"topic":"t","partition":0,"replicas":[1],"log_dirs":[{other:?}]}}"#);
@@ -291,6 +299,7 @@ fn new_topics_are_tiered_by_default_and_a_protected_one_stays_so() {
         ],
     );
     tiered.fill("t", "1");
+
     let refused = tiered.try_tool(&format!(
         "kafka-configs --alter --topic t --add-config {DISABLE_TIERING}"
     ));
@@ -298,6 +307,7 @@ fn new_topics_are_tiered_by_default_and_a_protected_one_stays_so() {
         String::from_utf8_lossy(&refused.stderr).contains("is protected"),
         "{refused:?}"
     );
+
     for (name, config, is_tiered) in [
         ("a", "segment.ms=9", true),
         ("b", "cleanup.policy=compact", false),

@@ -78,6 +78,7 @@ impl TieredCluster {
         };
         let first = usize::from(brokers == 1);
         let controller = free_address();
+
         for id in first..=brokers {
             let (roles, listeners) = match (id, brokers) {
                 (0, _) => ("controller", format!("CONTROLLER://{controller}")),
@@ -87,6 +88,7 @@ impl TieredCluster {
                 ),
                 _ => ("broker", format!("PLAINTEXT://{}", free_address())),
             };
+
             let text = format!(
                 "{NODE}node.id={id}\nprocess.roles={roles}\nlisteners={listeners}\ncontroller.quorum.voters={first}@{controller}\n\
                  log.dirs={}\nrsm.config.storage.url={}\noffsets.topic.replication.factor={brokers}\n\
@@ -98,6 +100,7 @@ impl TieredCluster {
             tiered.configure(id, settings);
             tiered.format(id);
         }
+
         tiered
     }
 
@@ -335,6 +338,7 @@ impl TieredCluster {
                 ErrorCode::OffsetOutOfRange,
                 "offset {next}"
             );
+
             for (offset, value) in values(&data)
                 .into_iter()
                 .filter(|(offset, _)| (from..offsets.end).contains(offset))
@@ -343,8 +347,10 @@ impl TieredCluster {
                 numbers.push(value.parse().expect("a number"));
                 next += 1;
             }
+
             next == offsets.end
         });
+
         numbers
     }
 

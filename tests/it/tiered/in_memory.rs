@@ -28,6 +28,7 @@ impl Node {
         let name = format!("store{}", metrics.port());
         let metrics = metrics.to_string();
         let store = Memory::named(&name);
+
         let url = format!("memory://{name}");
         let own = [
             ("remote.log.storage.system.enable", "true"),
@@ -39,6 +40,7 @@ impl Node {
             ("transaction.state.log.num.partitions", "1"),
             ("metrics.listener", metrics.as_str()),
         ];
+
         Node {
             broker: TemporaryBroker::start_with(&[&own[..], settings].concat()).expect("a broker"),
             store,

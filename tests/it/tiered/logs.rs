@@ -115,6 +115,7 @@ impl Disks {
             if offset % 3 == 0 {
                 log.roll().expect("rolled");
             }
+
             let records = match offset {
                 1 => batch_of(transactional(0), &["aborted"]),
                 10 => {
@@ -129,6 +130,7 @@ impl Disks {
             log.append_as_leader(&records, offset / 3, AppendOrigin::Coordinator)
                 .expect("appended");
         }
+
         log.update_high_watermark(12);
         offload(&log, local_start);
         (disks, dirs, log)
@@ -191,6 +193,7 @@ fn kafka_20732_nothing_is_deleted_while_the_uploads_are_unknown_or_unconfirmed()
         assert_eq!(log.offset_awaiting_confirmation(), unconfirmed);
         assert_intact(&log, local_start);
     }
+
     let at = |timestamp| {
         log.offset_for_timestamp(timestamp)
             .expect("read")
@@ -212,17 +215,20 @@ fn kafka_15351_and_16146_no_restart_raises_the_log_start() {
         if is_clean {
             dirs.shutdown(1);
         }
+
         drop((dirs, log));
         let path = disks.path("a").join(LOG_START_OFFSET_CHECKPOINT);
         if let Some(text) = checkpoint {
             std::fs::write(&path, text).expect("written");
         }
+
         // This run shuts down before it has received the topic's config.
         disks.load().shutdown(1);
         assert_eq!(read_offsets(&path).expect("read").get(&name()), Some(&0));
         let (_dirs, log) = disks.start();
         assert_intact(&log, 6);
         assert_eq!(log.highest_remote_offset(), None);
+
         log.truncate_to(7).expect("cut");
         assert_eq!(
             log.last_stable_offset(),
@@ -296,6 +302,7 @@ fn kafka_16073_and_15352_a_read_beside_a_deletion_finds_its_offset_or_is_sent_to
             false
         }
     };
+
     std::thread::scope(|scope| {
         let deletion = scope.spawn(|| offload(&log, 9));
         while !deletion.is_finished() && !is_remote() {}
@@ -325,17 +332,21 @@ fn kafka_16711_a_move_between_disks_keeps_all_that_is_known_of_the_store() {
         if loses_snapshot {
             std::fs::remove_file(disks.segment(3, "snapshot")).expect("removed");
         }
+
         assert!(dirs.begin_move(&name(), &disks.path("b")).expect("begun"));
         dirs.copy_to_future(&name(), 1).expect("copied");
+
         if restarts {
             drop((dirs, log));
             (dirs, log) = disks.start();
             log.update_high_watermark(12);
         }
+
         // Local retention deletes segments that have not been copied yet.
         let local_start = if restarts || loses_snapshot { 3 } else { 6 };
         offload(&log, local_start);
         assert!((0..100).any(|_| dirs.copy_to_future(&name(), 1000).expect("copied") == 0));
+
         let moved = dirs
             .promote_future(&name())
             .expect("moved")
@@ -345,6 +356,7 @@ fn kafka_16711_a_move_between_disks_keeps_all_that_is_known_of_the_store() {
             (moved.tier_config(), moved.highest_remote_offset()),
             (tiered(), Some(local_start - 1))
         );
+
         drop((dirs, log, moved));
         assert_intact(&disks.start().1, local_start);
     }
@@ -372,11 +384,13 @@ fn a_rebuilt_log_knows_the_epochs_producers_and_open_transactions() {
         .1
         .continue_after(0, &remote_end_at(&leader, 3))
         .expect("rebuilt");
+
     let (_dirs, log) = disks.start();
     assert_eq!(
         (log_offsets(&log), log.last_stable_offset()),
         ((0, 6, 6), 1)
     );
+
     let repeated = log
         .append_as_leader(
             &batch_of(transactional(0), &["aborted"]),
@@ -385,6 +399,7 @@ fn a_rebuilt_log_knows_the_epochs_producers_and_open_transactions() {
         )
         .expect("known");
     assert_eq!((repeated.duplicate, repeated.first_offset), (true, 1));
+
     for offset in [6, 9] {
         log.append_as_follower(&leader.read_verified(offset, 1000).expect("read"))
             .expect("appended");
@@ -395,6 +410,7 @@ fn a_rebuilt_log_knows_the_epochs_producers_and_open_transactions() {
 #[test]
 fn a_rebuild_that_fails_halfway_leaves_no_log_without_its_epochs() {
     let (_leader_disks, _leader_dirs, leader) = Disks::with_records(0);
+
     // Old leader epochs must be removed before the log start offset advances.
     for (blocked, start) in [
         ("leader-epoch-checkpoint.tmp", 0),
@@ -410,6 +426,7 @@ fn a_rebuild_that_fails_halfway_leaves_no_log_without_its_epochs() {
             .expect_err(blocked);
         std::fs::remove_dir(log.dir().join(blocked)).expect("removed");
         drop((dirs, log));
+
         let (_dirs, log) = disks.start();
         assert_eq!(
             (

@@ -43,6 +43,7 @@ fn a_segment_takes_less_than_150_bytes() {
                 list.apply(&Event::new(&segment, SegmentState::CopyStarted));
             }
         });
+
         assert!(
             (count * 64..count * 150).contains(&held.bytes_current),
             "{count}: {held:?}"
@@ -54,6 +55,7 @@ fn a_segment_takes_less_than_150_bytes() {
 fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
     let tiered = TieredCluster::start(1, &[]);
     tiered.fill("t", "1");
+
     for topic in [METADATA_TOPIC, OWNER_TOPIC] {
         for line in [
             "kafka-topics --delete",
@@ -68,6 +70,7 @@ fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
                 "{line}: {refused:?}"
             );
         }
+
         assert_eq!(tiered.delete_records(topic, -1), ErrorCode::PolicyViolation);
         assert_eq!(
             tiered
@@ -77,6 +80,7 @@ fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
             ErrorCode::InvalidTopicException.code()
         );
     }
+
     tiered.alter_brokers("log.retention.ms=1000,log.retention.bytes=1000");
 }
 
@@ -84,13 +88,16 @@ fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
 #[ignore = "slow"]
 fn records_before_the_oldest_listed_segment_are_deleted() {
     use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+
     let mut tiered = TieredCluster::start(2, &[ONE_PARTITION, "remote.log.sweep.interval.ms=200"]);
     tiered.fill("expired", "1");
     tiered.fill("oldest", "1");
     assert_eq!(tiered.delete_records("expired", 30), ErrorCode::None);
+
     tiered.await_offset(METADATA_TOPIC, -1, 18);
     let mut writer = tiered.leader(METADATA_TOPIC);
     writer.client_id = "__remote_log_metadata_client_7_producer";
+
     let mut events = BatchBuilder::new(Compression::None);
     for id in 0..2500 {
         let segment = SegmentMetadata {
@@ -98,6 +105,7 @@ fn records_before_the_oldest_listed_segment_are_deleted() {
             leader_epochs: vec![(0, 0)],
             ..Default::default()
         };
+
         for state in [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished] {
             events
                 .append(
@@ -109,16 +117,19 @@ fn records_before_the_oldest_listed_segment_are_deleted() {
                 .expect("appended");
         }
     }
+
     assert_eq!(
         writer
             .produce(METADATA_TOPIC, 0, events.finish().expect("a batch"), -1)
             .error_code,
         0
     );
+
     tiered.fill("t", "1:2");
     assert_eq!(tiered.offset(METADATA_TOPIC, EARLIEST), 0);
     tiered.tool("kafka-topics --delete --topic oldest");
     tiered.await_offset(METADATA_TOPIC, EARLIEST, 10_018);
+
     // Three uploads, three deletions, and the four events of the last segment of `expired` remain.
     tiered.await_offset(METADATA_TOPIC, -1, 10_018 + 6 + 6 + 4);
     tiered.take(1).terminate();
@@ -229,6 +240,7 @@ fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
         "kafka-topics --create --topic {METADATA_TOPIC} --replica-assignment 2 --config \
          retention.ms=-1"
     ));
+
     let mut apache = tiered.leader(METADATA_TOPIC);
     apache.client_id = "__remote_log_metadata_client_7_producer";
     assert_eq!(
@@ -237,6 +249,7 @@ fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
             .error_code,
         0
     );
+
     tiered.fill("t", "1");
     tiered.take(2).terminate();
     tiered.take(1).terminate();
@@ -251,6 +264,7 @@ fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
         (tiered.offset("t", EARLIEST), tiered.local_segments(1, "t")),
         (0, vec![30, 40])
     );
+
     tiered.start_node(2);
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
     tiered.assert_has("t", 0..45);
@@ -260,6 +274,7 @@ fn kafka_15181_nothing_is_decided_while_the_topic_is_offline() {
 fn brokers_log_in_as_themselves_or_as_the_configured_client() {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required password=\"p\" \
                  user_node=\"p\" user_list=\"p\" username=";
+
     let mut tiered = TieredCluster::formatted(
         2,
         &[
@@ -268,6 +283,7 @@ fn brokers_log_in_as_themselves_or_as_the_configured_client() {
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INNER:SASL_PLAINTEXT",
         ],
     );
+
     for id in 1..=2 {
         let listeners = format!(
             "listeners=PLAINTEXT://{},INNER://{}",
@@ -281,6 +297,7 @@ fn brokers_log_in_as_themselves_or_as_the_configured_client() {
                 &format!("listener.name.inner.plain.sasl.jaas.config={login}\"node\";"),
             ],
         );
+
         tiered.configure(
             id,
             &[
@@ -290,6 +307,7 @@ fn brokers_log_in_as_themselves_or_as_the_configured_client() {
             ],
         );
     }
+
     for setting in [
         "security.protocol=SASL_PLAINTEXT",
         "sasl.mechanism=PLAIN",
@@ -302,7 +320,9 @@ fn brokers_log_in_as_themselves_or_as_the_configured_client() {
             )],
         );
     }
+
     (0..=2).for_each(|id| tiered.start_node(id));
+
     // The first upload needs every metadata partition, and each broker leads some of them.
     tiered.fill("t", "1");
     tiered.await_log(2, "may not use the topic __remote_log_metadata");

@@ -88,9 +88,11 @@ fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
     );
     tiered.fill("t", "1");
     tiered.take(1).terminate();
+
     let original = tiered.dir.path().join("original");
     std::fs::rename(tiered.data(1), &original).expect("renamed");
     copy_dir(&original, &tiered.data(1));
+
     let created = |dir: &Path| dir.metadata().and_then(|it| it.created()).ok();
     if created(&original) == created(&tiered.data(1)) {
         // This file system has no creation times, so only a different path reveals the copy.
@@ -98,7 +100,9 @@ fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
         copy_dir(&original, &elsewhere);
         tiered.configure(1, &[&format!("log.dirs={}", elsewhere.display())]);
     }
+
     let store = tiered.store();
+
     // Every start removes the clean shutdown marker, which only makes a restore more cautious.
     let is_kept = |path: &PathBuf| !path.ends_with("stopped/1");
     let contents = || {
@@ -108,12 +112,14 @@ fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
             .map(|path| (std::fs::read(&path).ok(), path))
             .collect::<Vec<_>>()
     };
+
     let before = contents();
     tiered.start_node(1);
     tiered.produce("t", 35..45);
     tiered.delete_records("t", 20);
     tiered.await_log(1, "takeover=moved-");
     assert!(contents() == before);
+
     take_over(&tiered);
     tiered.await_remote_segments("t", &[20, 30]);
 }
@@ -125,6 +131,7 @@ fn a_single_node_may_gain_or_lose_a_host_name_but_not_replace_one() {
         &["listener.security.protocol.map=PLAINTEXT:PLAINTEXT,B:PLAINTEXT,CONTROLLER:PLAINTEXT"],
     );
     tiered.fill("t", "1");
+
     let properties = std::fs::read_to_string(tiered.properties(1)).expect("read");
     let first = tiered.bootstrap();
     let listeners = properties
@@ -132,6 +139,7 @@ fn a_single_node_may_gain_or_lose_a_host_name_but_not_replace_one() {
         .find(|line| line.starts_with("listeners="))
         .expect("set");
     tiered.configure(1, &[&format!("{listeners},B://{}", free_address())]);
+
     for (host, end) in [
         ("a.invalid", 45),
         ("127.0.0.1", 55),
@@ -151,6 +159,7 @@ fn a_single_node_may_gain_or_lose_a_host_name_but_not_replace_one() {
             tiered.await_offset("t", LATEST_TIERED, end - 6);
         }
     }
+
     tiered.await_log(1, "takeover=moved-");
 }
 
@@ -158,6 +167,7 @@ fn a_single_node_may_gain_or_lose_a_host_name_but_not_replace_one() {
 fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
     let mut tiered = TieredCluster::start(2, &[]);
     tiered.fill("t", "1:2");
+
     for id in [1, 2] {
         tiered.take(id).terminate();
         let places = |tiered: &TieredCluster| {
@@ -171,6 +181,7 @@ fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
                 .matches("broker places")
                 .count()
         };
+
         let before = places(&tiered);
         let moved = tiered.dir.path().join(format!("moved-{id}"));
         std::fs::rename(tiered.data(id), &moved).expect("renamed");
@@ -187,6 +198,7 @@ fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
             })
         });
     }
+
     tiered.produce("t", 35..45);
     tiered.await_offset("t", LATEST_TIERED, 39);
 }
@@ -248,6 +260,7 @@ fn no_record_is_lost_while_an_encryption_key_is_missing() {
             concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/aiven")
         )
     };
+
     let mut tiered = TieredCluster::formatted(
         1,
         &[
@@ -257,6 +270,7 @@ fn no_record_is_lost_while_an_encryption_key_is_missing() {
             "remote.log.sweep.interval.ms=1",
         ],
     );
+
     tiered.configure(
         1,
         &[
@@ -264,6 +278,7 @@ fn no_record_is_lost_while_an_encryption_key_is_missing() {
             "rsm.config.encryption.key.pairs=old",
         ],
     );
+
     tiered.start_node(1);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
@@ -276,6 +291,7 @@ fn no_record_is_lost_while_an_encryption_key_is_missing() {
             "rsm.config.encryption.key.pairs=new",
         ],
     );
+
     tiered.start_node(1);
     tiered.produce("t", 15..25);
     tiered.await_offset("t", EARLIEST_LOCAL, 20);
@@ -412,6 +428,7 @@ fn a_disk_image_at_the_same_path_is_fenced_by_an_idle_original() {
     tiered.start_node(1);
     await_renewal(&tiered);
     tiered.take(1).terminate();
+
     // Keep the directory itself, so that its creation time is unchanged.
     for entry in std::fs::read_dir(tiered.data(1))
         .expect("listed")
@@ -424,6 +441,7 @@ fn a_disk_image_at_the_same_path_is_fenced_by_an_idle_original() {
         }
         .expect("removed");
     }
+
     copy_dir(&image, &tiered.data(1));
     tiered.start_node(1);
     assert_fenced(&tiered, &tiered, "such as a clone");
@@ -494,7 +512,9 @@ fn empty_brokers_with_an_old_controller_reuse_no_offset() {
         tiered.configure(0, &[&format!("log.dirs={}", copy.display())]);
         tiered.start_node(0);
     });
+
     take_over(&tiered);
+
     // Either the takeover or the leader detects the conflict, depending on the last upload's epoch.
     wait_until("a refusal", || {
         ["does not know yet", "has continued t-0"]

@@ -73,6 +73,7 @@ fn batches(data: &PartitionData) -> Vec<(i64, u32, bool)> {
             aborting.remove(&header.producer_id);
         }
     }
+
     found
 }
 
@@ -99,6 +100,7 @@ fn assert_reads_unchanged(node: &Node, offload: impl FnOnce()) -> usize {
                     },
                     12,
                 ));
+
                 let ends = (
                     data.log_start_offset,
                     data.last_stable_offset,
@@ -107,8 +109,10 @@ fn assert_reads_unchanged(node: &Node, offload: impl FnOnce()) -> usize {
                 all.push(((offset, max_bytes, isolation_level), ends, batches(&data)));
             }
         }
+
         all
     };
+
     let local = read_all();
     offload();
     read_all()
@@ -134,6 +138,7 @@ fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() 
         Producer::new(&mut c, "c", true),
     ];
     let mut random = Random::new(17801);
+
     for number in 0..80 {
         if number >= 40 && number % 10 == 0 {
             assert_eq!(long.send("t", 0, &value(number)), ErrorCode::None);
@@ -148,6 +153,7 @@ fn kafka_17801_transactions_over_many_segments_and_both_tiers_read_as_on_disk() 
             producer.finish(random.next_u64().is_multiple_of(2));
         }
     }
+
     long.finish(false);
     wait_until("all markers are written", || {
         let data = node.connect().fetch("t", 0, 0);
@@ -201,6 +207,7 @@ fn await_complete_transactions(tiered: &TieredCluster, count: usize) {
 fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&TieredCluster)) {
     let mut tiered = TieredCluster::start(1, &[]);
     tiered.create("t", "1", &[]);
+
     let mut connection = tiered.leader("t");
     let mut producer = Producer::new(&mut connection, "p", true);
     for (count, commits) in [(2, true), (22, ends_in_commit)] {
@@ -208,10 +215,12 @@ fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tier
             .for_each(|number| assert_eq!(producer.send("t", 0, &value(number)), ErrorCode::None));
         producer.finish(commits);
     }
+
     tiered.await_offset("t", EARLIEST_LOCAL, 21);
     await_complete_transactions(&tiered, 1);
     assert_eq!(tiered.take(1).terminate(), Some(0));
     change_store(&tiered);
+
     for lost in super::fixture::files(&tiered.data(1).join("t-0")) {
         if lost
             .extension()
@@ -220,6 +229,7 @@ fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tier
             std::fs::remove_file(lost).expect("removed");
         }
     }
+
     tiered.start_node(1);
     for offset in [0, 11, 21] {
         let request = FetchRequest {
@@ -255,11 +265,13 @@ fn an_empty_leader_restores_the_outcomes_of_open_transactions() {
     });
     producers[0].finish(true);
     producers[1].finish(false);
+
     tiered.await_offset("t", EARLIEST_LOCAL, 10);
     await_complete_transactions(&tiered, 2);
     assert_eq!(tiered.take(1).terminate(), Some(0));
     std::fs::remove_dir_all(tiered.data(1).join("t-0")).expect("removed");
     tiered.start_node(1);
+
     let request = FetchRequest {
         isolation_level: 1,
         ..fetch_request("t", 0, 0)
@@ -286,7 +298,9 @@ fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
         ("log.cleaner.backoff.ms", "50"),
     ]);
     node.create(1);
+
     let mut connection = node.connect();
+
     // Compaction removes the middle and end of each segment, and one segment entirely.
     for number in 0..55 {
         let key = if [0, 4].contains(&(number % 10)) && number / 10 != 2 {
@@ -301,6 +315,7 @@ fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
             0
         );
     }
+
     node.alter("cleanup.policy=compact");
     wait_until("the log is compacted", || {
         values(&connection.fetch("t", 0, 45))[0].0 == 49
@@ -351,12 +366,14 @@ fn kafka_17995_a_huge_retention_keeps_every_record_readable() {
 #[test]
 fn times_out_of_order_and_in_the_future_are_found_as_on_disk() {
     const FUTURE_MS: i64 = 4_000_000_000_000;
+
     let node = Node::start(&[LONG_FETCH_WAIT, SMALL_CHUNKS]);
     node.create(1);
     node.alter(&format!(
         "message.timestamp.after.max.ms={0},segment.ms={0}",
         i64::MAX
     ));
+
     let mut connection = node.connect();
     let mut random = Random::new(3);
     let mut times: Vec<i64> = (0..45)
@@ -365,6 +382,7 @@ fn times_out_of_order_and_in_the_future_are_found_as_on_disk() {
     times[32] = FUTURE_MS;
     times[33] = FUTURE_MS;
     times[37] = 5000;
+
     times.iter().for_each(|time| {
         assert_eq!(
             connection
@@ -373,6 +391,7 @@ fn times_out_of_order_and_in_the_future_are_found_as_on_disk() {
             0
         )
     });
+
     let asked = || {
         times
             .iter()
@@ -449,6 +468,7 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..65);
     tiered.await_offset("t", EARLIEST_LOCAL, 60);
+
     let object = |offset: i64, suffix: &str| {
         let is_it =
             |name: &str| name.contains(&format!("/{offset:020}-")) && name.ends_with(suffix);
@@ -459,6 +479,7 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
             .expect("an object");
         (std::fs::read(&path).expect("read"), path)
     };
+
     let objects = [
         object(0, ".log"),
         object(10, ".log"),
@@ -468,6 +489,7 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
     ];
     std::fs::remove_file(&objects[0].1).expect("removed");
     std::fs::write(&objects[1].1, &objects[1].0[..500]).expect("written");
+
     // A batch's own checksum covers its records, but not its offset.
     for ((bytes, path), at) in [(&objects[2], 500), (&objects[3], 7)] {
         std::fs::write(
@@ -476,6 +498,7 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
         )
         .expect("written");
     }
+
     std::fs::write(&objects[4].1, "{").expect("written");
     let mut leader = tiered.leader("t");
     for offset in [0, 10, 20, 30].repeat(5) {
@@ -485,6 +508,7 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
             "offset {offset}"
         );
     }
+
     let (log, name) = (
         tiered.log(1),
         objects[0].1.file_name().expect("a name").to_string_lossy(),
@@ -497,6 +521,7 @@ fn a_missing_short_or_damaged_object_stops_its_readers_until_it_is_back() {
         wait_for_fetch_result(&mut leader, 40),
         Err(ErrorCode::KafkaStorageError)
     );
+
     tiered.assert_has("t", 50..65);
     objects
         .iter()
@@ -511,6 +536,7 @@ fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
     tiered.produce("t", 0..35);
     tiered.await_offset("t", EARLIEST_LOCAL, 30);
     tiered.take(1).terminate();
+
     // The leader rebuilds its segment metadata from the store, where the middle segments are
     // missing.
     for partition in 0..3 {
@@ -527,6 +553,7 @@ fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
             }
         }
     }
+
     for path in tiered
         .objects("t")
         .iter()
@@ -534,6 +561,7 @@ fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
     {
         std::fs::remove_file(path).expect("removed");
     }
+
     tiered.start_node(1);
     tiered.assert_has("t", 20..35);
     tiered.assert_has("t", 0..10);
@@ -541,6 +569,7 @@ fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
         wait_for_fetch_result(&mut tiered.leader("t"), 10),
         Err(ErrorCode::KafkaStorageError)
     );
+
     let health =
         String::from_utf8(tiered.try_tool("ottla health --output json").stdout).expect("text");
     assert!(
@@ -564,6 +593,7 @@ fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers()
             Fault::Delay(Duration::from_millis(200))
         })
     });
+
     std::thread::scope(|scope| {
         for (first, mut connection) in (0..20).map(|reader| (reader % 10, node.connect())) {
             scope.spawn(move || {
@@ -574,6 +604,7 @@ fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers()
             });
         }
     });
+
     let gets = gets.lock().expect("not poisoned");
     assert!(
         (3..=9).contains(&gets.len()) && gets.values().all(|count| *count == 1),
@@ -590,6 +621,7 @@ fn small_segments_are_prefetched_past_one_that_hangs_but_not_past_the_limit() {
     node.create(1);
     node.produce(0, 0..125);
     node.offload(0..1, 120);
+
     let (requested, offsets) = std::sync::mpsc::channel();
     node.store.set_faults(move |operation, key| {
         let offset = (60..120).find(|offset| {
@@ -650,6 +682,7 @@ fn records_from_the_disk_overtake_a_remote_read_only_twice() {
 fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_none() {
     let node = Node::start_with_records(4, &[SHORT_FETCH_WAIT]);
     node.inject_fault(Operation::Get, "/0/", HANG);
+
     // Partition 1 keeps fetching the same local offset, so it can always fill the response.
     let mut connection = node.connect();
     let mut offsets = [0, 30, 0, 0];
@@ -664,6 +697,7 @@ fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_n
             12,
         );
         session = (response.session_id, session.1 + 1);
+
         let partitions = || {
             response
                 .responses
@@ -671,6 +705,7 @@ fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_n
                 .flat_map(|topic| &topic.partitions)
         };
         assert!(partitions().map(|it| bytes_of(it).len()).sum::<usize>() <= 5000);
+
         for data in partitions().filter(|it| it.partition_index > 1) {
             let next = &mut offsets[data.partition_index as usize];
             for record in values(data) {
@@ -678,6 +713,7 @@ fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_n
                 *next += 1;
             }
         }
+
         offsets[2..] == [35, 35]
     });
 }
@@ -685,6 +721,7 @@ fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_n
 #[test]
 fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget() {
     const MEMORY: &str = "ottla_remote_fetch_memory_bytes";
+
     let node = Node::start(&[LONG_FETCH_WAIT]);
     let mut connection = node.connect();
     let large = batch(&[&"x".repeat(100_000)]);
@@ -695,6 +732,7 @@ fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget()
     );
     (0..125).for_each(|_| assert_eq!(connection.produce("t", 0, large.clone(), -1).error_code, 0));
     node.offload(0..1, 100);
+
     let mut stuck = Vec::new();
     for offset in 0..20 {
         let mut consumer = node.connect();
@@ -707,6 +745,7 @@ fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget()
         };
         wait_until("the read has ended", || reads() > offset as f64);
     }
+
     assert!(
         node.metric(MEMORY) > 0.0,
         "a response counts until it is sent"
@@ -715,6 +754,7 @@ fn kafka_19763_consumers_that_do_not_read_their_sockets_stay_within_the_budget()
         wait_for_fetch_result(&mut connection, 50).expect("records")[0].0,
         50
     );
+
     drop(stuck);
     wait_until("the memory is free again", || node.metric(MEMORY) == 0.0);
 }
@@ -762,6 +802,7 @@ fn the_quota_holds_only_remote_reads_back() {
             && node.metric("ottla_remote_fetch_throttle_ms") > 0.0
     );
     assert_eq!(values(&connection.fetch("t", 0, 30)).len(), 5);
+
     node.tool(
         "kafka-configs --alter --broker 1 --add-config \
          remote.log.manager.fetch.max.bytes.per.second=1000000",
@@ -807,6 +848,7 @@ fn a_consumer_reads_the_bucket_through_a_follower_and_a_follower_is_sent_there()
         wait_for_fetch_result(&mut tiered.node(2).connect(), 9),
         Ok(vec![(9, value(9))])
     );
+
     let moved = only_partition(tiered.leader("t").call(
         &FetchRequest {
             replica_id: 2,

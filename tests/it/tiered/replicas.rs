@@ -303,6 +303,7 @@ fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
     tiered.produce("t", 0..35);
     tiered.alter("t", "local.retention.bytes=15000");
     tiered.await_offset("t", EARLIEST_LOCAL, 20);
+
     restart(
         &mut tiered,
         1,
@@ -311,6 +312,7 @@ fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
             "log.retention.bytes=1",
         ],
     );
+
     await_offline(&tiered, "t", &[1]);
     let check = program("ottla")
         .args(["check", "--config", &tiered.properties(1)])
@@ -321,9 +323,11 @@ fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
             && String::from_utf8_lossy(&check.stdout).contains("its replicas would be offline"),
         "{check:?}"
     );
+
     // The untiered topic is a control that shows when retention has run.
     tiered.produce("plain", 0..11);
     tiered.await_offset("plain", EARLIEST, 10);
+
     restart(
         &mut tiered,
         1,
@@ -368,12 +372,14 @@ fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
         tiered.produce("t", 0..35);
         tiered.await_offset("t", LATEST_TIERED, 29);
         assert_eq!(tiered.delete_records("t", 3), ErrorCode::None);
+
         reassign(&tiered, &[1, 2]);
         await_isr(&tiered, "t", &[1, 2]);
         assert!(tiered.local_segments(2, "t")[0] >= 30);
         if is_away {
             stop(&mut tiered, 2);
         }
+
         tiered.alter(
             "t",
             "remote.storage.enable=false,remote.log.delete.on.disable=true",
@@ -381,6 +387,7 @@ fn a_replica_copies_what_it_has_skipped_when_tiering_is_switched_off() {
         if is_away {
             tiered.start_node(2);
         }
+
         tiered.await_log(2, "now has all records from offset 3 on");
         await_isr(&tiered, "t", &[1, 2]);
         tiered.produce("t", 35..37);
@@ -398,6 +405,7 @@ fn check_drops_no_record_that_the_store_may_have() {
     tiered.produce("t", 0..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
     stop(&mut tiered, 1);
+
     let data = tiered.data(1);
     let damage = |offset: i64| {
         let file = std::fs::File::options()
@@ -406,6 +414,7 @@ fn check_drops_no_record_that_the_store_may_have() {
             .expect("opened");
         std::os::unix::fs::FileExt::write_all_at(&file, b"x", 500).expect("written");
     };
+
     let check = |words: &str| {
         program("ottla")
             .arg("check")
@@ -414,6 +423,7 @@ fn check_drops_no_record_that_the_store_may_have() {
             .output()
             .expect("runs")
     };
+
     damage(10);
     for words in [
         "--repair",
@@ -428,6 +438,7 @@ fn check_drops_no_record_that_the_store_may_have() {
             "{output:?}"
         );
     }
+
     tiered.start_node(1);
     tiered.assert_has("t", 0..35);
     stop(&mut tiered, 1);
@@ -444,6 +455,7 @@ fn the_store_stands_in_for_segments_that_the_only_replica_has_lost() {
         tiered.produce(topic, 0..35);
         tiered.await_offset(topic, LATEST_TIERED, 29);
     }
+
     stop(&mut tiered, 1);
     for (topic, offset) in [("middle", 10), ("end", 20), ("end", 30), ("active", 30)] {
         for suffix in ["log", "index", "timeindex"] {
@@ -455,9 +467,11 @@ fn the_store_stands_in_for_segments_that_the_only_replica_has_lost() {
             .expect("removed");
         }
     }
+
     tiered.start_node(1);
     tiered.await_offset("middle", EARLIEST_LOCAL, 20);
     tiered.assert_has("middle", 0..35);
+
     for (topic, local_start) in [("end", 30), ("active", 0)] {
         tiered.produce(topic, 30..32);
         tiered.assert_has(topic, 0..32);

@@ -41,6 +41,7 @@ fn uploads_and_stays_with_its_store(data: &str) {
             .display()
             .to_string(),
     );
+
     let node = start(dir, &format!("{data} --remote store"));
     let address = node.address.to_string();
     tool(
@@ -55,6 +56,7 @@ fn uploads_and_stays_with_its_store(data: &str) {
             "segment.bytes=1048576",
         ],
     );
+
     let records = [
         "--num-records",
         "3",
@@ -63,6 +65,7 @@ fn uploads_and_stays_with_its_store(data: &str) {
         "--throughput",
         "-1",
     ];
+
     tool(
         "kafka-producer-perf-test",
         &[
@@ -71,6 +74,7 @@ fn uploads_and_stays_with_its_store(data: &str) {
         ]
         .concat(),
     );
+
     wait_until("the store has two records", || {
         let read = program("ottla")
             .args(["consume", "--remote", &store, "t"])
@@ -87,6 +91,7 @@ fn uploads_and_stays_with_its_store(data: &str) {
         &format!("{data}-new --remote store"),
         &format!("ottla restore --from {store}"),
     );
+
     // A missing store does not block startup, and is not replaced by an empty one.
     std::fs::rename(&store, dir.join("away")).unwrap();
     assert_eq!(
@@ -113,6 +118,7 @@ fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
         dir.path(),
         "--data data --remote store --override log.local.retention.ms=3600000",
     );
+
     for (topic, config) in [
         ("usual", ("retention.ms", "1")),
         ("off", ("remote.storage.enable", "false")),
@@ -135,6 +141,7 @@ fn new_topics_are_tiered_unless_they_say_otherwise_or_are_compacted() {
             "{described}"
         );
     }
+
     wait_until("a backup", || {
         dir.path().join("store/ottla/backup").exists()
     });
@@ -151,6 +158,7 @@ fn a_tool_that_deletes_undeclared_overrides_leaves_a_topic_tiered() {
         ],
     );
     tiered.tool("kafka-topics --create --topic t --config retention.ms=1000");
+
     let has = |config: &str| {
         tiered
             .tool("kafka-configs --describe --topic t")
@@ -170,6 +178,7 @@ fn a_tool_that_deletes_undeclared_overrides_leaves_a_topic_tiered() {
         .map(has),
         [true; 3]
     );
+
     let resources = vec![AlterConfigsResource {
         resource_type: 2,
         resource_name: "t".to_owned(),
@@ -197,10 +206,12 @@ fn a_tool_that_deletes_undeclared_overrides_leaves_a_topic_tiered() {
         .map(has),
         [false, true, false]
     );
+
     // The default does not cover compacted topics.
     let compact = "kafka-configs --alter --topic t --delete-config remote.storage.enable \
                    --add-config cleanup.policy=compact";
     assert!(!tiered.try_tool(compact).status.success());
+
     tiered.tool(&format!("{compact},remote.log.delete.on.disable=true"));
     assert!(!has("remote.storage.enable=true"));
 }
@@ -223,6 +234,7 @@ fn remote_storage_can_be_added_and_removed() {
         "--data data --remote store --override rsm.config.storage.url=other",
         "would have no effect",
     );
+
     for options in [
         "",
         " --remote store",
@@ -269,6 +281,7 @@ fn a_backup_that_vanishes_is_stored_again() {
              remote.log.sweep.interval.ms=500"
         ),
     );
+
     node.connect().create_topic_with(
         "table",
         1,
@@ -277,6 +290,7 @@ fn a_backup_that_vanishes_is_stored_again() {
             ("min.compaction.lag.ms", "9000000000000"),
         ],
     );
+
     node.connect().produce("table", 0, batch(&["a"]), -1);
     tool_output(
         dir,
@@ -286,6 +300,7 @@ fn a_backup_that_vanishes_is_stored_again() {
             node.address
         ),
     );
+
     await_dry_run(dir, "table 0 0 1 0 backup");
     std::fs::rename(dir.join("store/ottla/backup"), dir.join("expired")).unwrap();
     await_dry_run(dir, "table 0 0 1 0 backup");
@@ -304,6 +319,7 @@ fn neither_a_long_name_nor_a_stray_file_stops_a_restore() {
         .produce(&"x".repeat(249), 0, batch(&["a"]), -1);
     await_dry_run(dir, " 1 none");
     node.kill();
+
     let before = tool_output(dir, "restore --from store --dry-run");
     for file in files(&dir.join("store/ottla/backup")) {
         for folder in file.ancestors().skip(1).take(3) {

@@ -29,6 +29,7 @@ fn a_leader_that_has_skipped_records_copies_them_from_a_follower() {
 #[ignore = "slow"]
 fn all_replicas_get_the_remote_records_within_local_retention() {
     let mut tiered = TieredCluster::start(2, &["log.cleaner.enable=false"]);
+
     // The records are years old.
     let cases = [
         ("all", KEEPS_ALL, 3),
@@ -44,6 +45,7 @@ fn all_replicas_get_the_remote_records_within_local_retention() {
             3,
         ),
     ];
+
     for (topic, configs, _) in cases {
         tiered.fill(topic, "1:2");
         wait_until("the follower has offloaded", || {
@@ -52,10 +54,12 @@ fn all_replicas_get_the_remote_records_within_local_retention() {
         tiered.delete_records(topic, 3);
         tiered.alter(topic, &format!("{DISABLE_TIERING},{configs}"));
     }
+
     cases
         .iter()
         .for_each(|(topic, ..)| tiered.await_remote_segments(topic, &[]));
     stop(&mut tiered, 1);
+
     for (topic, _, start) in cases {
         assert_eq!(tiered.offset(topic, EARLIEST), start, "{topic}");
         tiered.assert_has(topic, start..35);
@@ -82,6 +86,7 @@ fn a_download_outlasts_an_outage_and_a_crash_unless_it_is_given_up() {
         tiered.leader("kept").fetch("kept", 0, 0).error_code,
         ErrorCode::OffsetOutOfRange.code()
     );
+
     tiered.alter("given-up", "local.retention.bytes=0");
     tiered.await_offset("given-up", EARLIEST, 30);
     tiered.alter("tiered-again", "remote.storage.enable=true");

@@ -53,6 +53,7 @@ fn kafka_17062_failed_uploads_lose_nothing_and_failed_deletes_block_no_upload() 
             ("retention.bytes", "40000"),
         ],
     );
+
     produce(&mut broker, 0..25);
     wait_until("two segments have left the disk", || {
         list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(20)
@@ -67,6 +68,7 @@ fn kafka_17062_failed_uploads_lose_nothing_and_failed_deletes_block_no_upload() 
     wait_until("the third has left the disk", || {
         list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(30)
     });
+
     let objects = || {
         store
             .objects()
@@ -75,6 +77,7 @@ fn kafka_17062_failed_uploads_lose_nothing_and_failed_deletes_block_no_upload() 
             .count()
     };
     assert_eq!(objects(), 3 * (3 + 5));
+
     let all = store.objects();
     store.clear_faults();
     wait_until("the failed uploads are deleted", || objects() == 3 * 3);
@@ -103,11 +106,13 @@ fn a_new_leader_runs_its_predecessors_pending_orphan_cleanup() {
             ("local.retention.bytes", "1"),
         ],
     );
+
     produce(&mut broker, 0..25);
     wait_until("two segments have left the disk", || {
         list_offset(&mut broker, "t", EARLIEST_LOCAL) == Some(20)
     });
     drop(node);
+
     // The segment metadata lacks this upload, as after an unclean election in the metadata topic.
     let (listed, bytes) = store
         .objects()
@@ -120,6 +125,7 @@ fn a_new_leader_runs_its_predecessors_pending_orphan_cleanup() {
         0
     );
     store.insert(&unlisted, bytes);
+
     let _node = start("unswept", &[dirs, ("remote.log.sweep.interval.ms", "20")]);
     wait_until("it is swept", || !store.objects().contains_key(&unlisted));
     assert!(store.objects().contains_key(&listed));
@@ -139,12 +145,14 @@ fn an_idle_partition_causes_no_request_not_even_at_a_start() {
             ("local.retention.bytes", "15000"),
         ],
     );
+
     produce(&mut broker, 0..35);
     wait_until("all is done", || {
         [EARLIEST_LOCAL, LATEST_TIERED].map(|it| list_offset(&mut broker, "t", it))
             == [Some(20), Some(29)]
     });
     drop(node);
+
     let requests = || {
         [
             Operation::Get,
@@ -155,11 +163,13 @@ fn an_idle_partition_causes_no_request_not_even_at_a_start() {
         ]
         .map(|it| store.requests(it))
     };
+
     let before = requests();
     let (_node, mut broker) = start("idle", &settings);
     wait_until("the list is loaded", || {
         list_offset(&mut broker, "t", LATEST_TIERED) == Some(29)
     });
+
     // Wait twenty task intervals. A slow machine cannot cause a false failure here.
     std::thread::sleep(std::time::Duration::from_millis(400));
     assert_eq!(requests(), before);

@@ -64,6 +64,7 @@ fn failed_uploads_are_reported_with_their_cause_until_they_recover() {
             .contains("2 topics with at least 1 replica"),
         "its own topics count as internal"
     );
+
     let healthy = row(&node);
     assert!(
         healthy["summary"]
@@ -79,16 +80,19 @@ fn failed_uploads_are_reported_with_their_cause_until_they_recover() {
             && topic_metric(&node, "copyerrors_total") > 0.0
     });
     assert_eq!(topic_metric(&node, "copylagbytes"), 2.0 * segment_bytes);
+
     let message = eventually("a finding", || finding(&row(&node), "tieringFailing"));
     assert!(
         message.contains("t-0 on broker 1 (26.12 KiB not uploaded)") && message.contains(".log"),
         "{message}"
     );
+
     let gauges = || {
         ["upload_stalled_seconds", "failing_partitions"]
             .map(|name| node.metric(&format!("ottla_remote_{name}")) > 0.0)
     };
     assert_eq!(gauges(), [true; 2]);
+
     node.store.clear_faults();
     wait_until("all is well", || {
         row(&node)["status"] == "ok" && gauges() == [false; 2]
@@ -108,6 +112,7 @@ fn an_unreadable_object_is_a_problem_until_its_records_are_given_up() {
     wait_until("the read fails", || {
         node.connect().fetch("t", 0, 0).error_code != 0
     });
+
     let message = finding(&row(&node), "remoteReadFailing").expect("a finding");
     assert!(
         message.contains(&key) && message.contains("offsets 0 to 9"),
@@ -117,6 +122,7 @@ fn an_unreadable_object_is_a_problem_until_its_records_are_given_up() {
         topic_metric(&node, "fetcherrors_total") > 0.0
             && node.metric("ottla_remote_unreadable_partitions") == 1.0
     );
+
     node.tool("kafka-delete-records --topic t --before-offset 10 --yes");
     assert_eq!(finding(&row(&node), "remoteReadFailing"), None);
     wait_until("the next segment is read", || {
@@ -137,6 +143,7 @@ fn a_backup_that_fails_shows_with_its_age() {
             ("remote.backup.interval.ms", "100"),
         ],
     );
+
     wait_until("the backup has an age", || {
         row(&node)["summary"]
             .as_str()
@@ -165,6 +172,7 @@ fn topics_that_a_restore_would_lose_are_named_without_changing_the_exit_code() {
         ))
     };
     node.connect().create_topic("empty", 1);
+
     for topic in ["old", "scratch", "table", "connected-car-config"] {
         node.connect().create_topic(topic, 1);
         assert_eq!(
@@ -174,6 +182,7 @@ fn topics_that_a_restore_would_lose_are_named_without_changing_the_exit_code() {
             0
         );
     }
+
     alter("scratch", "remote.storage.enable=false");
     alter("table", "cleanup.policy=compact");
     alter("connected-car-config", "cleanup.policy=compact");
@@ -197,6 +206,7 @@ fn topics_that_a_restore_would_lose_are_named_without_changing_the_exit_code() {
             ["ok", ["scratch", "t"]]
         ])
     );
+
     alter("old", "remote.storage.enable=true");
     alter(
         "connected-car-config",
@@ -253,6 +263,7 @@ fn a_peek_returns_records_of_a_remote_and_a_local_partition_together() {
         ".log",
         Fault::Delay(Duration::from_millis(200)),
     );
+
     let config = ClientConfig::builder(ClientKind::Admin)
         .flag("bootstrap.servers", node.broker.address())
         .build()
@@ -262,6 +273,7 @@ fn a_peek_returns_records_of_a_remote_and_a_local_partition_together() {
         offset,
         max_bytes: 5000,
     });
+
     let peeked = tokio::runtime::Runtime::new()
         .expect("a runtime")
         .block_on(async {

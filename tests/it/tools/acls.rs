@@ -42,6 +42,7 @@ async fn broker() -> FakeBroker {
     let described = Arc::clone(&kept);
     let created = Arc::clone(&kept);
     let deleted = kept;
+
     bound
         .versions(ApiKey::ApiVersions, 0, 4)
         .on::<MetadataRequest>(move |request, _| {
@@ -67,6 +68,7 @@ async fn broker() -> FakeBroker {
                     }],
                     ..Default::default()
                 });
+
             Action::Answer(DescribeAclsResponse {
                 resources: resources.collect(),
                 ..Default::default()
@@ -75,6 +77,7 @@ async fn broker() -> FakeBroker {
         .on::<CreateAclsRequest>(move |request, _| {
             let results =
                 vec![create_acls_response::AclCreationResult::default(); request.creations.len()];
+
             created
                 .lock()
                 .expect("unharmed")
@@ -88,6 +91,7 @@ async fn broker() -> FakeBroker {
                     permission_type: it.permission_type,
                     ..Default::default()
                 }));
+
             Action::Answer(CreateAclsResponse {
                 results,
                 ..Default::default()
@@ -106,6 +110,7 @@ async fn broker() -> FakeBroker {
                     ..Default::default()
                 }
             });
+
             Action::Answer(DeleteAclsResponse {
                 filter_results: filter_results.collect(),
                 ..Default::default()
@@ -188,6 +193,7 @@ async fn a_removal_of_some_acls_never_takes_all() {
         &["--add --deny-principal User:b --operation Read --topic t"],
     )
     .await;
+
     for some in [
         "--operation Write",
         "--allow-host 127.0.0.1",
@@ -203,6 +209,7 @@ async fn a_removal_of_some_acls_never_takes_all() {
             "{said}"
         );
     }
+
     let said = run_commands(
         &broker,
         &[
@@ -216,6 +223,7 @@ async fn a_removal_of_some_acls_never_takes_all() {
         said.contains("--allow-host has no effect") && said.contains("permissionType=DENY"),
         "{said}"
     );
+
     let said = run_commands(
         &broker,
         &["--remove --force --topic t --operation All", "--list"],
@@ -245,6 +253,7 @@ async fn a_broker_without_an_authorizer_says_so() {
          full access\n\
          exit code 1\n"
     );
+
     let kafkas = call(&format!(
         "kafka-acls --bootstrap-server {} --list",
         broker.address
@@ -269,6 +278,7 @@ async fn an_explanation_names_the_acls_that_nearly_match() {
         "--add --allow-principal User:alice --operation Write --topic orders-eu",
     ];
     run_commands(&broker, &mistakes).await;
+
     let question = "--explain --principal User:alice --operation Read --topic orders-eu";
     assert_eq!(
         run_commands(&broker, &[question, &format!("{question} --host 192.0.2.1")]).await,
@@ -315,6 +325,7 @@ async fn the_suggested_commands_grant_the_permission() {
         ],
     )
     .await;
+
     let line = format!(
         "kafka-acls --bootstrap-server {} --explain --principal User:a --consumer --topic top \
          --group g",
@@ -332,6 +343,7 @@ async fn the_suggested_commands_grant_the_permission() {
         ),
         (&"DENY".into(), &false.into())
     );
+
     for command in before
         .iter()
         .flat_map(|answer| answer["commands"].as_array().expect("commands"))
@@ -350,6 +362,7 @@ async fn the_suggested_commands_grant_the_permission() {
             "{command}"
         );
     }
+
     let allowed = |answers: Vec<serde_json::Value>| {
         answers
             .iter()
@@ -393,6 +406,7 @@ async fn an_authorization_error_includes_a_hint() {
         "--override",
         "super.users=User:admin",
     ]);
+
     for tool in [
         "topics --describe",
         "topics --delete",
@@ -411,6 +425,7 @@ async fn an_authorization_error_includes_a_hint() {
         );
         assert!(transcript.contains(&advice), "{transcript}");
     }
+
     let as_kafka = call(&format!(
         "kafka-metadata-quorum --bootstrap-server {} describe --status",
         broker.address

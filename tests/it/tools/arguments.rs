@@ -115,6 +115,7 @@ async fn obsolete_flags_get_a_hint() {
         old.contains("replace --zookeeper with --bootstrap-server localhost:9092\n"),
         "{old}"
     );
+
     let renamed =
         call("kafka-console-producer --broker-list localhost:1 --topic t --max-block-ms 300")
             .transcript()
@@ -128,6 +129,7 @@ async fn obsolete_flags_get_a_hint() {
         renamed.contains("could not connect to localhost:1"),
         "{renamed}"
     );
+
     let pasted = call("kafka-topics —-list —-bootstrap-server localhost:1 --timeout 300")
         .transcript()
         .await;
@@ -135,6 +137,7 @@ async fn obsolete_flags_get_a_hint() {
         pasted.contains("could not connect to localhost:1"),
         "{pasted}"
     );
+
     let kafkas = call("kafka-console-producer --broker-list localhost:1 --topic t")
         .variable("KAFKA_CLI_COMPAT", "4.3")
         .transcript()
@@ -198,11 +201,13 @@ async fn the_version_begins_with_kafkas() {
             format!("$ {line}\n4.3.0 (ottla {version})\n")
         );
     }
+
     let commit = concat!(" commit ", env!("OTTLA_COMMIT")).trim_end_matches(" commit ");
     assert_eq!(
         call("ottla --version").transcript().await,
         format!("$ ottla --version\n4.3.0 (ottla {version}){commit}\n")
     );
+
     let compat = call("ottla --version")
         .variable("KAFKA_CLI_COMPAT", "4.3")
         .transcript()
@@ -222,6 +227,7 @@ async fn compat_mode_uses_kafkas_output_streams_and_exit_codes() {
         compat("kafka-topics --version").await,
         "$ KAFKA_CLI_COMPAT=4.3 kafka-topics --version\n4.3.0\n"
     );
+
     let unknown = compat("kafka-topics --version --bogus").await;
     assert_eq!(
         unknown,
@@ -229,12 +235,14 @@ async fn compat_mode_uses_kafkas_output_streams_and_exit_codes() {
          option\n\
          ! Try 'kafka-topics --help' for the options.\nexit code 1\n"
     );
+
     let file =
         compat("kafka-topics --bootstrap-server a:1 --list --command-config none.properties").await;
     assert!(
         file.contains("\n! none.properties\nexit code 1\n"),
         "{file}"
     );
+
     let file = compat(
         "kafka-consumer-groups --bootstrap-server a:1 --list --command-config none.properties",
     )
@@ -247,6 +255,7 @@ async fn compat_mode_uses_kafkas_output_streams_and_exit_codes() {
         "{file}"
     );
     assert!(!file.contains("exit code"), "{file}");
+
     // Kafka's tool detects these errors only after argument parsing.
     for (line, value, option) in [
         (
@@ -314,6 +323,7 @@ async fn links_run_the_tool_of_their_name() {
             "{made}"
         );
     }
+
     // Also test the `.sh` name, which Apache's scripts and the tutorials use.
     for name in ["kafka-topics", "kafka-topics.sh"] {
         let output = std::process::Command::new(bin.join(name))
@@ -358,6 +368,7 @@ async fn commands_that_write_files_explain_themselves_and_write_none() {
             );
         }
     }
+
     assert_eq!(
         call("ottla links -x").within(dir.path()).transcript().await,
         "$ ottla links -x\n! ottla links: unknown option '-x'; for a directory with that name, use \

@@ -19,6 +19,7 @@ async fn each_api_is_listed_with_its_versions() {
     );
     assert!(text.starts_with(&begin), "{text}");
     assert!(text.ends_with("]\n)\n"), "{text}");
+
     let json = call(&format!("{line} --output json")).output().await.stdout;
     let json: serde_json::Value = serde_json::from_slice(&json).expect("JSON");
     let metadata = &json[0]["apis"][3];
@@ -43,6 +44,7 @@ async fn the_compatible_output_knows_only_kafka_4_3() {
             && text.contains("UnregisterController(94)"),
         "{text}"
     );
+
     let text = String::from_utf8(
         call(&line)
             .variable("KAFKA_CLI_COMPAT", "4.3")

@@ -79,6 +79,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
         json!({"headers": headers, "value": {"a": [1, "x"]}}),
     ];
     write(&broker, "audit", records).await;
+
     let mut screen = Screen::start(call_at(&broker, "ottla browse").variable("KAFKA_LOG", "trace"));
     screen
         .shows(&[
@@ -90,6 +91,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
             "? help",
         ])
         .await;
+
     screen
         .keys("s")
         .shows(&["by records"])
@@ -103,6 +105,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
         .keys("x")
         .lacks("jump to a time")
         .await;
+
     screen
         .keys("/AUD")
         .lacks("orders")
@@ -112,6 +115,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
         .await
         .selects(r#"{"a":[1,"x"]}"#)
         .await;
+
     screen
         .keys("\r")
         .shows(&[
@@ -120,6 +124,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
             " { \n \"a\": [ \n 1, \n \"x\" \n ] \n } \n",
         ])
         .await;
+
     let has_color = |screen: &vt100::Screen| {
         (0..24).any(|row| {
             screen
@@ -139,6 +144,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
         .keys("G")
         .shows(&[" line \n the end \n"])
         .await;
+
     screen
         .keys("h")
         .shows(&["VALUE"])
@@ -148,6 +154,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
         .await
         .keys("q");
     assert_eq!(screen.ends().await, Some(0));
+
     screen
         .until("only the notice", |screen| {
             text(screen).contains("KAFKA_LOG has no effect") && !text(screen).contains("DEBUG")
@@ -175,17 +182,21 @@ async fn wait_for_page(screen: &Screen, newest: i64) {
 async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
     // More records than `ottla browse` keeps in memory.
     const COUNT: i64 = 2400;
+
     let broker = Broker::start();
     orders(&broker, COUNT).await;
+
     let screen = Screen::start(call_at(&broker, "ottla browse|orders"));
     for page in (1..COUNT / 20).rev() {
         wait_for_page(&screen, page * 20 + 19).await;
         screen.keys(" ");
     }
+
     for page in 0..COUNT / 20 {
         wait_for_page(&screen, page * 20 + 19).await;
         screen.keys("b");
     }
+
     screen
         .keys("G")
         .selects(" k0 ")
@@ -193,12 +204,14 @@ async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
         .keys(UP)
         .selects(" k1 ")
         .await;
+
     screen
         .keys("t2026-01-01T00:20:00\r")
         .selects(" k1200 ")
         .await
         .shows(&[" k1201 ", " k1199 "])
         .await;
+
     screen
         .keys("tsoon\r")
         .shows(&["'soon' is not a time"])
@@ -208,6 +221,7 @@ async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
         .await
         .selects(" k1200 ")
         .await;
+
     screen
         .keys("o9:1\r")
         .shows(&["the last partition is 3"])
@@ -219,6 +233,7 @@ async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
         .await
         .shows(&["partition 2", " 2 0 k3 ", " 2 2 k17 "])
         .await;
+
     screen
         .lacks("No record at")
         .await
@@ -227,6 +242,7 @@ async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
         .await
         .selects(" k2397 ")
         .await;
+
     screen.keys(DOWN).lacks("No record at").await;
     screen
         .keys("p")
@@ -252,6 +268,7 @@ async fn transactions_are_shown_by_the_isolation_level() {
         .await
         .expect("connects");
     producer.init_transactions().await.expect("ready");
+
     for value in ["first", "aborted", "last"] {
         producer.begin_transaction().expect("begins");
         let record = ProducerRecord {
@@ -266,6 +283,7 @@ async fn transactions_are_shown_by_the_isolation_level() {
             .wait()
             .await
             .expect("stored");
+
         if value == "aborted" {
             producer.abort_transaction().await
         } else {
@@ -273,14 +291,17 @@ async fn transactions_are_shown_by_the_isolation_level() {
         }
         .expect("ends");
     }
+
     Screen::start(call_at(&broker, "ottla browse|t"))
         .shows(&[" 0 4 - last ", " 0 2 - aborted ", " 0 0 - first "])
         .await;
+
     // Follow mode waits for the last marker, which is written after the EndTxn response.
     let screen = Screen::start(call_at(
         &broker,
         "ottla browse|t|--isolation-level|read_committed",
     ));
+
     screen
         .shows(&["VALUE"])
         .await
@@ -295,6 +316,7 @@ async fn transactions_are_shown_by_the_isolation_level() {
 async fn searching_and_following() {
     let broker = Broker::start();
     orders(&broker, 1000).await;
+
     let screen = Screen::start(call_at(&broker, "ottla browse|orders"));
     screen
         .selects(" k999 ")
@@ -304,6 +326,7 @@ async fn searching_and_following() {
         .await
         .selects(" k942 ")
         .await;
+
     screen
         .keys("/")
         .keys(CLEAR)
@@ -325,6 +348,7 @@ async fn searching_and_following() {
             .map(|(partition, n)| json!({"partition": partition, "value": {"n": n}})),
     )
     .await;
+
     screen
         .shows(&["7 found in 1,002 records"])
         .await
@@ -342,13 +366,16 @@ async fn searching_and_following() {
         .keys("\r")
         .shows(&["Following", "5001"])
         .await;
+
     // One refresh cannot show the whole burst. Scrolling loads the rest.
     let burst = |n: i64| json!({"partition": 3, "key": format!("k{n}"), "value": "burst"});
     write(&broker, "orders", (10_000..10_300).map(burst)).await;
+
     for page in (0..15).rev() {
         wait_for_page(&screen, 10_000 + page * 20 + 19).await;
         screen.keys(" ");
     }
+
     screen
         .shows(&["5001", "5000", " k999 "])
         .await
@@ -375,6 +402,7 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
     broker
         .connect()
         .create_topic_with("again", 4, UNLIMITED_RETENTION);
+
     run_ok(
         call_at(&broker, "kafka-console-producer|--topic|again|--input|json")
             .input(read().as_bytes()),
@@ -395,12 +423,14 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
         .keys("\r")
         .lacks("Replace it?")
         .await;
+
     screen
         .keys("e")
         .keys(CLEAR)
         .keys("no/such\r")
         .shows(&["cannot write there: No such file"])
         .await;
+
     screen
         .keys(CLEAR)
         .keys(".\r")
@@ -409,6 +439,7 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
         .keys(ESC)
         .lacks("Export to")
         .await;
+
     screen
         .keys("/x\r")
         .shows(&["Nothing was found"])
@@ -417,6 +448,7 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
         .shows(&["was not written: there is no record"])
         .await;
     assert_eq!(read().lines().count(), 301);
+
     screen
         .keys("/\x7f\r")
         .shows(&["3 found in"])
@@ -425,6 +457,7 @@ async fn an_export_reads_back_and_replaces_a_file_only_on_request() {
         .shows(&["Exported 3 records"])
         .await;
     assert_eq!(read().lines().count(), 3);
+
     screen
         .keys("\re")
         .keys(CLEAR)
@@ -458,6 +491,7 @@ async fn groups_show_their_lag_and_lead_to_the_next_record() {
         "kafka-consumer-groups|--group|slow|--topic|t|--reset-offsets|--to-offset|2|--execute",
     ))
     .await;
+
     let mut member = call_at(
         &broker,
         "kafka-console-consumer|--topic|t|--group|live|--command-property|client.id=reader",
@@ -476,6 +510,7 @@ async fn groups_show_their_lag_and_lead_to_the_next_record() {
         .keys("\t")
         .shows(&[" slow Empty 3 █"])
         .await;
+
     produce(&broker, "t", "f\ng\nh\n").await;
     screen
         .shows(&[" slow Empty 6 ▅", "▅█", " live Stable "])
@@ -486,6 +521,7 @@ async fn groups_show_their_lag_and_lead_to_the_next_record() {
         .await
         .shows(&["Stable, 1 member, 1 partition"])
         .await;
+
     screen
         .keys("h")
         .keys(DOWN)
@@ -659,6 +695,7 @@ async fn a_jump_keeps_the_order_of_equal_times() {
             .map(|partition| json!({"partition": partition, "timestamp": NEW_YEAR, "value": "x"})),
     )
     .await;
+
     let rows = " 1 0 - x \n 2026-01-01 00:00:00 0 0 - x ";
     let screen = Screen::start(call_at(&broker, "ottla browse|t"));
     screen
@@ -684,6 +721,7 @@ async fn a_denied_topic_shows_an_error_until_it_is_allowed() {
     ]);
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", "secret\n").await;
+
     let allow = |operation: &str| {
         call_at(
             &broker,
@@ -693,10 +731,12 @@ async fn a_denied_topic_shows_an_error_until_it_is_allowed() {
         )
     };
     run_ok(allow("Describe")).await;
+
     let screen = Screen::start(call_at(&broker, "ottla browse|t"));
     screen
         .shows(&["the ACLs do not let you read topic 't'"])
         .await;
+
     // The search cannot finish, so the test can reliably stop and resume it.
     screen
         .keys("/sec\r")
@@ -707,6 +747,7 @@ async fn a_denied_topic_shows_an_error_until_it_is_allowed() {
         .await
         .lacks("ACLs")
         .await;
+
     screen.keys(DOWN).shows(&["0% 0 found", "ACLs"]).await;
     run_ok(allow("Read")).await;
     screen.selects("secret").await.lacks("ACLs").await;
@@ -732,6 +773,7 @@ async fn records_with_a_schema_are_decoded_and_searched() {
             .input(b"{\"id\":9007199254740993}\n{\"id\":2}\n"),
     )
     .await;
+
     let screen = Screen::start(with_registry("ottla browse|t"));
     screen
         .selects(r#"{"id":2}"#)
@@ -753,6 +795,7 @@ async fn records_with_a_schema_are_decoded_and_searched() {
 async fn any_text_stays_text_on_a_screen_of_any_size() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
+
     let obeyed = "\x1b]0;title\x07\u{202e}x\u{9b}2J";
     let headers = json!([{"key": obeyed, "value": obeyed}]);
     write(
@@ -764,6 +807,7 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
         ],
     )
     .await;
+
     run_ok(call_at(&broker, &format!("kafka-consumer-groups|--group|{obeyed}|--topic|t|--reset-offsets|--to-earliest|--execute"))).await;
     let mut screen = Screen::start(call_at(&broker, "ottla browse|t").variable("NO_COLOR", "1"));
     screen
@@ -771,6 +815,7 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
         .await
         .shows(&[" 日本 語e\u{301}| "])
         .await;
+
     let column = |screen: &vt100::Screen, row, first: &str| {
         (0..80).find(|at| {
             screen
@@ -778,11 +823,13 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
                 .is_some_and(|it| it.contents() == first)
         })
     };
+
     screen
         .until("values below each other", |screen| {
             column(screen, 2, "\\") == column(screen, 3, "語")
         })
         .await;
+
     for (keys, title) in [
         ("", "VALUE"),
         ("\r", "Headers"),
@@ -798,6 +845,7 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
         }
         screen.shows(&[title]).await;
     }
+
     // Pasted text must not be interpreted as key commands.
     screen
         .keys("\x1b[200~q\n\x1b[201~")
@@ -805,6 +853,7 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
         .await
         .keys("\x03");
     assert_eq!(screen.ends().await, Some(130));
+
     let all = String::from_utf8(screen.bytes()).expect("UTF-8");
     assert!(
         !["\x1b]", "\x07", "\u{202e}", "\u{9b}", "38;5", "48;5"]
@@ -836,6 +885,7 @@ async fn the_terminal_is_restored_however_it_ends() {
         screen.shows(&["no topics"]).await.signal(signal);
         assert_eq!(screen.ends().await, Some(code));
     }
+
     let mut shell = std::process::Command::new("sh");
     shell
         .arg("-i")
@@ -843,6 +893,7 @@ async fn the_terminal_is_restored_however_it_ends() {
         .env("XDG_CONFIG_HOME", "/nonexistent")
         .env("OTTLA", programs::path("ottla"))
         .env_remove("ENV");
+
     let mut screen = Screen::from_command(&shell);
     screen
         .shows(&["prompt>"])
@@ -853,6 +904,7 @@ async fn the_terminal_is_restored_however_it_ends() {
         ))
         .shows(&["no topics"])
         .await;
+
     let is_at_prompt =
         |text: String| text.contains("Stopped") && text.trim_end().ends_with("prompt>");
     screen
@@ -865,6 +917,7 @@ async fn the_terminal_is_restored_however_it_ends() {
         .keys("echo $((6 * 7))\r")
         .shows(&["echo $((6 * 7))", " 42 "])
         .await;
+
     screen
         .keys("fg\r")
         .shows(&["no topics"])
@@ -877,6 +930,7 @@ async fn the_terminal_is_restored_however_it_ends() {
             text(screen).trim_end().ends_with("prompt>")
         })
         .await;
+
     screen.keys("exit\r");
     assert_eq!(screen.ends().await, Some(0));
 }

@@ -50,6 +50,7 @@ async fn it_lists_the_files_to_copy_and_makes_secrets_owner_only() {
          Start a node:\n  ottla serve --config /c/server/server.properties\n\
          Connect to it:\n  ottla topics --list --bootstrap-server kafka-1:9092 --command-config /c/users/admin/client.properties\n"
     );
+
     let modes: Vec<u32> = contents(dir.path())
         .keys()
         .map(|file| file.metadata().expect("a file").permissions().mode() & 0o777)
@@ -157,6 +158,7 @@ async fn server_properties_follow_the_hosts_until_they_are_edited() {
                 .starts_with(listener)
         );
     }
+
     fs::write(&file, "node.id=2").expect("written");
     for _ in 0..2 {
         assert!(
@@ -197,6 +199,7 @@ async fn a_mistake_changes_no_file() {
     certificates(dir.path(), "damaged").await;
     fs::write(dir.path().join("damaged/authority.json"), "{").expect("written");
     let before = contents(dir.path());
+
     for (words, cause) in [
         ("--user a", "DIR is missing"),
         ("c --user a b", "repeat --host or --user"),
@@ -215,6 +218,7 @@ async fn a_mistake_changes_no_file() {
         let said = certificates(dir.path(), words).await;
         assert!(said.contains(cause) && said.contains("exit code"), "{said}");
     }
+
     assert_eq!(contents(dir.path()), before);
 }
 
@@ -228,6 +232,7 @@ async fn revoking_a_user_ends_the_certificates_of_all_runs() {
         )
     };
     certificates(dir.path(), ". --user alice --user bob").await;
+
     // Earlier releases kept no list of issued certificates.
     let state = dir.path().join("authority.json");
     let mut json: Value =
@@ -237,6 +242,7 @@ async fn revoking_a_user_ends_the_certificates_of_all_runs() {
         .remove("issued")
         .expect("a ledger");
     fs::write(state, json.to_string()).expect("written");
+
     let first = of("alice");
     let bob = of("bob");
     let password = fs::read(dir.path().join("users/admin/client.properties")).expect("readable");
@@ -258,8 +264,10 @@ async fn revoking_a_user_ends_the_certificates_of_all_runs() {
             .await
             .contains("an older release issued certificates for alice")
     );
+
     certificates(dir.path(), ".").await;
     assert_eq!(listener.reload(&node), Ok(true));
+
     let verdict = |settings| {
         handshake_in_memory(&ClientTls::new(&settings).expect("usable"), &listener)
             .map(|principal| principal.name)
@@ -271,6 +279,7 @@ async fn revoking_a_user_ends_the_certificates_of_all_runs() {
                 .ends_with("is revoked")
         );
     }
+
     assert_eq!(
         [verdict(bob), verdict(of("admin"))],
         [Ok("bob".to_owned()), Ok("admin".to_owned())]

@@ -117,6 +117,7 @@ async fn nothing_is_wrong_with_a_log_whose_beginning_was_deleted() {
         ),
         (0, 7)
     );
+
     broker.terminate();
     let epochs = fs::read_to_string(data.join("t-0/leader-epoch-checkpoint")).expect("readable");
     assert!(epochs.lines().any(|line| line == "0 7"), "{epochs}");
@@ -200,6 +201,7 @@ async fn derived_files_are_rebuilt_without_loss() {
     });
     fs::write(file("00000000000000000005.txnindex"), b"").expect("written");
     fs::write(data.join("replication-offset-checkpoint"), b"0\n2\n").expect("written");
+
     let (said, is_well) = check(&data, "").await;
     for part in [
         "DIR/replication-offset-checkpoint: expected 2 entries in the checkpoint but found 0; \
@@ -215,6 +217,7 @@ async fn derived_files_are_rebuilt_without_loss() {
     ] {
         assert!(!is_well && said.contains(part), "{part}\nis not in\n{said}");
     }
+
     let (said, is_well) = check(&data, " --repair").await;
     assert!(
         is_well && said.ends_with(": nothing is wrong after the repair\n"),
@@ -224,6 +227,7 @@ async fn derived_files_are_rebuilt_without_loss() {
         fs::read(file("00000000000000000000.log")).expect("readable") == log,
         "no record was touched"
     );
+
     let (said, is_well) = check(&data, "").await;
     assert!(is_well, "{said}");
 }
@@ -335,6 +339,7 @@ async fn a_partition_in_two_directories_is_found() {
     let (_dir, data) = stopped_broker_dir();
     let (_other_dir, other) = data_dir();
     fs::create_dir_all(other.join("t-0")).expect("created");
+
     for name in [
         "meta.properties",
         "t-0/00000000000000000000.log",
@@ -342,6 +347,7 @@ async fn a_partition_in_two_directories_is_found() {
     ] {
         fs::copy(data.join(name), other.join(name)).expect("copied");
     }
+
     let output = call("ottla check")
         .argument(&data.display().to_string())
         .argument(&other.display().to_string())
@@ -375,6 +381,7 @@ async fn logs_are_checked_against_the_metadata() {
     damage(&data.join("t-0/partition.metadata"), |content| {
         *content = b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ".to_vec()
     });
+
     let (said, is_well) = check(&data, "").await;
     for part in [
         "DIR/gone-0: the metadata knows no topic of this name; recovery: the directory is renamed \
@@ -385,6 +392,7 @@ async fn logs_are_checked_against_the_metadata() {
     ] {
         assert!(!is_well && said.contains(part), "{part}\nis not in\n{said}");
     }
+
     let (said, _) = check(&data, " --repair").await;
     assert!(
         said.contains(
@@ -393,6 +401,7 @@ async fn logs_are_checked_against_the_metadata() {
         ),
         "{said}"
     );
+
     let names: Vec<String> = fs::read_dir(&data)
         .expect("readable")
         .map(|it| {
@@ -402,6 +411,7 @@ async fn logs_are_checked_against_the_metadata() {
                 .into_owned()
         })
         .collect();
+
     for name in ["gone-0", "t-0", "t-7"] {
         assert!(
             names
@@ -435,6 +445,7 @@ async fn a_directory_in_use_is_read_but_not_repaired() {
 #[tokio::test]
 async fn committed_records_that_a_follower_has_cut_are_found_and_restored() {
     use ottla::storage::log::{Log, LogOptions};
+
     let (_dir, data) = stopped_broker_dir();
     let segment = data.join(format!("t-0/{:020}.log", 0));
     let whole = fs::read(&segment).expect("readable");
@@ -450,11 +461,13 @@ async fn committed_records_that_a_follower_has_cut_are_found_and_restored() {
     log.update_high_watermark(20);
     log.quarantine_and_truncate(6).expect("cut");
     drop(log);
+
     let (said, is_well) = check(&data, "").await;
     assert!(
         !is_well && said.contains("the committed offsets 6 to 19 of t-0 were cut"),
         "{said}"
     );
+
     let stray = said
         .split("--restore DIR/")
         .nth(1)
@@ -466,6 +479,7 @@ async fn committed_records_that_a_follower_has_cut_are_found_and_restored() {
         "{said}"
     );
     assert!(fs::read(&segment).expect("readable") == whole);
+
     fs::remove_dir_all(data.join(stray)).expect("removed");
     let (said, is_well) = check(&data, "").await;
     assert!(is_well, "{said}");

@@ -83,6 +83,7 @@ async fn the_replicas_of_several_nodes_are_compared() {
     damage(&nodes.data(3).join(segment), |content| {
         content[third + 65] ^= 4
     });
+
     let (said, is_well) = nodes.check("").await;
     assert!(
         !is_well
@@ -91,6 +92,7 @@ async fn the_replicas_of_several_nodes_are_compared() {
             )),
         "{said}"
     );
+
     let finding = "DIR-3/t-0: t-0 on node 3 lacks offsets 6 to 19, unlike nodes 1 and 2; recovery \
                    leaves it as it is\n";
     assert!(said.contains(finding), "{said}");
@@ -118,6 +120,7 @@ async fn self_healing_differences_are_only_notes() {
     let log = nodes.data(2).join("t-0/00000000000000000000.log");
     let end = positions(&fs::read(&log).expect("readable"))[9];
     damage(&log, |content| content.truncate(end));
+
     for name in [
         "replication-offset-checkpoint",
         "recovery-point-offset-checkpoint",
@@ -127,11 +130,13 @@ async fn self_healing_differences_are_only_notes() {
         assert!(text.contains("t 0 20"), "{text}");
         fs::write(&path, text.replace("t 0 20", "t 0 18")).expect("written");
     }
+
     let repaired = call("ottla check --repair")
         .argument(&nodes.data(2).display().to_string())
         .output()
         .await;
     assert!(repaired.status.success(), "{repaired:?}");
+
     let (said, is_well) = nodes.check("").await;
     let note = "note: t-0 on node 2 ends at offset 18, and on nodes 1 and 3 at 20: it fetches the \
                 rest when the nodes run\n";
@@ -150,6 +155,7 @@ async fn what_cannot_be_compared_is_refused_in_one_line() {
                    to several; repair one node while the others are running, so that it can fetch \
                    the truncated records\n";
     assert!(!is_well && said == refusal, "{said}");
+
     let broker = Broker::start_in(&nodes.data(1));
     let (said, is_well) = nodes.check("").await;
     assert!(
@@ -157,6 +163,7 @@ async fn what_cannot_be_compared_is_refused_in_one_line() {
             && said == "ottla check: DIR-1 is in use; stop all nodes, or check one at a time\n",
         "{said}"
     );
+
     broker.terminate();
     nodes.set_property(3, "cluster.id", "other");
     let (said, is_well) = nodes.check("").await;

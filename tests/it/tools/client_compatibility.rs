@@ -20,6 +20,7 @@ async fn each_client_operation_passes_or_is_reported() {
          was.\n\nexit code 1\n",
         "{\"success\":false,\"error\":\"Expected to see 0 nodes, but saw 1\"}\nexit code 1\n",
     ];
+
     let expected: String = lines
         .iter()
         .zip(expected)

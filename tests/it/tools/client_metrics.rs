@@ -118,6 +118,7 @@ async fn compat_mode_handles_errors_and_missing_subscriptions_like_kafka() {
             .1
             .to_owned()
     };
+
     assert_eq!(
         run("--describe --name m").await,
         "The client metric resource m doesn't exist and doesn't have dynamic config.\n"

@@ -21,6 +21,7 @@ async fn brokers_and_controllers_are_listed() {
          1          127.0.0.1 {broker_port:<10} null       unfenced   broker         \n"
     );
     assert!(listed.ends_with(&lines), "{listed}");
+
     let listed = call(&format!(
         "kafka-cluster list-endpoints -C {controller} --output json"
     ))
@@ -31,6 +32,7 @@ async fn brokers_and_controllers_are_listed() {
         controller.port()
     );
     assert!(listed.ends_with(&json), "{listed}");
+
     let mistaken = call(&format!(
         "kafka-cluster cluster-id --bootstrap-controller {}",
         broker.address
@@ -41,6 +43,7 @@ async fn brokers_and_controllers_are_listed() {
         mistaken.contains("; a broker listens there: use --bootstrap-server for it\n"),
         "{mistaken}"
     );
+
     let mistaken = call(&format!(
         "kafka-cluster cluster-id --bootstrap-server {controller}"
     ))
@@ -91,6 +94,7 @@ async fn an_unknown_broker_cannot_be_unregistered() {
 async fn the_last_replica_is_given_up_only_by_force() {
     let broker = Broker::start();
     session(&broker, &["kafka-topics --create --topic t"]).await;
+
     let holds = "broker 1 still holds 1 replica, and no other broker is in sync for t-0";
     for (line, words) in [
         ("unregister|--id|1", holds),
@@ -139,6 +143,7 @@ async fn the_last_replica_is_given_up_only_by_force() {
     ] {
         assert_fails(call_at(&broker, &format!("kafka-cluster|{line}")), words).await;
     }
+
     assert_eq!(
         session(
             &broker,
@@ -150,6 +155,7 @@ async fn the_last_replica_is_given_up_only_by_force() {
              be unregistered.\n! kafka-cluster: {holds}\n"
         )
     );
+
     let kafkas = |line: &str| {
         call(&format!(
             "kafka-cluster {line} --id 1 -b {}",
@@ -158,6 +164,7 @@ async fn the_last_replica_is_given_up_only_by_force() {
         .variable("KAFKA_CLI_COMPAT", "4.3")
     };
     assert_fails(kafkas("drain"), "invalid choice: 'drain'").await;
+
     // Kafka's tool sends the request without checking. Only a single-node cluster rejects it.
     let said = kafkas("unregister").transcript().await;
     assert!(

@@ -53,6 +53,7 @@ impl User {
             home: tempfile::tempdir().expect("a directory"),
         };
         user.broker.connect().create_topic("orders", 1);
+
         let address = &user.broker.address;
         let reset = call(&format!(
             "kafka-consumer-groups --bootstrap-server {address} --topic orders --reset-offsets \
@@ -66,6 +67,7 @@ impl User {
             .output()
             .await;
         assert!(output.status.success(), "{output:?}");
+
         for name in ["client.properties", "with blank.properties"] {
             std::fs::write(
                 user.home.path().join(name),
@@ -73,6 +75,7 @@ impl User {
             )
             .expect("written");
         }
+
         std::fs::create_dir(user.home.path().join("folder")).expect("a directory");
         let create = [
             "profile",
@@ -90,6 +93,7 @@ impl User {
                 .status
                 .success()
         );
+
         user
     }
 
@@ -117,6 +121,7 @@ impl User {
             .args(["complete", "bash"])
             .env("OTTLA_COMPLETE_LINE", line)
             .env("OTTLA_COMPLETE_TYPE", "63");
+
         let output = command
             .env("KAFKA_BOOTSTRAP_SERVERS", self.broker.address.to_string())
             .output()
@@ -126,6 +131,7 @@ impl User {
             output.status.success() && output.stderr.is_empty(),
             "{line}: {output:?}"
         );
+
         let answer = String::from_utf8(output.stdout).expect("text");
         answer
             .lines()
@@ -169,6 +175,7 @@ async fn every_argument_has_its_completion() {
         .all(|it| commands.contains(it)),
         "{commands:?}"
     );
+
     let undecided: Vec<String> = rows
         .iter()
         .filter(|row| row[2] == "?")
@@ -181,6 +188,7 @@ async fn every_argument_has_its_completion() {
 
     // Test one flag for each completion kind that needs no other arguments.
     let user = User::new().await;
+
     let needs_more = [
         "Free",
         "Cluster",
@@ -192,10 +200,12 @@ async fn every_argument_has_its_completion() {
         "Entities",
         "Addresses",
     ];
+
     let tried = rows.iter().filter(|row| {
         row[1].starts_with("--") && !needs_more.iter().any(|kind| row[2].starts_with(kind))
     });
     user.expect(&[("ottla consume or", "orders")]).await;
+
     for (kind, line) in tried
         .map(|row| (row[2], format!("{} {} ", row[0], row[1])))
         .collect::<BTreeMap<_, _>>()
@@ -214,6 +224,7 @@ async fn flags_and_operands_complete_to_names_of_the_right_kind() {
         "kafka-client-metrics --alter --name all --interval 60000",
     ];
     session(&user.broker, &setup).await;
+
     user.expect(&[
         ("kafka-topics --describe --topic ", "orders payments"),
         (
@@ -269,6 +280,7 @@ async fn flags_and_operands_complete_to_names_of_the_right_kind() {
         ("ottla help topics cr", "create"),
     ])
     .await;
+
     user.expect(&[
         ("ottla topics d", "describe delete"),
         ("ottla topic rm orders p", "payments"),
@@ -304,6 +316,7 @@ async fn flags_and_operands_complete_to_names_of_the_right_kind() {
         ("ottla acls list topic p", "payments"),
     ])
     .await;
+
     assert!(
         !user
             .listed("ottla groups delete ")
@@ -345,17 +358,20 @@ async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
             .expect("runs")
             .success()
     );
+
     // A server that accepts connections but never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let to_silent = format!(
         "ottla consume -b {} ",
         silent.local_addr().expect("an address")
     );
+
     // Test this case first, because cached completions would skip authentication.
     let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=a -X \
                  'sasl.password.command=touch ran'";
     user.expect(&[(&format!("ottla consume {login} "), "")])
         .await;
+
     user.expect(&[
         ("ottla consume ", "orders"),
         ("ottla consume -b ${UNSET:-$OTHER} ", ""),
@@ -387,6 +403,7 @@ async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
 #[tokio::test]
 async fn bash_completion_inserts_a_name_without_executing_it() {
     let user = User::new().await;
+
     // Warm the cache, which completion falls back to if it times out on a busy machine.
     user.expect(&[
         ("ottla consume ", "orders"),
@@ -394,6 +411,7 @@ async fn bash_completion_inserts_a_name_without_executing_it() {
         ("ottla consume orders -p ", "0"),
     ])
     .await;
+
     let cases = [golden::<Vec<(String, String)>>("released"), golden("cases")].concat();
     for name in installed_shells(&["bash"]) {
         // Stub each program to record its last argument. The variables are not exported.
@@ -409,12 +427,14 @@ async fn bash_completion_inserts_a_name_without_executing_it() {
             user.broker.address
         );
         std::fs::write(user.home.path().join("setup"), setup).expect("written");
+
         let keys: String = cases
             .iter()
             .map(|(typed, _)| format!("{typed}\t\n"))
             .collect();
         let mut command = user.program(name);
         command.args(["--norc", "+m", "-i"]);
+
         let shown = super::terminal::on_terminal(
             command,
             200,

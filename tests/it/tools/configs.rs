@@ -251,6 +251,7 @@ async fn config_files_are_read_leniently_except_in_compat_mode() {
         "\u{feff}retention.ms = 1h\r\n# why\r\ncleanup.policy=[compact,delete]\r\n",
     )
     .expect("written");
+
     let line = format!(
         "kafka-configs --bootstrap-server {} --topic t --alter --add-config-file new.properties",
         broker.address
@@ -260,6 +261,7 @@ async fn config_files_are_read_leniently_except_in_compat_mode() {
         transcript.ends_with("\nCompleted updating config for topic t.\n"),
         "{transcript}"
     );
+
     let transcript = call(&line)
         .within(directory.path())
         .variable("KAFKA_CLI_COMPAT", "4.3")
@@ -299,6 +301,7 @@ async fn compat_mode_has_kafkas_messages_and_no_passwords() {
             .1
             .replace(&address, "BROKER")
     };
+
     for (line, expected) in [
         (
             "--topic t --describe",
@@ -364,6 +367,7 @@ async fn shell_completion_suggests_the_next_argument() {
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
+
     let of_topics = names(
         "new-configs",
         "kafka-configs --alter --topic orders --add-config ",
@@ -378,12 +382,14 @@ async fn shell_completion_suggests_the_next_argument() {
         names("configs", "kafka-configs --ip-defaults --delete-config ").await,
         ["connection_creation_rate"]
     );
+
     let broker = Broker::start();
     session(
         &broker,
         &["kafka-configs --user alice --alter --add-config producer_byte_rate=1"],
     )
     .await;
+
     let line = format!(
         "kafka-configs --bootstrap-server {} --entity-type users --entity-name ",
         broker.address

@@ -39,6 +39,7 @@ async fn the_suggested_mapping_works_as_printed() {
         );
         run_ok(call(&format!("{line} -b {actual} {mapping}"))).await;
     }
+
     run_ok(call(&format!("ottla produce t -b {actual} {mapping}")).input(b"one\n")).await;
     assert_eq!(
         run_ok(call(&format!(
@@ -107,12 +108,14 @@ async fn clusters_with_the_same_advertised_address_stay_apart() {
     let to_prod = format!("connect-to {advertised}={prod}");
     let to_dev = format!("connect-to {advertised}={dev}");
     run_ok(run(&format!("ottla produce t --create -b {prod} --{to_prod}")).input(b"one\n")).await;
+
     let copy = format!("ottla copy t -b {prod} --{to_prod} --to-bootstrap-server {dev}");
     assert_fails(
         run(&format!("{copy} --timeout 2s")),
         &format!("or add --to-{to_dev}"),
     )
     .await;
+
     run_ok(run(&format!("{copy} --to-{to_dev}"))).await;
 
     run_ok(run(&format!(
@@ -124,6 +127,7 @@ async fn clusters_with_the_same_advertised_address_stay_apart() {
     )))
     .await;
     assert_eq!(run_ok(run("ottla consume t --profile dev")).await, "one\n");
+
     for route in [
         "--profile prod".to_owned(),
         format!("--profile dev --{to_prod}"),
@@ -135,6 +139,7 @@ async fn clusters_with_the_same_advertised_address_stay_apart() {
         )
         .await;
     }
+
     assert_fails(
         run(&format!(
             "ottla produce t --profile dev -X connect.to={advertised}={prod}"
@@ -142,6 +147,7 @@ async fn clusters_with_the_same_advertised_address_stay_apart() {
         "use --connect-to",
     )
     .await;
+
     run_ok(run("ottla topics delete t --profile dev")).await;
     assert_eq!(run_ok(run("ottla consume t --profile prod")).await, "one\n");
 }
@@ -162,6 +168,7 @@ async fn tls_verifies_the_advertised_name() {
     let list = |flags: String| call(&format!("ottla topics --command-config {file} {flags}"));
     let closed = free_address();
     run_ok(list(format!("-b {closed} --connect-to {closed}={actual}"))).await;
+
     for bootstrap in ["other.invalid:9092".to_owned(), actual.to_string()] {
         assert_fails(
             list(format!(

@@ -69,6 +69,7 @@ async fn records_are_printed_as_kafka_does() {
             batch_with_all_fields(1_700_000_000_000, 1_700_000_000_001),
         )],
     );
+
     let all = "--formatter-property print.timestamp=true --formatter-property print.partition=true \
                --formatter-property print.offset=true --formatter-property print.epoch=true \
                --formatter-property print.headers=true --formatter-property print.key=true";
@@ -151,6 +152,7 @@ async fn reading_starts_and_ends_where_it_is_told() {
         }
         builder.finish().expect("a batch")
     };
+
     // 2023-11-14T22:13:20Z is 1 700 000 000 s.
     let broker = broker_with(
         "t",
@@ -220,8 +222,10 @@ async fn filters_select_records_and_a_template_formats_them() {
                 )
                 .expect("a small record");
         }
+
         builder.finish().expect("a batch")
     };
+
     let records = [
         ("eu-1", "a", "new"),
         ("us-2", "b", "paid"),
@@ -229,6 +233,7 @@ async fn filters_select_records_and_a_template_formats_them() {
         ("eu-4", "d", "new"),
         ("us-5", "e", "new"),
     ];
+
     let broker = broker_with("t", 1, &[(0, orders(&records))]);
     let consumer = "kafka-console-consumer --quiet --topic t";
     let lines = [
@@ -249,6 +254,7 @@ async fn filters_select_records_and_a_template_formats_them() {
         format!("{consumer} --format %x"),
         format!("{consumer} --format %s --output json"),
     ];
+
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
     let expected = [
         "a\nc\nd\n",
@@ -267,6 +273,7 @@ async fn filters_select_records_and_a_template_formats_them() {
         "! kafka-console-consumer: --format and --output cannot be used together\n\
          ! Try 'kafka-console-consumer --help' for the options.\nexit code 1\n",
     ];
+
     let expected: String = lines
         .iter()
         .zip(expected)
@@ -364,6 +371,7 @@ async fn compat_restores_kafkas_streams_and_exit_codes() {
             batch_with_all_fields(1_700_000_000_000, 1_700_000_000_001),
         )],
     );
+
     let call = |rest: &str| {
         call(&format!(
             "kafka-console-consumer --bootstrap-server {} {rest}",
@@ -371,6 +379,7 @@ async fn compat_restores_kafkas_streams_and_exit_codes() {
         ))
         .variable("KAFKA_CLI_COMPAT", "4.3")
     };
+
     let epoch = call("--topic t --from-beginning --max-messages 1 --property print.epoch=true")
         .transcript()
         .await;
@@ -382,11 +391,13 @@ async fn compat_restores_kafkas_streams_and_exit_codes() {
         ),
         "{epoch}"
     );
+
     let missing = call("--topic none --timeout-ms 100").transcript().await;
     assert!(
         missing.ends_with("\n! Processed a total of 0 messages\n"),
         "{missing}"
     );
+
     let unknown =
         call("--topic t --from-beginning --max-messages 1 --value-deserializer no.such.Class")
             .transcript()
@@ -443,6 +454,7 @@ async fn the_last_records_are_those_of_all_partitions_together() {
             .expect("a small record");
         builder.finish().expect("a batch")
     };
+
     let broker = broker_with(
         "t",
         3,
@@ -454,6 +466,7 @@ async fn the_last_records_are_those_of_all_partitions_together() {
             (2, one("b", 2000)),
         ],
     );
+
     let line = "kafka-console-consumer --quiet --topic t --exit-at-end --tail";
     for (count, expected) in [
         ("2", "d\ne\n"),
@@ -466,11 +479,13 @@ async fn the_last_records_are_those_of_all_partitions_together() {
             format!("$ {line} {count}\n{expected}")
         );
     }
+
     let mut running = start(&broker, "--topic t --tail 1");
     assert_eq!(
         running.lines.next_line().await.expect("text").as_deref(),
         Some("e")
     );
+
     broker.connect().produce("t", 0, one("f", 1), -1);
     assert_eq!(
         running.lines.next_line().await.expect("text").as_deref(),
@@ -498,6 +513,7 @@ async fn a_topic_that_does_not_exist_yet_is_waited_for_and_read_from_its_first_r
         let notice =
             format!("kafka-console-consumer: topic '{topic}' does not exist yet, waiting for it");
         assert_eq!(said.next_line().await.expect("text"), Some(notice));
+
         let mut connection = broker.connect();
         connection.create_topic(topic, 1);
         connection.produce(topic, 0, batch(&["first"]), -1);
@@ -517,6 +533,7 @@ async fn leaderless_broker() -> FakeBroker {
     let bound = bound.on::<MetadataRequest>(move |request, _| {
         metadata_for(&request, metadata(&[(1, port)], &[("t", &[1, -1])], 0))
     });
+
     let bound = bound.on::<ListOffsetsRequest>(|request, _| {
         let partition = |asked: &ListOffsetsPartition| ListOffsetsPartitionResponse {
             partition_index: asked.partition_index,
@@ -533,6 +550,7 @@ async fn leaderless_broker() -> FakeBroker {
             ..Default::default()
         })
     });
+
     let fetch = |request: FetchRequest, _| {
         let partition = |asked: &FetchPartition| PartitionData {
             partition_index: asked.partition,
@@ -541,12 +559,14 @@ async fn leaderless_broker() -> FakeBroker {
             records: Some(batch(&["led"]).into()),
             ..Default::default()
         };
+
         let topic = |asked: &FetchTopic| FetchableTopicResponse {
             topic: asked.topic.clone(),
             topic_id: asked.topic_id,
             partitions: asked.partitions.iter().map(partition).collect(),
             ..Default::default()
         };
+
         if request
             .topics
             .iter()
@@ -558,6 +578,7 @@ async fn leaderless_broker() -> FakeBroker {
                 ..Default::default()
             });
         }
+
         // The long poll must end: the consumer may fetch at the end offset before the tool seeks.
         let gate = Gate::new();
         let response = Action::AnswerAfter(gate.clone(), FetchResponse::default());
@@ -568,8 +589,10 @@ async fn leaderless_broker() -> FakeBroker {
             .await;
             gate.open();
         });
+
         response
     };
+
     bound.on::<FetchRequest>(fetch).start()
 }
 
@@ -621,12 +644,14 @@ async fn an_interrupt_commits_what_was_printed() {
         &broker,
         "--topic t --group g --from-beginning --command-property auto.commit.interval.ms=3600000",
     );
+
     for expected in ["a", "b"] {
         assert_eq!(
             running.lines.next_line().await.expect("text").as_deref(),
             Some(expected)
         );
     }
+
     interrupt(&running.child);
     assert_eq!(exit_code(&mut running.child).await, Some(130));
     broker.connect().produce("t", 0, batch(&["c"]), -1);
@@ -650,6 +675,7 @@ async fn wait_for_members(broker: &Broker, members: usize) {
         );
         call(&line).transcript().await
     };
+
     let settled = async {
         loop {
             let shown = describe("--members").await;
@@ -659,6 +685,7 @@ async fn wait_for_members(broker: &Broker, members: usize) {
                 .filter_map(|line| line.split_whitespace().last())
                 .collect();
             let with_one = counts.iter().filter(|count| **count == "1").count();
+
             // Check the state too: the counts are the same while a fourth member is joining.
             if counts.len() == members
                 && with_one == 3
@@ -668,6 +695,7 @@ async fn wait_for_members(broker: &Broker, members: usize) {
             }
         }
     };
+
     tokio::time::timeout(TIMEOUT, settled)
         .await
         .expect("the group settles");
@@ -691,6 +719,7 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
             ),
         );
         members.push(child);
+
         let sender = sender.clone();
         tokio::spawn(async move {
             while let Ok(Some(line)) = printed.next_line().await {
@@ -698,12 +727,14 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
             }
         });
     }
+
     wait_for_members(&broker, 4).await;
     let mut connection = broker.connect();
     let mut round = async |value: &str| {
         for partition in 0..3 {
             connection.produce("t", partition, batch(&[value]), -1);
         }
+
         let mut printed = Vec::new();
         while printed.len() < 3 {
             let (member, line): (usize, String) = tokio::time::timeout(TIMEOUT, lines.recv())
@@ -712,16 +743,19 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
                 .expect("a line");
             printed.push((line, member));
         }
+
         printed.sort();
         let texts: Vec<String> = printed.iter().map(|(line, _)| line.clone()).collect();
         assert_eq!(
             texts,
             [0, 1, 2].map(|partition| format!("Partition:{partition}\t{value}"))
         );
+
         let mut readers: Vec<usize> = printed.into_iter().map(|(_, member)| member).collect();
         readers.sort_unstable();
         readers
     };
+
     let first = round("one").await;
     let idle: Vec<usize> = (0..4).filter(|member| !first.contains(member)).collect();
     assert_eq!(
@@ -729,6 +763,7 @@ async fn four_members_share_three_partitions_and_a_leaver_is_replaced() {
         1,
         "each partition has a member of its own: {first:?}"
     );
+
     interrupt(&members[first[0]]);
     assert_eq!(exit_code(&mut members[first[0]]).await, Some(130));
     wait_for_members(&broker, 3).await;

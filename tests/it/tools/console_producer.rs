@@ -45,6 +45,7 @@ fn log(broker: &Broker, topic: &str, partition: i32) -> Vec<String> {
         })
     };
     let mut records = Vec::new();
+
     for batch in Batches::new(&bytes) {
         let batch = batch.expect("a whole batch");
         for record in batch.records() {
@@ -60,6 +61,7 @@ fn log(broker: &Broker, topic: &str, partition: i32) -> Vec<String> {
                     )
                 })
                 .collect();
+
             let key = text(record.key.as_deref());
             let value = text(record.value.as_deref());
             records.push(format!(
@@ -69,6 +71,7 @@ fn log(broker: &Broker, topic: &str, partition: i32) -> Vec<String> {
             ));
         }
     }
+
     records
 }
 
@@ -78,6 +81,7 @@ async fn each_line_is_a_record_and_nothing_is_printed() {
     broker.connect().create_topic("t", 1);
     let input = b"one\n  two words  \n\ntab\there\ndos\r\nold mac\r\xff\xfe\nno end";
     assert_eq!(printed(&send(&broker, &["--topic", "t"], input).await), "");
+
     let expected = [
         "'one'",
         "'  two words  '",
@@ -88,6 +92,7 @@ async fn each_line_is_a_record_and_nothing_is_printed() {
         "'\\xff\\xfe'",
         "'no end'",
     ];
+
     let expected: Vec<String> = expected
         .iter()
         .enumerate()
@@ -114,11 +119,13 @@ async fn a_template_parses_input_lines() {
     );
     assert_eq!(log(&broker, "t", 0), ["0 [] 'l' 'x'"]);
     assert_eq!(log(&broker, "t", 1), ["0 ['a'='1' 'b'=-] 'k' 'v = w'"]);
+
     let failed = send(&broker, &["--format", "%t:%s"], b"t:y\nnone\n").await;
     assert_eq!(
         printed(&failed),
         "! kafka-console-producer: line 2 is not %t:%s: 'none'\nexit code 1\n"
     );
+
     let clash = send(
         &broker,
         &["--topic", "t", "--key", "k", "--format", "%k:%s"],
@@ -134,6 +141,7 @@ async fn a_template_parses_input_lines() {
 async fn lines_have_keys_headers_and_nulls() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
+
     let properties = [
         "--topic",
         "t",
@@ -145,11 +153,13 @@ async fn lines_have_keys_headers_and_nulls() {
         "key.separator=:",
         "--property=null.marker=NULL",
     ];
+
     let both = send(&broker, &properties, b"").await;
     assert!(printed(&both).starts_with(
         "! kafka-console-producer: Options --reader-property and --property cannot be specified \
          together.\n"
     ));
+
     let properties = [
         &properties[..8],
         &["--reader-property=null.marker=NULL", "--header", "all:x"],
@@ -190,6 +200,7 @@ async fn undelivered_records_are_reported_and_fail_the_command() {
     let mut input = b"short\n".to_vec();
     input.extend([b'x'; 400]);
     input.extend(b"\nshort too\n");
+
     let lost = "line 2 was not delivered: The request included a message larger than the max \
                 message size the server will accept; raise the topic's max.message.bytes";
     let arguments = ["--topic", "t", "--batch-size", "1"];
@@ -202,6 +213,7 @@ async fn undelivered_records_are_reported_and_fail_the_command() {
         log(&broker, "t", 0),
         ["0 [] - 'short'", "1 [] - 'short too'"]
     );
+
     let address = broker.address.to_string();
     let compat = call(&format!(
         "kafka-console-producer --topic t --batch-size 1 --bootstrap-server {address}"
@@ -216,6 +228,7 @@ async fn undelivered_records_are_reported_and_fail_the_command() {
         format!("! {lost}\n"),
         "with Kafka's exit code"
     );
+
     let one_by_one = send(&broker, &["--topic", "t", "--sync"], &input).await;
     assert!(
         printed(&one_by_one).starts_with("! kafka-console-producer: line 2 was not delivered: "),
@@ -236,6 +249,7 @@ async fn json_records_arrive_as_they_are_written() {
         r#"{"topic":"u","value":{"base64":"gIE="}}"#,
         "\n"
     );
+
     let too_old = |topic: &str, time: &str| {
         format!(
             "! kafka-console-producer: topic '{topic}' will soon delete the record of {time}, \
@@ -249,6 +263,7 @@ async fn json_records_arrive_as_they_are_written() {
     );
     assert_eq!(log(&broker, "t", 1), ["0 ['a'='x' '\\xff'=-] 'text' -"]);
     assert_eq!(log(&broker, "u", 0), ["0 [] - '\\x80\\x81'"]);
+
     let fixed = [
         "--input=json",
         "--topic=u",
@@ -264,6 +279,7 @@ async fn json_records_arrive_as_they_are_written() {
         log(&broker, "u", 0)[1..],
         ["1 ['a'='x' '\\xff'=-] 'k' -", "2 [] 'k' '\\x80\\x81'"]
     );
+
     let wrong = send(
         &broker,
         &["--input=json"],
@@ -282,6 +298,7 @@ async fn json_records_arrive_as_they_are_written() {
 async fn json_files_are_read_leniently() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
+
     let utf16: Vec<u8> = "\u{feff}{\"value\":\"é\"}\r\n"
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
@@ -294,6 +311,7 @@ async fn json_files_are_read_leniently() {
     ] {
         assert_eq!(printed(&send(&broker, &["--input=json", "--topic=t"], input).await), "");
     }
+
     let expected = [
         "0 [] - 'a'",
         "1 [] - '{\"id\":1}'",
@@ -303,11 +321,13 @@ async fn json_files_are_read_leniently() {
         "5 [] - 'e'",
         "6 [] - '\\xc3\\xa9'",
     ];
+
     let written: Vec<String> = log(&broker, "t", 0)
         .into_iter()
         .map(|record| record.replace("\\\"", "\""))
         .collect();
     assert_eq!(written, expected);
+
     let latin = send(
         &broker,
         &["--input=json", "--topic=t", "--quiet"],
@@ -319,6 +339,7 @@ async fn json_files_are_read_leniently() {
         "{latin}"
     );
     assert!(log(&broker, "t", 0)[7].ends_with("'\\xc3\\xa9'"));
+
     let broken = send(
         &broker,
         &["--input=json", "--topic=t"],
@@ -343,6 +364,7 @@ async fn a_topic_copy_completes_or_does_not_start() {
         format!("{{\"topic\":\"{topic}\",\"partition\":{partition},\"value\":\"x\"}}\n")
     };
     let copied = [record("three", 0), record("three", 2)].concat();
+
     // A missing topic is created to match the records' source topic.
     let notice = |topic: &str| {
         format!(
@@ -362,6 +384,7 @@ async fn a_topic_copy_completes_or_does_not_start() {
         notice("copy")
     );
     assert_eq!(log(&broker, "copy", 2).len(), 1);
+
     // If the source topic is in another cluster, the new topic gains partitions as needed.
     let elsewhere = [record("elsewhere", 0), record("elsewhere", 2)].concat();
     assert_eq!(
@@ -375,6 +398,7 @@ async fn a_topic_copy_completes_or_does_not_start() {
         ),
         notice("other")
     );
+
     // A topic that already existed is not changed.
     assert_eq!(
         printed(&send(&broker, &["--input=json", "--topic=one"], copied.as_bytes()).await),
@@ -382,6 +406,7 @@ async fn a_topic_copy_completes_or_does_not_start() {
          which has 3 (nothing was sent); add partitions with 'kafka-topics --alter --topic one \
          --partitions 3', or let keys choose them with --repartition\nexit code 1\n"
     );
+
     let unknown = send(
         &broker,
         &["--input=json", "--topic=one"],
@@ -441,6 +466,7 @@ async fn settings_reach_the_producer_from_flags_properties_and_files() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("client.properties");
     std::fs::write(&file, "compression.type=zstd\nacks = all\n").expect("written");
+
     let file = file.to_str().expect("UTF-8");
     for arguments in [
         &["--compression-codec"][..],
@@ -467,6 +493,7 @@ async fn settings_reach_the_producer_from_flags_properties_and_files() {
             "{arguments:?}"
         );
     }
+
     let data = broker.connect().fetch("t", 0, 0);
     let bytes = data
         .records
@@ -497,6 +524,7 @@ async fn a_topic_is_created_on_first_use_and_a_partition_is_not() {
         "$ kafka-topics --list\n\n",
         "nothing was sent"
     );
+
     let transcript = send(&broker, &["--topic", "new"], b"x\n").await;
     assert_eq!(
         transcript.lines().last(),
@@ -555,6 +583,7 @@ async fn mistakes_in_the_arguments_are_named_in_kafkas_words() {
         "! kafka-console-producer: the line reader has no property pars.key; did you mean \
          parse.key?"
     );
+
     assert!(
         of("--topic t --bootstrap-server 127.0.0.1:1 --max-block-ms 300")
             .await
@@ -573,17 +602,20 @@ async fn an_interrupted_call_sends_what_it_read() {
     ));
     let mut child = call.command.stdin(Stdio::piped()).spawn().expect("starts");
     let mut stdin = child.stdin.take().expect("a pipe");
+
     // Overfill the pipe and input queue, so that the first line is lingering in the producer.
     let mut lines = b"first\n".to_vec();
     for _ in 0..2000 {
         lines.extend([b'x'; 800]);
         lines.push(b'\n');
     }
+
     stdin.write_all(&lines).await.expect("it reads");
     assert!(log(&broker, "t", 0).is_empty());
     let pid =
         rustix::process::Pid::from_raw(child.id().expect("it runs") as i32).expect("a process");
     rustix::process::kill_process(pid, rustix::process::Signal::INT).expect("it takes signals");
+
     let status = child.wait().await.expect("ends");
     assert_eq!(status.code(), Some(130));
     assert_eq!(log(&broker, "t", 0)[0], "0 [] - 'first'");

@@ -17,9 +17,11 @@ async fn records_are_accepted_rejected_or_released() {
             .error_code,
         0
     );
+
     for group in ["accepts", "rejects", "releases"] {
         set_reset_to_earliest(&broker, group).await;
     }
+
     let delivery =
         "--formatter-property print.delivery=true --formatter-property print.offset=true";
     let read = |rest: &str| format!("kafka-console-share-consumer --topic t {rest}");
@@ -31,12 +33,14 @@ async fn records_are_accepted_rejected_or_released() {
         read("--group releases --max-messages 1 --release --quiet"),
         read("--group releases --max-messages 1 --output json --quiet"),
     ];
+
     let shown = session(&broker, &lines.each_ref().map(String::as_str)).await;
     let shown = regex::Regex::new("\"timestamp\":[0-9-]+")
         .expect("a pattern")
         .replace_all(&shown, "\"timestamp\":0")
         .into_owned();
     let commands = lines.map(|line| format!("$ {line}\n"));
+
     let expected = [
         "Offset:0\tDelivery:1\ta\nOffset:1\tDelivery:1\tb\n! Processed a total of 2 messages\n",
         "",
@@ -47,6 +51,7 @@ async fn records_are_accepted_rejected_or_released() {
         "{\"topic\":\"t\",\"partition\":0,\"offset\":0,\"timestamp\":0,\"timestampType\":\"CreateTime\",\"leaderEpoch\":0,\"deliveryCount\":2,\
          \"headers\":[],\"key\":null,\"value\":\"a\"}\n",
     ];
+
     let expected: String = commands
         .iter()
         .zip(expected)
@@ -95,6 +100,7 @@ async fn several_consumers_are_measured_together() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     set_reset_to_earliest(&broker, "perf-share-consumer").await;
+
     for _ in 0..10 {
         assert_eq!(
             connection
@@ -103,6 +109,7 @@ async fn several_consumers_are_measured_together() {
             0
         );
     }
+
     let line = format!(
         "kafka-share-consumer-perf-test --bootstrap-server {} --topic t --num-records 100 \
          --threads 2",
@@ -118,11 +125,13 @@ async fn several_consumers_are_measured_together() {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
+
     let result: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert_eq!(
         (&result["records"], &result["bytes"], &result["timedOut"]),
         (&100.into(), &1000.into(), &false.into())
     );
+
     let ids: Vec<&str> = result["consumers"]
         .as_array()
         .expect("a list")
@@ -136,6 +145,7 @@ async fn several_consumers_are_measured_together() {
             "perf-share-consumer-client-2"
         ]
     );
+
     let missing = call(&line.replace("--topic t", "--topic none"))
         .transcript()
         .await;

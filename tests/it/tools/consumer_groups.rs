@@ -155,6 +155,7 @@ async fn a_plan_is_exported_and_read_back() {
         .transcript()
         .await;
     std::fs::write(&plan, exported.split_once('\n').expect("a line").1).expect("written");
+
     let imported = call(&format!("{reset} --execute --output json --from-file"))
         .argument(plan.to_str().expect("UTF-8"))
         .transcript()
@@ -218,6 +219,7 @@ async fn a_group_that_committed_nothing_has_no_lag_of_0() {
         .input(b"one\ntwo\n")
         .transcript()
         .await;
+
     let consumer = format!(
         "kafka-console-consumer {server} --topic t --group g --command-property \
          enable.auto.commit=false"
@@ -228,6 +230,7 @@ async fn a_group_that_committed_nothing_has_no_lag_of_0() {
         .kill_on_drop(true)
         .spawn()
         .expect("starts");
+
     let describe = format!("kafka-consumer-groups {server} --describe --group g --output");
     loop {
         let output = call(&format!("{describe} json")).output().await;
@@ -239,6 +242,7 @@ async fn a_group_that_committed_nothing_has_no_lag_of_0() {
             break;
         }
     }
+
     let table = call(&format!("{describe} table")).transcript().await;
     assert!(
         table.contains("\ng: Stable, lag unknown until it commits\n"),
@@ -256,6 +260,7 @@ async fn a_saved_offsets_file_is_parsed_correctly_or_rejected() {
         "kafka-consumer-groups --bootstrap-server {} --reset-offsets --group g --dry-run --export",
         broker.address
     );
+
     let utf16: Vec<u8> = "\u{feff}t\t0\t0\r\nt\t1\t0\r\n"
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
@@ -278,6 +283,7 @@ async fn a_saved_offsets_file_is_parsed_correctly_or_rejected() {
              'other'\nexit code 1\n",
         ),
     ];
+
     for (saved, result) in files {
         std::fs::write(path, saved).expect("written");
         let transcript = call(&reset)
@@ -288,6 +294,7 @@ async fn a_saved_offsets_file_is_parsed_correctly_or_rejected() {
             .replace(path, "FILE");
         assert_eq!(transcript.split_once('\n').expect("a line").1, result);
     }
+
     std::fs::write(path, "t,1\n").expect("written");
     let as_kafka = call(&reset)
         .argument("--from-file")
@@ -309,6 +316,7 @@ async fn a_group_with_an_unreadable_assignment_is_still_described() {
         ],
     )
     .await;
+
     let mut member = broker.connect();
     let metadata = Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff");
     let join = JoinGroupRequest {
@@ -323,7 +331,9 @@ async fn a_group_with_an_unreadable_assignment_is_still_described() {
         }],
         ..Default::default()
     };
+
     let joined = member.call(&join, 3);
+
     // An assignment that is truncated inside its topic count.
     let assignment = Bytes::from_static(b"\0\0\0\0\xff\xff");
     let sync = SyncGroupRequest {
@@ -338,6 +348,7 @@ async fn a_group_with_an_unreadable_assignment_is_still_described() {
         ..Default::default()
     };
     assert_eq!(member.call(&sync, 2).error_code, 0);
+
     let describe = "kafka-consumer-groups --describe --group g --output json";
     let described = session(&broker, &[describe, &format!("{describe} --state")]).await;
     assert!(

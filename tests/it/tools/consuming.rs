@@ -46,6 +46,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
     broker
         .connect()
         .create_topic_with("t", 2, &[("retention.ms", "-1")]);
+
     let send = |lines: &str| {
         run_ok(
             call_at(
@@ -72,6 +73,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
         .await,
         "c\told\nmoved\told\n"
     );
+
     assert!(
         notices(&broker, "--latest")
             .await
@@ -85,6 +87,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
         "cannot use a group",
     )
     .await;
+
     send(&"0,1,a,again\n".repeat(5000)).await;
     assert_eq!(
         run_ok(call_at(
@@ -94,6 +97,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
         .await,
         "c\told\na\tagain\nmoved\told\n"
     );
+
     send(
         &(0..5000)
             .map(|key| format!("0,1,{key},v\n"))
@@ -105,6 +109,7 @@ async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
         "more than 1 MB",
     )
     .await;
+
     // Put the newest value in each partition in turn, the second time after a later record.
     for (records, value) in [
         ("0,10,k,one\n", "one"),
@@ -132,6 +137,7 @@ async fn only_printed_records_of_aborted_and_open_transactions_are_reported() {
         .await
         .expect("connects");
     producer.init_transactions().await.expect("ready");
+
     for value in ["committed", "aborted", "open"] {
         producer.begin_transaction().expect("begins");
         for _ in 0..5 {
@@ -149,23 +155,27 @@ async fn only_printed_records_of_aborted_and_open_transactions_are_reported() {
                 .await
                 .expect("stored");
         }
+
         match value {
             "committed" => producer.commit_transaction().await.expect("commits"),
             "aborted" => producer.abort_transaction().await.expect("aborts"),
             _ => {}
         }
     }
+
     for flags in ["", "-g g", "--tail 10"] {
         assert_eq!(
             notices(&broker, flags).await,
             "the output includes 5 records from aborted transactions and 5 from uncommitted ones"
         );
     }
+
     // With one batch in each fetch, reading stops before the marker.
     assert_eq!(
         notices(&broker, "-n 6 -X max.partition.fetch.bytes=1").await,
         "the output includes 1 record from aborted transactions"
     );
+
     for flags in [
         "-n 1 -X max.partition.fetch.bytes=1",
         "-n 5",
@@ -174,6 +184,7 @@ async fn only_printed_records_of_aborted_and_open_transactions_are_reported() {
     ] {
         assert_eq!(notices(&broker, flags).await, "", "{flags}");
     }
+
     assert_eq!(
         run_ok(call_at(&broker, "ottla consume t --latest")).await,
         "k\tcommitted\n"
@@ -256,6 +267,7 @@ async fn empty_output_on_a_terminal_is_explained() {
         on_terminal(call_at(&broker, "ottla consume t -g g").command, 80, "").await,
         "x\nProcessed a total of 1 messages\n"
     );
+
     screen("").shows(&["reading starts at the end"]).await;
     screen(" --group g --from-beginning")
         .shows(&["group 'g' has no records"])

@@ -17,6 +17,7 @@ async fn a_copy_keeps_its_records_as_long_as_the_original() {
             ("confluent.value.schema.validation", "false"),
         ],
     );
+
     broker.connect().create_topic("week", 1);
     run_ok(
         call_at(
@@ -26,6 +27,7 @@ async fn a_copy_keeps_its_records_as_long_as_the_original() {
         .input(b"a:1\nb:2\n"),
     )
     .await;
+
     let records = run_ok(call_at(
         &broker,
         &format!("{READ} --topic customers --output json"),
@@ -38,6 +40,7 @@ async fn a_copy_keeps_its_records_as_long_as_the_original() {
         )
         .input(records.as_bytes())
     };
+
     let said = copy("copy").transcript().await;
     assert!(
         said.ends_with("new topic 'copy' has the configs of 'customers': cleanup.policy\n"),
@@ -48,6 +51,7 @@ async fn a_copy_keeps_its_records_as_long_as_the_original() {
             .await
             .contains("cleanup.policy=compact")
     );
+
     let said = copy("week").transcript().await;
     assert_eq!(
         said.matches("older than its retention.ms").count(),
@@ -69,6 +73,7 @@ async fn a_template_keeps_nulls_with_a_marker() {
         .input(saved.as_bytes()),
     )
     .await;
+
     let print = |rest: &str| call_at(&broker, &format!("{READ} --topic t --format {rest}"));
     assert_eq!(
         run_ok(print("%K,%S,%h\\n")).await,
@@ -78,6 +83,7 @@ async fn a_template_keeps_nulls_with_a_marker() {
         run_ok(print("%k:%s:%h\\n --formatter-property null.literal=-")).await,
         lines
     );
+
     let said = call_at(
         &broker,
         "kafka-console-consumer --topic t --from-beginning --exit-at-end --format %s\\n",
@@ -126,6 +132,7 @@ async fn json_input_accepts_kcats_format_and_iso_timestamps() {
 async fn a_huge_line_is_skipped_and_never_quoted_whole() {
     let broker = Broker::start();
     let huge = "x".repeat(1 << 20);
+
     let send = |rest: &str, text: String| {
         call_at(
             &broker,
@@ -135,6 +142,7 @@ async fn a_huge_line_is_skipped_and_never_quoted_whole() {
         )
         .piped_input(text.as_bytes())
     };
+
     let reason = "line 2 was not delivered: the record is larger than max.request.size";
     assert_fails(send("lines", format!("a\n{huge}\nb\n")), reason).await;
     assert_fails(
@@ -145,12 +153,14 @@ async fn a_huge_line_is_skipped_and_never_quoted_whole() {
         reason,
     )
     .await;
+
     for topic in ["lines", "json"] {
         assert_eq!(
             run_ok(call_at(&broker, &format!("{READ} --topic {topic}"))).await,
             "a\nb\n"
         );
     }
+
     let record = format!("{{\"value\":\"{}\"}}", &huge[..5000]);
     run_ok(send(
         "list --input json",
@@ -164,6 +174,7 @@ async fn a_huge_line_is_skipped_and_never_quoted_whole() {
             .count(),
         200
     );
+
     for rest in ["t --format %k:%s", "t --reader-property parse.key=true"] {
         assert_fails(send(rest, huge[..10_000].to_owned()), "xx…").await;
     }

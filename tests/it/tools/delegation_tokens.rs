@@ -58,6 +58,7 @@ async fn a_token_is_created_shown_and_ended() {
                 ),
                 ("b", 5000)
             );
+
             Action::Answer(CreateDelegationTokenResponse {
                 principal_type: "User".into(),
                 principal_name: "a".into(),
@@ -94,6 +95,7 @@ async fn a_token_is_created_shown_and_ended() {
             })
         })
         .start();
+
     let said = async |arguments: &str| {
         let line = format!(
             "kafka-delegation-tokens --bootstrap-server {} {arguments}",
@@ -101,6 +103,7 @@ async fn a_token_is_created_shown_and_ended() {
         );
         String::from_utf8(call(&line).output().await.stdout).expect("UTF-8")
     };
+
     let created = said("--create --renewer-principal User:b --max-life-time-period 5000").await;
     assert!(
         created
@@ -111,6 +114,7 @@ async fn a_token_is_created_shown_and_ended() {
         created.contains("\ntoken           aGk=                           User:a          "),
         "{created}"
     );
+
     let described: serde_json::Value =
         serde_json::from_str(&said("--describe --output json").await).expect("JSON");
     assert_eq!(
@@ -121,11 +125,13 @@ async fn a_token_is_created_shown_and_ended() {
         said("--expire --hmac aGk= --expiry-time-period -1 --output json").await,
         "{\"expiryTimestamp\":7}\n"
     );
+
     let typed = said("--expire --hmac aGk= --expiry-time-period -1").await;
     assert!(
         typed.starts_with("Calling expire token operation with hmac :aGk= ,"),
         "{typed}"
     );
+
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "aGk=\r\n").expect("written");
     let expired = said(&format!(

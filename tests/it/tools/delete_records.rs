@@ -12,6 +12,7 @@ async fn records_are_deleted_by_file_and_by_flags() {
     produce(&broker, "t", "1\n2\n3\n4\n").await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("offsets.json");
+
     // With a byte order mark and CRLF, as PowerShell saves it.
     let text =
         "\u{feff}{\"Partitions\":[\r\n{\"topic\":\"t\",\"partition\":\"0\",\"offset\":1}]}\r\n";
@@ -22,6 +23,7 @@ async fn records_are_deleted_by_file_and_by_flags() {
             .collect::<Vec<u8>>(),
     )
     .expect("room");
+
     let by_file = format!("kafka-delete-records --offset-json-file {}", file.display());
     let transcript = session(
         &broker,
@@ -75,11 +77,13 @@ async fn a_mistake_in_one_partition_deletes_nothing() {
         ],
     )
     .await;
+
     produce(&broker, "t", "1\n2\n").await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("offsets.json");
     let text = r#"{"partitions":[{"topic":"t","partition":0,"offset":1},{"topic":"T","partition":0,"offset":900},{"topic":"t","partition":1,"offset":1},{"topic":"log","partition":0,"offset":-1}],"version":1}"#;
     std::fs::write(&file, text).expect("room");
+
     let by_file = format!("kafka-delete-records --offset-json-file {}", file.display());
     let transcript = session(
         &broker,
@@ -100,6 +104,7 @@ async fn a_mistake_in_one_partition_deletes_nothing() {
          $ kafka-get-offsets --topic t --time earliest\n\
          t:0:0\n"
     );
+
     // Kafka's tool reports success even if only some deletions succeed.
     let as_kafka = call(&format!("{by_file} --bootstrap-server {}", broker.address))
         .variable("KAFKA_CLI_COMPAT", "4.3");

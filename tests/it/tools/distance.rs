@@ -218,6 +218,7 @@ async fn consume_with_custom_leader(own_assignment: &'static [u8]) -> String {
     let mut leader = broker.connect();
     leader.create_topic("t", 1);
     leader.await_coordinator(0, "g");
+
     let mut join = JoinGroupRequest {
         group_id: "g".to_owned(),
         session_timeout_ms: 600_000,
@@ -230,6 +231,7 @@ async fn consume_with_custom_leader(own_assignment: &'static [u8]) -> String {
         }],
         ..Default::default()
     };
+
     join.member_id = eventually("the coordinator has loaded", || {
         Some(leader.call(&join, 3)).filter(|joined| joined.error_code == 0)
     })
@@ -242,10 +244,12 @@ async fn consume_with_custom_leader(own_assignment: &'static [u8]) -> String {
         )
         .transcript(),
     );
+
     wait_until_async("the tool joins", async || {
         leader.call(&join, 3).members.len() == 2
     })
     .await;
+
     let joined = leader.call(&join, 3);
     let assignments = joined.members.into_iter().map(|member| {
         let assignment = if member.member_id == join.member_id {
@@ -259,6 +263,7 @@ async fn consume_with_custom_leader(own_assignment: &'static [u8]) -> String {
             ..Default::default()
         }
     });
+
     let sync = SyncGroupRequest {
         assignments: assignments.collect(),
         group_id: join.group_id,
@@ -267,6 +272,7 @@ async fn consume_with_custom_leader(own_assignment: &'static [u8]) -> String {
         ..Default::default()
     };
     assert_eq!(leader.call(&sync, 2).error_code, 0);
+
     consuming.await.expect("no panic")
 }
 
@@ -416,6 +422,7 @@ async fn changes_wait_for_a_broker_whose_metadata_lags() {
     cluster.nodes[1].add_properties(&format!(
         "{shared}listeners=PLAINTEXT://{lagging}\nprocess.roles=broker\n"
     ));
+
     (1..=2).for_each(|id| cluster.format(id));
     cluster.start_nodes(&[1, 2]);
 
@@ -487,6 +494,7 @@ async fn consumer_waits_for_a_leader_that_is_still_creating_its_logs() {
             })
         })
         .start();
+
     step(
         &broker.servers(),
         "ottla consume t --tail 1 => a total of 0 messages",
@@ -505,6 +513,7 @@ async fn create_with_second_broker(port: i32) -> String {
         name: "t".to_owned(),
         ..Default::default()
     };
+
     let broker = builder
         .on(move |request: MetadataRequest, _| metadata_for(&request, cluster.clone()))
         .on(move |_: CreateTopicsRequest, _| {
@@ -514,6 +523,7 @@ async fn create_with_second_broker(port: i32) -> String {
             })
         })
         .start();
+
     step(
         &broker.servers(),
         "ottla topics create t => Created topic t.",

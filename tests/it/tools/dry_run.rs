@@ -62,6 +62,7 @@ async fn broker() -> FakeBroker {
                 isr_nodes: vec![1],
                 ..Default::default()
             };
+
             let topics =
                 request
                     .topics
@@ -71,6 +72,7 @@ async fn broker() -> FakeBroker {
                         partitions: vec![partition.clone()],
                         ..Default::default()
                     });
+
             Action::Answer(DescribeTopicPartitionsResponse {
                 topics: topics.collect(),
                 ..Default::default()
@@ -87,12 +89,14 @@ async fn broker() -> FakeBroker {
                             offset: if partition.timestamp == -2 { 0 } else { 10 },
                             ..Default::default()
                         });
+
                 ListOffsetsTopicResponse {
                     name: topic.name,
                     partitions: partitions.collect(),
                     ..Default::default()
                 }
             });
+
             Action::Answer(ListOffsetsResponse {
                 topics: topics.collect(),
                 ..Default::default()
@@ -156,6 +160,7 @@ async fn broker() -> FakeBroker {
                     ..Default::default()
                 }
             });
+
             Action::Answer(OffsetFetchResponse {
                 groups: groups.collect(),
                 ..Default::default()
@@ -282,6 +287,7 @@ async fn a_dry_run_changes_nothing() {
     ] {
         assert_eq!(run(&broker, line).await, expected, "{line}");
     }
+
     // Any other mutating request would have made the fake broker panic.
     assert!(!was_requested(&broker, DeleteTopicsRequest::API));
     assert!(
@@ -366,6 +372,7 @@ fn is_mutation(request: &RecordedRequest) -> bool {
     {
         return false;
     }
+
     let entry = MESSAGES
         .iter()
         .find(|entry| entry.name == format!("{name}Request"))

@@ -30,6 +30,7 @@ fn recorded() -> Vec<(String, String, bool)> {
 async fn output_matches_apache_kafka() {
     let calls = recorded();
     assert!(calls.len() > 50, "{} calls", calls.len());
+
     for (arguments, expected, ended_well) in calls {
         // The recording adds a newline where Apache's tool stopped mid-line.
         let output = call(&format!("kafka-dump-log {arguments}"))
@@ -41,6 +42,7 @@ async fn output_matches_apache_kafka() {
         if !ended_well && !printed.is_empty() && !printed.ends_with('\n') {
             printed.push('\n');
         }
+
         for (number, (ours, theirs)) in printed.lines().zip(expected.lines()).enumerate() {
             assert_eq!(
                 ours,
@@ -49,6 +51,7 @@ async fn output_matches_apache_kafka() {
                 number + 1
             );
         }
+
         assert_eq!(printed, expected, "kafka-dump-log {arguments}");
         assert_eq!(
             output.status.success(),
@@ -56,6 +59,7 @@ async fn output_matches_apache_kafka() {
             "kafka-dump-log {arguments}: {}",
             String::from_utf8_lossy(&output.stderr)
         );
+
         let said = String::from_utf8(output.stderr).expect("UTF-8");
         let is_usage = said.contains("--help");
         assert!(
@@ -88,6 +92,7 @@ async fn file_errors_are_reported_and_set_the_exit_code() {
          !   Index offset: 4, log offset: 5\n\
          exit code 1\n"
     );
+
     assert_eq!(
         transcript("--files damaged/zeroed-0/00000000000000000000.log --output json --max-bytes 1")
             .await,
@@ -145,6 +150,7 @@ async fn json_is_one_object_a_line() {
             .iter()
             .all(|line| line["file"] == "transactions-0/00000000000000000000.log")
     );
+
     let records: Vec<&serde_json::Value> =
         lines.iter().filter_map(|line| line.get("record")).collect();
     assert_eq!(
@@ -164,12 +170,14 @@ async fn a_log_that_a_broker_writes_can_be_shown() {
         .display()
         .to_string();
     super::session(&broker, &["kafka-topics --create --topic busy"]).await;
+
     let lines: String = (0..500).map(|n| format!("line {n}\n")).collect();
     let produce = format!(
         "kafka-console-producer --topic busy --sync --bootstrap-server {}",
         broker.address
     );
     let producing = call(&produce).input(lines.as_bytes()).transcript();
+
     let watching = async {
         loop {
             // The file is not created until the first record is written.
@@ -177,6 +185,7 @@ async fn a_log_that_a_broker_writes_can_be_shown() {
                 tokio::task::yield_now().await;
                 continue;
             }
+
             let output = call("kafka-dump-log --skip-record-metadata --print-data-log --files")
                 .argument(&data)
                 .output()
@@ -186,6 +195,7 @@ async fn a_log_that_a_broker_writes_can_be_shown() {
                 "{}",
                 String::from_utf8_lossy(&output.stderr)
             );
+
             let printed = String::from_utf8(output.stdout).expect("UTF-8");
             let seen: Vec<&str> = printed
                 .lines()
@@ -194,6 +204,7 @@ async fn a_log_that_a_broker_writes_can_be_shown() {
             for (n, line) in seen.iter().enumerate() {
                 assert_eq!(*line, format!("line {n}"));
             }
+
             if seen.len() == 500 {
                 return;
             }

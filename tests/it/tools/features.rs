@@ -23,6 +23,7 @@ async fn feature_levels_are_described_and_changed() {
         ],
     )
     .await;
+
     assert_eq!(
         transcript,
         "$ kafka-features upgrade --feature group.version=1 --dry-run\n\
@@ -56,6 +57,7 @@ async fn feature_levels_are_described_and_changed() {
          ! kafka-features: No feature:group.version with feature level 9\n\
          exit code 1\n"
     );
+
     let described = session(&broker, &["kafka-features describe"]).await;
     let line = "Feature: metadata.version                          SupportedMinVersion: 3.3-IV3          \
                 SupportedMaxVersion: 4.4-IV2          FinalizedVersionLevel: 4.3-IV0          Epoch: ";

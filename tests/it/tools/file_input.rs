@@ -11,6 +11,7 @@ use super::{assert_fails, call_at, run_ok};
 /// Produces `input` to a new topic. Returns the tool's messages, then `key=value|` per record.
 async fn produce_and_read(broker: &Broker, flags: &str, input: impl AsRef<[u8]>) -> String {
     static TOPICS: AtomicU32 = AtomicU32::new(0);
+
     let topic = format!("t{}", TOPICS.fetch_add(1, Ordering::Relaxed));
     broker.connect().create_topic(&topic, 1);
     let output = call_at(broker, &format!("ottla produce {topic} {flags}"))
@@ -53,11 +54,13 @@ async fn each_file_is_one_record_and_all_are_checked_first() {
     ] {
         std::fs::write(folder.path().join(name), bytes).expect("written");
     }
+
     let produce = |flags: &str| {
         call_at(&broker, &format!("ottla produce t --create {flags}")).within(folder.path())
     };
     assert_fails(produce("--file a missing"), "cannot read missing").await;
     assert_fails(produce("--file a large"), "large has 2097152 bytes").await;
+
     for flags in [
         "--file b --file empty",
         "--file a --key-field id",
@@ -65,6 +68,7 @@ async fn each_file_is_one_record_and_all_are_checked_first() {
     ] {
         run_ok(produce(flags)).await;
     }
+
     let stored = call_at(&broker, "ottla consume t --format %k=%s;")
         .output()
         .await
@@ -108,6 +112,7 @@ async fn json_values_keep_their_text_and_errors_name_their_line() {
         produce_and_read(&broker, "--input values --key-field a.id", input).await,
         expected
     );
+
     for (input, error) in [
         ("[1,\n01067]", "line 2 is not valid JSON"),
         ("1\r{\r\"a\" 1}", "line 3 is not valid JSON"),
@@ -125,6 +130,7 @@ async fn json_values_keep_their_text_and_errors_name_their_line() {
             produce_and_read(&broker, "--input values -X max.request.size=1000", input).await;
         assert_ends(&result, error, "failed ");
     }
+
     let document = "{\n\"id\":7\n}\n";
     assert_ends(
         &produce_and_read(&broker, "-k k", document).await,
@@ -155,6 +161,7 @@ async fn a_value_is_sent_while_its_pipe_stays_open() {
         .write_all(b"[{ }")
         .await
         .expect("written");
+
     assert_eq!(
         run_ok(call_at(
             &broker,
@@ -173,6 +180,7 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     let records = r#"01067={"zip":"01067","name":"é"}|2={"zip":"2","name":"a\n\"b\""}|"#;
     let csv =
         async |input: &[u8]| produce_and_read(&broker, "--input csv --key-field zip", input).await;
+
     for input in [
         clean,
         &format!("\u{feff}sep=:\r\n{}", clean.replace(',', ":")),
@@ -181,6 +189,7 @@ async fn csv_is_read_as_spreadsheets_save_it() {
     ] {
         assert_eq!(csv(input.as_bytes()).await, records, "{input}");
     }
+
     let utf16: Vec<u8> = format!("\u{feff}{}", clean.replace(',', "\t"))
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
@@ -219,6 +228,7 @@ async fn csv_is_read_as_spreadsheets_save_it() {
         .await,
         r#"={"n":"a;b"}|"#
     );
+
     for (input, error) in [
         ("a,b\r\n\r\n1,\"x\r\n2,y\r\n", "line 3, column 2: unclosed"),
         ("a,b\n1,\"x\n2,\"y\"\n", "line 2, column 2: unclosed"),
@@ -402,6 +412,7 @@ async fn a_terminal_gets_progress_and_then_a_summary() {
         .args(["-c", script])
         .arg(test_support::programs::path("ottla"))
         .arg(broker.address.to_string());
+
     let screen = super::screen::Screen::from_command(
         shell
             .current_dir(folder.path())

@@ -138,6 +138,7 @@ impl User {
             .stderr(file("log"))
             .spawn()
             .expect("it starts");
+
         for _ in 0..2400 {
             if self.read("ready").matches('\n').count() >= lines {
                 return (server, self.read("ready"));
@@ -171,6 +172,7 @@ async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
         .find_iter(&ready)
         .map(|it| it.as_str())
         .collect();
+
     let here = |text: &str| {
         DEFAULT_ADDRESSES
             .iter()
@@ -180,6 +182,7 @@ async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
             })
     };
     assert!(is_shown(&here(shown), &ready), "{serve} prints\n{ready}");
+
     if has_default_ports {
         assert_eq!(addresses, DEFAULT_ADDRESSES);
     } else {
@@ -192,6 +195,7 @@ async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
             ("KAFKA_CONNECT_URL", format!("http://{}", addresses[2])),
         ];
     }
+
     assert!(commands.len() >= 5, "{commands:?}");
     for (command, shown) in commands {
         let output = user.types(&here(command)).await;
@@ -201,6 +205,7 @@ async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
             user.read("errors")
         );
     }
+
     (user, server)
 }
 
@@ -263,6 +268,7 @@ async fn the_readme_begins_with_the_tour_which_never_waits_in_a_pipe() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("it starts");
+
     let _open_input = tour.stdin.take();
     let output = tokio::time::timeout(Duration::from_secs(120), tour.wait_with_output())
         .await
@@ -273,6 +279,7 @@ async fn the_readme_begins_with_the_tour_which_never_waits_in_a_pipe() {
         output.status.success() && !said.contains("export KAFKA_") && !said.contains("Press Enter"),
         "{output:?}"
     );
+
     for part in [
         "$ ottla topics create",
         "$ ottla lag\n",
@@ -283,6 +290,7 @@ async fn the_readme_begins_with_the_tour_which_never_waits_in_a_pipe() {
     ] {
         assert!(said.contains(part), "{part} is missing from {said}");
     }
+
     assert_eq!(
         fs::read_dir(folder.path()).expect("readable").count(),
         1,
@@ -378,6 +386,7 @@ async fn a_terminal_gets_a_hint_for_values_with_a_schema_and_a_pipe_does_not() {
     )
     .await;
     run_ok(call_at(&broker, "ottla produce longs|--create").input(b"\0\0\0\0\0\0\0\x07\n")).await;
+
     for (words, hints) in [
         ("ottla consume users", 1),
         ("ottla consume users|--decode|never", 0),
@@ -389,12 +398,14 @@ async fn a_terminal_gets_a_hint_for_values_with_a_schema_and_a_pipe_does_not() {
             "{words}: {shown}"
         );
     }
+
     assert!(
         !call_at(&broker, "ottla consume users")
             .transcript()
             .await
             .contains(hint)
     );
+
     #[cfg(target_os = "linux")]
     {
         let screen = super::screen::Screen::start(call_at(&broker, "ottla browse users"));
@@ -413,6 +424,7 @@ async fn a_terminal_gets_a_hint_for_values_with_a_schema_and_a_pipe_does_not() {
 #[allow(clippy::print_stderr, reason = "a test says what it skips")]
 async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() {
     const ISOLATED_ENV_VAR: &str = "OTTLA_TEST_HAS_OWN_NETWORK";
+
     if std::env::var_os(ISOLATED_ENV_VAR).is_none() {
         let apart = || {
             let mut command = Command::new("unshare");
@@ -426,6 +438,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             ]);
             command
         };
+
         if !apart()
             .arg("true")
             .output()
@@ -438,6 +451,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             );
             return;
         }
+
         let name = std::thread::current()
             .name()
             .expect("the test's name")
@@ -452,6 +466,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
         assert!(said.contains("ok. 1 passed"), "{said}");
         return;
     }
+
     let stop = async |mut server: Child| {
         tokio::time::timeout(Duration::from_secs(120), server.wait())
             .await
@@ -459,6 +474,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             .expect("a status")
     };
     stop(run_examples(README, true).await.1).await;
+
     let (user, server) = run_examples(TUTORIAL, true).await;
     assert!(
         user.types("ottla health")
@@ -474,6 +490,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
         user.types("ottla consume users | cat -v").await,
         "^@^@^@^@^A^FAda\n"
     );
+
     for naming in [
         "-b localhost:9092",
         "-X schema.registry.url=",
@@ -485,6 +502,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             "{naming}"
         );
     }
+
     super::screen::Screen::start(call("ottla browse users"))
         .shows(&[r#"{"name":"Ada"}"#])
         .await;
@@ -501,6 +519,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
         user.read("errors")
             .contains("encodes them by subject local-value")
     );
+
     // These bytes are both a long and the name "Ad" encoded with schema id 1.
     let long = r#"echo '{"key": {"base64": "AAAAAAEEQWQ="}, "value": "{\"a\": 1}"}' | ottla produce longs --create --input json"#;
     user.types(long).await;
@@ -514,6 +533,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             .await
             .contains(r"\u0001\u0004Ad")
     );
+
     // The same bytes are also left undecoded in a value, with a hint on how to decode them.
     user.types(
         r#"echo '{"value": {"base64": "AAAAAAEEQWQ="}}' | ottla produce users --input json"#,
@@ -524,6 +544,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             .await
             .contains("seems to have a schema")
     );
+
     // These bytes are both a windowed long key and the schema-encoded name "Ada Lovela".
     user.types(r#"echo '{"key": {"base64": "AAAAAAEUQWRhIExvdmVsYQ=="}, "value": "1"}' | ottla produce windows --create --input json"#)
         .await;
@@ -532,6 +553,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             .await
             .contains("give the URL of the registry")
     );
+
     stop(server).await;
 
     // Another cluster's registry maps the same id to a different schema.

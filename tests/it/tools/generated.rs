@@ -29,12 +29,14 @@ async fn completions_and_man_pages_are_fresh() {
         .argument(made.path().to_str().expect("UTF-8"))
         .transcript()
         .await;
+
     let committed = Path::new(env!("CARGO_MANIFEST_DIR"));
     assert_eq!(
         files_below(committed),
         files_below(made.path()),
         "after `cargo run -- generate .` these are the same"
     );
+
     for file in files_below(made.path()) {
         let content = |dir: &Path| {
             String::from_utf8(fs::read(dir.join(&file)).expect("readable")).expect("UTF-8")

@@ -15,6 +15,7 @@ async fn offsets_are_chosen_by_place_time_and_partition() {
         ],
     )
     .await;
+
     produce(&broker, "a", "1\n2\n3\n").await;
     let transcript = session(
         &broker,
@@ -28,6 +29,7 @@ async fn offsets_are_chosen_by_place_time_and_partition() {
         ],
     )
     .await;
+
     let end = if transcript.contains("a:0:3") { 3 } else { 0 };
     assert_eq!(
         transcript,

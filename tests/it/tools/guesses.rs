@@ -49,6 +49,7 @@ async fn an_ambiguous_time_is_rejected() {
         )
         .await;
     }
+
     for line in BY_TIME.iter().chain(&WITH_TIME) {
         for (time, meant) in [
             ("-2h ago", "did you mean -2h"),
@@ -63,6 +64,7 @@ async fn an_ambiguous_time_is_rejected() {
             assert_fails(call_at(&broker, &format!("{line}|{time}")), meant).await;
         }
     }
+
     for line in BY_TIME {
         assert_fails(
             call_at(&broker, &format!("{line}|2200-01-01T00:00:00.000")),
@@ -75,12 +77,14 @@ async fn an_ambiguous_time_is_rejected() {
         )
         .await;
     }
+
     for line in [BY_TIME[1], BY_TIME[3], BY_TIME[4]] {
         for length in ["-90m", "-PT1H", "PT-1H", "-90m ago"] {
             let line = line.replace("--to-datetime", "--by-duration");
             assert_fails(call_at(&broker, &format!("{line}|{length}")), "duration").await;
         }
     }
+
     for line in [
         "kafka-topics --alter --topic t|--config",
         "kafka-configs --alter --topic t|--add-config",
@@ -96,6 +100,7 @@ async fn an_ambiguous_time_is_rejected() {
         )
         .await;
     }
+
     assert_fails(
         call_at(
             &broker,
@@ -104,6 +109,7 @@ async fn an_ambiguous_time_is_rejected() {
         "can mean 1000h or 1.000h",
     )
     .await;
+
     let said = call_at(
         &broker,
         "kafka-configs --alter --add-config retention.ms=7d,retention.ms=-1 --topic t| ",
@@ -134,6 +140,7 @@ async fn an_ambiguous_time_is_rejected() {
     ))
     .await;
     run_ok(call_at(&broker, &format!("{}|2h ago", BY_TIME[0]))).await;
+
     let read = call_at(
         &broker,
         "kafka-console-consumer --topic t --exit-at-end --from 2001-01-01T13:58",
@@ -153,6 +160,7 @@ async fn an_ambiguous_time_is_rejected() {
 async fn mutating_commands_treat_names_literally() {
     let broker = Broker::start();
     broker.connect().create_topic("pay-v1", 1);
+
     for line in [
         "kafka-topics --delete",
         "kafka-topics --alter --partitions 2",
@@ -166,6 +174,7 @@ async fn mutating_commands_treat_names_literally() {
             .await;
         }
     }
+
     run_ok(call_at(
         &broker,
         "kafka-topics --delete --if-exists --topic pay.v1",
@@ -180,6 +189,7 @@ async fn mutating_commands_treat_names_literally() {
         run_ok(call_at(&broker, "kafka-topics --list")).await,
         "pay-v1\n"
     );
+
     run_ok(call_at(&broker, "kafka-topics --delete --topic pay.*")).await;
     assert_eq!(run_ok(call_at(&broker, "kafka-topics --list")).await, "\n");
 
@@ -207,6 +217,7 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
     broker.connect().create_topic("t", 2);
     run_ok(call_at(&broker, "kafka-console-producer --topic t --partition 0").input(b"a\nb\nc\n"))
         .await;
+
     let with =
         |line: &str, text: &str| call_at(&broker, &format!("{line}|{}", file(dir.path(), text)));
     for line in BY_OFFSETS {
@@ -235,6 +246,7 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
             assert_fails(with(line, text), reason).await;
         }
     }
+
     assert_fails(
         with(
             "kafka-consumer-groups --group g --topic t:1 --reset-offsets --execute|--from-file",
@@ -243,6 +255,7 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
         "does not name",
     )
     .await;
+
     let both = "kafka-consumer-groups --group g --group h --reset-offsets --execute|--from-file";
     assert_fails(with(both, "g,t,0,1\nh,t,7,1\n"), "has no partition 7").await;
     assert_eq!(
@@ -262,6 +275,7 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
         run_ok(with(export, "g,t,0,2\ng2,t,1,0\n")).await,
         "t,0,2\n\n"
     );
+
     // A similar name counts as a typo only if no such group exists.
     assert_fails(with(export, "g,t,0,2\ngb,t,1,0\n"), "did you mean 'g'?").await;
     run_ok(call_at(
@@ -273,6 +287,7 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
         run_ok(with(export, "g,t,0,2\ngb,t,1,0\n")).await,
         "t,0,2\n\n"
     );
+
     let said = with(export, "g,t,0,1\nh,t,0,2\nh,t,1,0\n")
         .transcript()
         .await;
@@ -290,6 +305,7 @@ async fn every_json_file_is_read_by_the_same_rules() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().expect("a directory");
     produce(&broker, "orders", "a\n").await;
+
     let with =
         |line: &str, text: &str| call_at(&broker, &format!("{line}|{}", file(dir.path(), text)));
     let partitions =

@@ -53,17 +53,20 @@ async fn only_a_transaction_unknown_to_its_coordinator_is_reported_as_hanging() 
         "--override",
         "transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000",
     ]);
+
     let to = format!("--bootstrap-server {}", broker.address);
     let mut connection = broker.connect();
     connection.create_topic("t", 2);
     let mut live = Producer::new(&mut connection, "x", true);
     assert_eq!(live.send("t", 0, "open"), ErrorCode::None);
+
     write_long_ago(
         &broker,
         "x",
         0,
         BatchBuilder::new(Compression::None).producer(live.producer_id, live.epoch, 1),
     );
+
     let said = health(&format!("{to} --wait 30s")).await;
     assert!(
         said.contains("transactions     ok       none hangs") && !said.contains("exit code"),
@@ -93,6 +96,7 @@ async fn only_a_transaction_unknown_to_its_coordinator_is_reported_as_hanging() 
             "exit code 1",
         ],
     );
+
     let said = health(&format!("{to} --can-stop 1 --wait 5s")).await;
     assert!(
         said.contains("waiting does not help") && !said.contains("waiting: "),
@@ -227,6 +231,7 @@ async fn an_unresponsive_broker_is_reported_and_invalid_options_are_rejected() {
             "exit code 1",
         ],
     );
+
     for (options, cause) in [
         ("--wait soon", "not a duration"),
         ("--can-stop one", "takes a number"),
@@ -237,6 +242,7 @@ async fn an_unresponsive_broker_is_reported_and_invalid_options_are_rejected() {
             &[cause, "exit code 2"],
         );
     }
+
     let unnamed = call("ottla health --wait")
         .variable("KAFKA_BOOTSTRAP_SERVERS", "")
         .transcript()
@@ -249,6 +255,7 @@ async fn an_unresponsive_broker_is_reported_and_invalid_options_are_rejected() {
 async fn producers_are_listed_only_where_a_transaction_is_open() {
     let (proxy, broker) = Proxy::with_broker(&[]).await;
     proxy.turn(ProxyMode::Record);
+
     let requests = async || {
         assert_has(
             &health(&format!("-b {} --wait 30s", proxy.address)).await,
@@ -260,6 +267,7 @@ async fn producers_are_listed_only_where_a_transaction_is_open() {
             .filter(|request| request.api_key == Api::DescribeProducers.code())
             .count()
     };
+
     let mut connection = broker.connect();
     connection.create_topic("t", 2);
     connection.produce("t", 0, test_support::records::batch(&["plain"]), -1);

@@ -65,6 +65,7 @@ async fn short_help_fits_in_40_lines_and_has_an_example() {
         "ottla consumer-groups",
         "ottla cluster drain",
     ];
+
     let subcommands = [
         "ottla connect status",
         "ottla sql server",
@@ -72,6 +73,7 @@ async fn short_help_fits_in_40_lines_and_has_an_example() {
         "ottla profile create",
         "kafka-storage format",
     ];
+
     let pages = man_pages().await;
     for program in pages
         .keys()
@@ -90,6 +92,7 @@ async fn short_help_fits_in_40_lines_and_has_an_example() {
             "{program}:\n{help}"
         );
     }
+
     assert!(
         terminal_output("ottla topics -h", 200)
             .await
@@ -113,6 +116,7 @@ async fn long_help_has_every_flag_and_short_help_has_the_common_ones() {
     let [in_help, in_man, anywhere] =
         patterns.map(|pattern| Regex::new(pattern).expect("a pattern"));
     let pages = man_pages().await;
+
     for (programs, entry) in PAGES
         .split("\n# ")
         .skip(1)
@@ -141,6 +145,7 @@ async fn long_help_has_every_flag_and_short_help_has_the_common_ones() {
                 captured(&anywhere, section(page, "SYNOPSIS")).is_subset(&long),
                 "{program}: unknown flag in the synopsis"
             );
+
             for flag in entry
                 .lines()
                 .filter_map(|line| line.strip_prefix("@flags "))
@@ -201,8 +206,10 @@ async fn man_page_examples_parse() {
                 parsed += 1;
             }
         }
+
         assert!(parsed > 0, "{program} has no example");
     }
+
     assert!(
         !call("kafka-topics --lst --help")
             .output()
@@ -219,6 +226,7 @@ async fn man_pages_are_installed_next_to_the_bin_directory() {
     fs::create_dir(prefix.path().join("bin"))
         .and_then(|()| fs::hard_link(programs::path("ottla"), &program))
         .expect("a link");
+
     for _ in 0..2 {
         run_ok(
             Call {
@@ -229,12 +237,14 @@ async fn man_pages_are_installed_next_to_the_bin_directory() {
         )
         .await;
     }
+
     assert!(
         prefix
             .path()
             .join("share/man/man1/kafka-topics.1")
             .is_file()
     );
+
     let failed = call("ottla install-man bin/ottla")
         .within(prefix.path())
         .transcript()
@@ -261,6 +271,7 @@ async fn short_flags_from_other_tools_work_or_get_a_hint() {
         .await
         .contains("readers")
     );
+
     for (line, hint) in [
         (
             "ottla topics list -F kcat.conf",

@@ -122,6 +122,7 @@ async fn deleted_records_are_reported_and_a_pipe_keeps_kafkas_lag() {
         "kafka-delete-records|--topic|t|--before-offset|7|--yes",
     ))
     .await;
+
     let group = status(&broker, "g").await;
     assert_eq!(
         [
@@ -131,6 +132,7 @@ async fn deleted_records_are_reported_and_a_pipe_keeps_kafkas_lag() {
         ],
         [8, 3, 5]
     );
+
     for columns in [80, 200] {
         let shown = on_terminal(
             call_at(&broker, "ottla lag")
@@ -154,6 +156,7 @@ async fn deleted_records_are_reported_and_a_pipe_keeps_kafkas_lag() {
             "{shown}"
         );
     }
+
     assert_eq!(
         run_ok(call_at(&broker, "ottla lag")).await,
         run_ok(call_at(
@@ -168,6 +171,7 @@ async fn deleted_records_are_reported_and_a_pipe_keeps_kafkas_lag() {
             .1
             .contains("up to 5 records were deleted")
     );
+
     #[cfg(target_os = "linux")]
     Screen::start(call_at(
         &broker,
@@ -224,6 +228,7 @@ async fn lag_excludes_markers_and_aborts_and_reports_open_transactions() {
             .await
             .contains("waiting for transaction 'job-7' in t-0")
     );
+
     // A group beyond the last stable offset reads uncommitted records, so nothing blocks it.
     commit(&admin, "uncommitted", "t", 15).await;
     let group = status(&broker, "uncommitted").await;
@@ -275,6 +280,7 @@ async fn a_check_passes_only_if_the_lag_is_known_to_be_within_the_limits() {
         ],
     )
     .await;
+
     let readers = run_ok(call_at(&broker, "ottla lag|-t|old")).await;
     assert!(
         readers.lines().count() == 3 && readers.contains("half            old "),
@@ -300,11 +306,13 @@ async fn the_last_commit_of_a_group_without_members_is_found() {
         "ottla consume|t|-g|joined|--max-messages|1",
     ))
     .await;
+
     let (joined, own) = (status(&broker, "joined").await, status(&broker, "g").await);
     assert!(
         joined["status"] == "inactive" && joined["commitsWithoutMembers"] == false,
         "{joined}"
     );
+
     let shown = run_ok(call_at(&broker, "ottla lag|joined|--status")).await;
     assert!(shown.contains(", no members for "), "{shown}");
     assert!(
@@ -319,9 +327,11 @@ async fn the_last_commit_of_a_group_without_members_is_found() {
             .1
             .contains("Flink")
     );
+
     for offset in 2..6 {
         commit(&admin, "joined", "t", offset).await;
     }
+
     assert!(
         exit_code_and_stderr(&broker, "ottla groups|reset|joined|--to-earliest")
             .await
@@ -336,6 +346,7 @@ async fn a_reset_shows_the_old_offsets_and_prints_a_command_that_undoes_it() {
     let folder = tempfile::tempdir().expect("a folder");
     let odd = "-it's $a, \"b\"";
     commit(&admin, odd, "t", 4).await;
+
     let short = format!("ottla groups|reset|--group={odd}");
     for words in [
         &short,
@@ -354,6 +365,7 @@ async fn a_reset_shows_the_old_offsets_and_prints_a_command_that_undoes_it() {
             status(&broker, "g").await["unread"],
             if *words == short { 8 } else { 0 }
         );
+
         let undo = shown
             .lines()
             .find_map(|line| Some(line.split_once("to undo it, run: ")?.1))
@@ -364,6 +376,7 @@ async fn a_reset_shows_the_old_offsets_and_prints_a_command_that_undoes_it() {
             .env_clear()
             .env("PATH", test_support::programs::directory())
             .env("TMPDIR", folder.path());
+
         let output = shell.output().await.expect("runs");
         let lags = run_ok(call_at(&broker, "ottla lag|--status")).await;
         assert!(
@@ -371,6 +384,7 @@ async fn a_reset_shows_the_old_offsets_and_prints_a_command_that_undoes_it() {
             "{lags} {output:?}"
         );
     }
+
     commit(&admin, "billing", "t", 0).await;
     let (_, errors) =
         exit_code_and_stderr(&broker, "ottla groups|reset|biling|-t|t|--to-earliest").await;
@@ -389,6 +403,7 @@ async fn requests_are_batched_and_a_pipe_causes_no_fetch() {
     for number in 0..200 {
         commit(&admin, &format!("g{number}"), "t", number).await;
     }
+
     proxy.turn(ProxyMode::Record);
     let lines = run_ok(call(&format!(
         "ottla lag --max-age 1d -b {}",
@@ -396,6 +411,7 @@ async fn requests_are_batched_and_a_pipe_causes_no_fetch() {
     )))
     .await;
     assert_eq!(lines.matches(" behind\n").count(), 200, "{lines}");
+
     let requests: Vec<i16> = proxy
         .take_requests()
         .iter()
@@ -405,6 +421,7 @@ async fn requests_are_batched_and_a_pipe_causes_no_fetch() {
         requests.len() < 30 && requests.contains(&ApiKey::Fetch.code()),
         "{requests:?}"
     );
+
     run_ok(call(&format!("ottla lag -b {}", proxy.address))).await;
     assert!(
         proxy
@@ -431,6 +448,7 @@ async fn a_copy_warns_only_if_offsets_change() {
         .await
     };
     assert_eq!(copy("same").await, (0, String::new()));
+
     write_transaction(&broker.address.to_string(), "job", "t", "x", Some(true)).await;
     wait_until_async("the marker is predicted", async || {
         copy("marker|--dry-run").await.1.contains("will differ")
@@ -443,11 +461,13 @@ async fn a_copy_warns_only_if_offsets_change() {
             .1
             .contains("the offsets in the target differ")
     );
+
     run_ok(call_at(
         &broker,
         "kafka-delete-records|--topic|t|--before-offset|1|--yes",
     ))
     .await;
+
     let (_, errors) = copy("shifted|--dry-run").await;
     assert!(
         errors.contains("will differ") && errors.contains("as Flink does: 'g'"),

@@ -57,6 +57,7 @@ async fn usage_errors_name_the_missing_argument() {
             .await;
         transcript.lines().nth(1).unwrap_or_default().to_owned()
     };
+
     for (arguments, message) in [
         (
             "--topic t",

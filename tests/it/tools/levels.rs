@@ -54,6 +54,7 @@ async fn a_cluster_has_the_levels_of_4_3_until_they_are_raised() {
     ))
     .await;
     assert_eq!(levels(&broker).await, [31, 2]);
+
     run_ok(call_on(
         &broker,
         "kafka-features downgrade --release-version 4.3",
@@ -66,6 +67,7 @@ async fn a_cluster_has_the_levels_of_4_3_until_they_are_raised() {
         "Unknown metadata.version '4.4'",
     )
     .await;
+
     for level in [32, 33] {
         run_ok(call_on(
             &broker,
@@ -94,10 +96,12 @@ async fn a_directory_that_kafka_4_4_has_formatted_starts_with_its_levels_and_use
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/formatted_by_4_4"),
         &dir.path().join("data"),
     );
+
     let users = "kafka-configs --describe --entity-type users";
     let broker = start(dir.path());
     assert_eq!(levels(&broker).await, [33, 2]);
     assert!(run_ok(call_on(&broker, users)).await.contains("alice"));
+
     run_ok(call_on(
         &broker,
         "kafka-configs --alter --user alice --delete-config SCRAM-SHA-256",
@@ -191,6 +195,7 @@ async fn networks_in_acls_match_once_the_level_is_raised() {
             &format!("kafka-acls --add --allow-principal User:* {rest}"),
         )
     };
+
     for (topic, hosts) in [
         ("denied", "--deny-principal User:* --deny-host 127.0.0.0/8"),
         ("inside", "--allow-host 127.000.0.0/31"),
@@ -204,6 +209,7 @@ async fn networks_in_acls_match_once_the_level_is_raised() {
             "{added:?}"
         );
     }
+
     let short = || {
         call(&format!(
             "ottla acls deny bob read topic t --host 192.0.2.0/24 --bootstrap-server {}",
@@ -211,6 +217,7 @@ async fn networks_in_acls_match_once_the_level_is_raised() {
         ))
     };
     assert_eq!(short().output().await.status.code(), Some(2));
+
     let check = || run_ok(call("ottla check --config server.properties").within(dir.path()));
     let explain = || {
         run_ok(call_on(
@@ -237,6 +244,7 @@ async fn networks_in_acls_match_once_the_level_is_raised() {
     );
     assert!(!check().await.contains("ACLs have no effect"));
     assert!(explain().await.starts_with("User:a may READ"));
+
     run_ok(short()).await;
     for host in [
         "10.0.0.0/33",
@@ -286,6 +294,7 @@ async fn naming_a_queue_that_cannot_take_dead_letters_warns() {
         1,
         &[("errors.deadletterqueue.group.enable", "true")],
     );
+
     for (queue, words) in [
         ("jobs-dlq", "begin with 'dlq.'"),
         ("dlq.missing", "does not exist"),

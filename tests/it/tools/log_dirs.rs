@@ -77,6 +77,7 @@ async fn tables_have_totals() {
         ],
     )
     .await;
+
     super::produce(&broker, "large", &"a line of some length\n".repeat(50)).await;
     let table = call(&format!(
         "kafka-log-dirs --bootstrap-server {} --output table",
@@ -97,6 +98,7 @@ async fn tables_have_totals() {
     assert_eq!((lines[1][0], lines[1][2]), ("1", "3"), "{table}");
     assert_eq!(lines[2][..2], ["TOTAL", "3"], "{table}");
     assert_eq!(lines[4], ["TOPIC", "REPLICAS", "SIZE"], "{table}");
+
     // The largest topic is listed first, and its size equals the total.
     assert_eq!(
         (&lines[5][..2], &lines[5][2..]),

@@ -98,12 +98,14 @@ async fn a_share_group_keeps_the_deliveries_of_what_was_not_printed() {
     for group in ["takes", "looks"] {
         set_reset_to_earliest(&broker, group).await;
     }
+
     let read = |rest: &str| {
         call_at(
             &broker,
             &format!("kafka-console-share-consumer --topic t --timeout-ms 20000 --group {rest}"),
         )
     };
+
     for filter in FILTERS {
         assert_fails(
             read(&format!("takes {filter}")),
@@ -111,6 +113,7 @@ async fn a_share_group_keeps_the_deliveries_of_what_was_not_printed() {
         )
         .await;
     }
+
     for value in 1..=3 {
         let printed = run_ok(read(
             "takes --max-messages 1 --formatter-property print.delivery=true",
@@ -118,6 +121,7 @@ async fn a_share_group_keeps_the_deliveries_of_what_was_not_printed() {
         .await;
         assert_eq!(printed, format!("Delivery:1\t{value}\n"));
     }
+
     assert_eq!(
         run_ok(read("looks --release")).await,
         "1\n2\n3\n4\n5\n6\n7\n"
@@ -135,6 +139,7 @@ async fn every_member_leaves_its_group_when_its_terminal_closes() {
     for group in ["s", "vs"] {
         set_reset_to_earliest(&broker, group).await;
     }
+
     for (line, describe, last) in [
         (MEMBER, "kafka-consumer-groups --group g", "a"),
         (
@@ -161,6 +166,7 @@ async fn every_member_leaves_its_group_when_its_terminal_closes() {
             .spawn()
             .expect("starts");
         let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
+
         while !lines
             .next_line()
             .await
@@ -168,11 +174,13 @@ async fn every_member_leaves_its_group_when_its_terminal_closes() {
             .expect("a record")
             .contains(last)
         {}
+
         signal(&child, Signal::HUP);
         assert!(child.wait().await.expect("ends").code().is_some(), "{line}");
         let state = run_ok(call_at(&broker, &format!("{describe} --describe --state"))).await;
         assert!(state.contains("Empty"), "{line}: {state}");
     }
+
     assert_eq!(
         run_ok(call_at(&broker, &format!("{MEMBER} --exit-at-end"))).await,
         ""
@@ -183,6 +191,7 @@ async fn every_member_leaves_its_group_when_its_terminal_closes() {
 async fn a_tool_under_nohup_outlives_its_terminal() {
     let broker = Broker::start();
     produce(&broker, "t", "a\n").await;
+
     // Emulate nohup with `sh`, because nohup fails on macOS outside a login session.
     let mut command = Command::new("sh");
     command.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);
@@ -195,6 +204,7 @@ async fn a_tool_under_nohup_outlives_its_terminal() {
         "--max-messages=2",
         &format!("--bootstrap-server={}", broker.address),
     ]);
+
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -202,6 +212,7 @@ async fn a_tool_under_nohup_outlives_its_terminal() {
         .kill_on_drop(true)
         .spawn()
         .expect("starts");
+
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     assert_eq!(lines.next_line().await.expect("text").as_deref(), Some("a"));
     signal(&child, Signal::HUP);

@@ -16,6 +16,7 @@ async fn an_outage_and_its_end_are_each_reported_once_on_stderr() {
         "producer-perf-test --bootstrap-server {servers} --topic t --record-size 1 --num-records \
          1000000 --throughput 20"
     );
+
     let mut tool = Command::new(env!("CARGO_BIN_EXE_ottla"))
         .args(line.split(' '))
         .args(["--reporting-interval", "1000"])
@@ -24,6 +25,7 @@ async fn an_outage_and_its_end_are_each_reported_once_on_stderr() {
         .kill_on_drop(true)
         .spawn()
         .expect("it starts");
+
     let mut output = BufReader::new(tool.stdout.take().expect("piped")).lines();
     let mut notices = BufReader::new(tool.stderr.take().expect("piped")).lines();
     output
@@ -31,6 +33,7 @@ async fn an_outage_and_its_end_are_each_reported_once_on_stderr() {
         .await
         .expect("text")
         .expect("records were delivered");
+
     for _ in 0..2 {
         for (mood, expected) in [
             (
@@ -67,6 +70,7 @@ async fn a_retried_error_is_reported_once_and_again_at_ctrl_c() {
     shell
         .args(["-ec", script, env!("CARGO_BIN_EXE_ottla")])
         .env("KAFKA_BOOTSTRAP_SERVERS", proxy.address.to_string());
+
     let mut tool = shell
         .current_dir(&directory)
         .stdout(Stdio::null())
@@ -74,6 +78,7 @@ async fn a_retried_error_is_reported_once_and_again_at_ctrl_c() {
         .kill_on_drop(true)
         .spawn()
         .expect("it starts");
+
     let mut notices = BufReader::new(tool.stderr.take().expect("piped"));
     let mut first = String::new();
     let mut rest = String::new();
@@ -82,6 +87,7 @@ async fn a_retried_error_is_reported_once_and_again_at_ctrl_c() {
         first.contains("registry") && first.ends_with("; trying again\n"),
         "{first}"
     );
+
     Command::new("sh")
         .args(["-c", &format!("kill -INT {}", tool.id().expect("it runs"))])
         .status()

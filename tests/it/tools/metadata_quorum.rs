@@ -9,6 +9,7 @@ use crate::broker::controller_listener::node;
 #[tokio::test]
 async fn broker_and_controller_describe_the_same_quorum() {
     let (_dir, broker, controller) = node();
+
     // An address flag overrides both the broker and controller addresses in the config file.
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(
@@ -16,6 +17,7 @@ async fn broker_and_controller_describe_the_same_quorum() {
         "bootstrap.servers=localhost:1\nbootstrap.controllers=localhost:1\n",
     )
     .expect("written");
+
     for server in [
         format!("--bootstrap-server {}", broker.address),
         format!("--bootstrap-controller {controller}"),
@@ -40,6 +42,7 @@ async fn broker_and_controller_describe_the_same_quorum() {
             )),
             "{status}"
         );
+
         let replicas = call(&format!(
             "kafka-metadata-quorum {server} describe --replication --human-readable"
         ))
@@ -47,6 +50,7 @@ async fn broker_and_controller_describe_the_same_quorum() {
         .await;
         let lines: Vec<&str> = replicas.lines().skip(1).collect();
         assert_eq!(lines[0].split_whitespace().count(), 7);
+
         let columns: Vec<&str> = lines[1].split('\t').map(str::trim).collect();
         assert!(
             columns[0] == "1" && columns[5].ends_with(" ms ago") && columns[6] == "Leader",

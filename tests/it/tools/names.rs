@@ -112,6 +112,7 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:ANONYMOUS",
     ];
+
     let broker = Broker::start_with(&[
         "--data",
         &data,
@@ -120,6 +121,7 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
         "--override",
         overrides[1],
     ]);
+
     // Disable retention: the record is years old, and the test may outlast the first check.
     broker
         .connect()
@@ -131,6 +133,7 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
             .error_code,
         0
     );
+
     set_reset_to_earliest(&broker, "workers").await;
     let calls = NAMES.iter().map(|line| (line, true, "")).chain(
         RECORDS
@@ -138,6 +141,7 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
             .flat_map(|line| [(line, false, ""), (line, false, "4.3")]),
     );
     let mut wrong = Vec::new();
+
     // `KAFKA_CLI_COMPAT` disables ottla-only options, so skip the commands that use them.
     for (line, is_one_line, compat) in
         calls.filter(|(line, _, compat)| compat.is_empty() || !line.contains("--exit-at-end"))
@@ -155,6 +159,7 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
         .await;
         wrong.extend(find_escaping_error(line, &shown, is_one_line));
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -198,6 +203,7 @@ fn tools_write_only_to_the_streams_of_their_session() {
         // Clients call it from their own tasks, and it escapes the cause itself.
         "retry_notices.rs",
     ];
+
     let mut folders = Vec::from(
         [
             "crates/tools/admin-tools/src",
@@ -207,6 +213,7 @@ fn tools_write_only_to_the_streams_of_their_session() {
         ]
         .map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder)),
     );
+
     while let Some(folder) = folders.pop() {
         for path in std::fs::read_dir(folder)
             .expect("a folder")
@@ -243,6 +250,7 @@ async fn escape_sequences_in_records_are_raw_in_a_pipe_and_escaped_on_a_terminal
         .input(b"\x1b[31m\xff\x9b\xc2\x9b\tok\n")
         .output()
         .await;
+
     let read = |more: &str| {
         call(&format!(
             "kafka-console-consumer {to} --from-beginning --exit-at-end --quiet{more}"
@@ -256,11 +264,13 @@ async fn escape_sequences_in_records_are_raw_in_a_pipe_and_escaped_on_a_terminal
             .stdout,
         b"\x1b[31m\xff\x9b\xc2\x9b\tok\n"
     );
+
     let shown = on_terminal(read(r" --format \033[1m%s\033[0m\n").command, 80, "").await;
     assert!(
         shown.ends_with("\x1b[1m\\u001b[31m\\xff\\x9b\\u009b\tok\x1b[0m\n"),
         "{shown:?}"
     );
+
     let shown = on_terminal(
         call(&format!("kafka-topics {to} --describe")).command,
         80,
@@ -284,6 +294,7 @@ async fn logs_show_a_name_on_one_harmless_line() {
             "--log-format",
             format,
         ]);
+
         let broker = Broker::start_command(
             serve
                 .env("KAFKA_LOG", "debug")
@@ -297,6 +308,7 @@ async fn logs_show_a_name_on_one_harmless_line() {
                 .error_code,
             0
         );
+
         let line = format!(
             "kafka-console-consumer --bootstrap-server {} --topic t --group NAME --from-beginning \
              --max-messages 1",
@@ -309,6 +321,7 @@ async fn logs_show_a_name_on_one_harmless_line() {
         .variable("KAFKA_LOG", "debug")
         .output()
         .await;
+
         broker.terminate();
         assert_eq!(
             find_escaping_error("the client", &String::from_utf8_lossy(&output.stderr), true),
@@ -336,6 +349,7 @@ async fn an_export_has_no_formula_and_reads_back() {
             .error_code,
         0
     );
+
     let names = [
         "=1+1",
         "+1",
@@ -353,6 +367,7 @@ async fn an_export_has_no_formula_and_reads_back() {
         "sep=;",
         MALICIOUS_NAME,
     ];
+
     let reset = |more: &str| {
         let call = call(&format!(
             "kafka-consumer-groups --bootstrap-server {} --reset-offsets --dry-run {more}",
@@ -362,6 +377,7 @@ async fn an_export_has_no_formula_and_reads_back() {
             .iter()
             .fold(call, |call, name| call.argument("--group").argument(name))
     };
+
     let export = String::from_utf8(
         reset("--topic -t --to-latest --export")
             .output()
@@ -370,6 +386,7 @@ async fn an_export_has_no_formula_and_reads_back() {
     )
     .expect("text");
     assert_eq!(export.trim_end().lines().count(), names.len(), "{export}");
+
     for row in export.trim_end().lines() {
         assert!(
             !row.trim_start_matches('"')
@@ -379,10 +396,12 @@ async fn an_export_has_no_formula_and_reads_back() {
             "{row}"
         );
     }
+
     assert!(
         export.contains("\n\"a;=1\",") && export.contains("\n'a,"),
         "{export}"
     );
+
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, &export).expect("written");
     let output = reset(&format!(

@@ -26,6 +26,7 @@ async fn shortened_names_stay_distinct() {
     let topics = ["west", "east"]
         .map(|region| format!("com.example.payments.eu-{region}-1.settlements.v12"));
     let long = ["Q", "Z"].map(|middle| format!("{}{middle}{}", "a".repeat(100), "b".repeat(100)));
+
     for (group, topics) in [("readers", &topics), ("long", &long)] {
         for topic in topics {
             broker.connect().create_topic(topic, 1);
@@ -37,6 +38,7 @@ async fn shortened_names_stay_distinct() {
             .await;
         }
     }
+
     let lag = terminal_output(
         &format!("kafka-consumer-groups {to} --describe --group readers"),
         80,
@@ -44,6 +46,7 @@ async fn shortened_names_stay_distinct() {
     .await;
     assert!(topics.iter().all(|topic| lag.contains(topic)), "{lag}");
     assert_fits(&lag, 80);
+
     for line in [
         "kafka-consumer-groups --describe --group long",
         "kafka-topics --list",
@@ -61,6 +64,7 @@ async fn all_configs_keep_their_names_values_and_meanings() {
     broker
         .connect()
         .create_topic_with("t", 1, &[("retention.ms", "1000")]);
+
     let table = terminal_output(
         &format!(
             "kafka-configs --bootstrap-server {} --quiet --describe --topic t --all",
@@ -69,6 +73,7 @@ async fn all_configs_keep_their_names_values_and_meanings() {
         80,
     )
     .await;
+
     for expected in [
         "\nunclean.leader.election.enable ",
         " 9223372036854775807 ",
@@ -77,6 +82,7 @@ async fn all_configs_keep_their_names_values_and_meanings() {
     ] {
         assert!(table.contains(expected), "{expected}: {table}");
     }
+
     let of_broker = terminal_output(
         &format!(
             "kafka-configs --bootstrap-server {} --quiet --describe --broker 1 --all",
@@ -89,6 +95,7 @@ async fn all_configs_keep_their_names_values_and_meanings() {
         of_broker.contains("\ntransaction.abort.timed.out.transaction.cleanup.interval.ms\n"),
         "{of_broker}"
     );
+
     for table in [table, of_broker] {
         assert!(!table.contains('…'), "{table}");
         assert_fits(&table, 80);
@@ -116,8 +123,10 @@ async fn examples_can_be_pasted() {
         let Some((_, examples)) = help.split_once("\nExample") else {
             continue;
         };
+
         assert_fits(examples, 80);
         continued += examples.matches(" \\\n").count();
+
         for command in examples
             .replace("\\\n", "")
             .lines()
@@ -141,6 +150,7 @@ async fn examples_can_be_pasted() {
             );
         }
     }
+
     assert!(continued > 0);
 }
 
@@ -159,6 +169,7 @@ fn commands_in(overview: &str) -> Vec<&str> {
         .map(|name| name.len())
         .max()
         .expect("a command");
+
     for (row, name) in rows.iter().zip(&names) {
         assert_eq!(
             row.len() - row[name.len()..].trim_start().len(),
@@ -166,6 +177,7 @@ fn commands_in(overview: &str) -> Vec<&str> {
             "{row}"
         );
     }
+
     names.into_iter().filter(|name| !name.is_empty()).collect()
 }
 
@@ -173,6 +185,7 @@ fn commands_in(overview: &str) -> Vec<&str> {
 async fn the_everyday_commands_fit_on_one_screen() {
     let overview = terminal_output("ottla --help", 80).await;
     assert_fits(&overview, 80);
+
     // The last line of the screen is for the prompt.
     assert!(overview.lines().count() < 24, "{overview}");
     assert!(
@@ -180,6 +193,7 @@ async fn the_everyday_commands_fit_on_one_screen() {
             && overview.contains("'ottla help --all'"),
         "{overview}"
     );
+
     let commands = commands_in(&overview);
     assert!(
         [
@@ -200,6 +214,7 @@ async fn the_everyday_commands_fit_on_one_screen() {
         overview.contains("  (kafka-console-consumer)\n"),
         "{overview}"
     );
+
     for line in ["ottla help", "ottla -h", "ottla"] {
         assert_eq!(
             String::from_utf8_lossy(&call(line).output().await.stdout),
@@ -218,6 +233,7 @@ async fn the_long_overview_has_every_command_once() {
             && !overview.contains("Other commands"),
         "{overview}"
     );
+
     let tools = tools();
     let mut expected = vec![
         "certificates",
@@ -233,12 +249,14 @@ async fn the_long_overview_has_every_command_once() {
         "users",
     ];
     expected.extend(tools.iter().filter_map(|tool| tool.strip_prefix("kafka-")));
+
     expected.extend([
         "schemas",
         "schema-registry",
         "schema-registry-start",
         "schema-registry-stop",
     ]);
+
     expected.extend([
         "connect",
         "connect-distributed",
@@ -247,6 +265,7 @@ async fn the_long_overview_has_every_command_once() {
         "connect-standalone",
         "mirror-maker",
     ]);
+
     expected.extend([
         "sql",
         "ksql",
@@ -255,6 +274,7 @@ async fn the_long_overview_has_every_command_once() {
         "ksql-test-runner",
         "run-ksql-test",
     ]);
+
     expected.extend([
         "produce",
         "consume",
@@ -264,6 +284,7 @@ async fn the_long_overview_has_every_command_once() {
         "restore",
         "install-man",
     ]);
+
     expected.sort_unstable();
     let mut commands = commands_in(&overview);
     commands.sort_unstable();

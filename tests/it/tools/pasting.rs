@@ -116,6 +116,7 @@ async fn thousands_of_lines_and_long_lines_arrive_whole_before_ctrl_d() {
             }
         })
         .collect();
+
     let pasted = lines.join("\r") + "\r\x04";
     let mut screen = prompt(&broker, "kafka-console-producer --topic t").await;
     screen.keys(&pasted);

@@ -25,6 +25,7 @@ fn mask_numbers(text: &str) -> String {
         ),
         (r#""startTime":"[^"]+""#, r#""startTime":"TIME""#),
     ];
+
     rules.iter().fold(text.to_owned(), |text, (pattern, to)| {
         Regex::new(pattern)
             .expect("a pattern")
@@ -48,6 +49,7 @@ fn log(broker: &Broker, topic: &str) -> (Vec<String>, usize) {
         .unwrap_or_default();
     let mut records = Vec::new();
     let mut transactional = 0;
+
     for batch in Batches::new(&bytes) {
         let batch = batch.expect("a whole batch");
         transactional +=
@@ -62,6 +64,7 @@ fn log(broker: &Broker, topic: &str) -> (Vec<String>, usize) {
             records.push(format!("{} {}", text(&record.key), text(&record.value)));
         }
     }
+
     (records, transactional)
 }
 
@@ -78,6 +81,7 @@ async fn a_producer_sends_kafkas_payloads_and_prints_kafkas_line() {
         masked_session(&broker, &[line]).await,
         format!("$ {line}\n3 {TOTAL}\n")
     );
+
     let letters = [
         "- YQHHNEBSEPDNSEIFGAMS",
         "- UJXKOLTXSPLGHDIOYZJF",
@@ -98,6 +102,7 @@ async fn a_producer_sends_kafkas_payloads_and_prints_kafkas_line() {
         masked_session(&broker, &[line]).await,
         format!("$ {line}\n3 {TOTAL}\n{metrics}")
     );
+
     let records = log(&broker, "m").0;
     assert_eq!(
         records
@@ -133,10 +138,12 @@ async fn keys_come_from_a_range_and_a_seed_repeats_a_run() {
         sent("a", "--payload-monotonic --key-distribution range").await[..4],
         ["0 0", "1 1", "2 2", "0 3"]
     );
+
     let random = "--record-size 5 --key-distribution random --random-seed";
     let first = sent("b", &format!("{random} 7")).await;
     let other = sent("c", &format!("{random} -8")).await;
     assert_eq!(first, sent("d", &format!("{random} 7")).await);
+
     let keys = |records: &[String]| {
         records
             .iter()
@@ -155,6 +162,7 @@ async fn keys_come_from_a_range_and_a_seed_repeats_a_run() {
             .collect::<String>(),
         "012"
     );
+
     for half in ["--record-key-range 3", "--key-distribution range"] {
         let refused = session(
             &broker,
@@ -187,6 +195,7 @@ async fn payloads_come_from_a_file_as_kafka_draws_them() {
         "Reading payloads from: {}\nNumber of records read: 4\n",
         file.display()
     );
+
     let notice = "Option --producer-props has been deprecated and will be removed in a future \
                   version. Use --command-property instead.";
     assert_eq!(
@@ -197,6 +206,7 @@ async fn payloads_come_from_a_file_as_kafka_draws_them() {
         log(&broker, "t").0,
         ["- ", "- ", "- ", "- b", "- b", "- ", "- ", "- ", "- ", "- "]
     );
+
     let compat = call(&line)
         .variable("KAFKA_CLI_COMPAT", "4.3")
         .within(dir.path())
@@ -221,6 +231,7 @@ async fn a_warm_up_adds_a_summary_in_text_and_json() {
         masked_session(&broker, &[line]).await,
         format!("$ {line}\n{warmup}100 {TOTAL}\n{steady}")
     );
+
     let latencies =
         r#""latencyMs":{"mean":N,"p50":N,"p90":N,"p95":N,"p99":N,"p99.9":N,"p99.99":N,"max":N}"#;
     let rates = r#""seconds":N,"recordsPerSecond":N,"mebibytesPerSecond":N"#;
@@ -289,12 +300,14 @@ async fn arguments_that_kafka_refuses_are_refused() {
         refused("--num-records 10 --record-size 50 --throughput -1").await,
         "--topic is missing"
     );
+
     let needed =
         "no payload specified; add --record-size BYTES, --payload-file FILE or --payload-monotonic";
     assert_eq!(
         refused("--topic t --num-records 10 --throughput -1").await,
         needed
     );
+
     let zero = "--num-records must be greater than 0, not 0";
     assert_eq!(
         refused("--topic t --num-records 0 --record-size 50 --throughput -1").await,
@@ -304,6 +317,7 @@ async fn arguments_that_kafka_refuses_are_refused() {
         refused("--topic t stray --num-records 1 --record-size 50").await,
         "unrecognized arguments: 'stray'"
     );
+
     let nowhere =
         call("kafka-producer-perf-test --topic t --num-records 1 --record-size 5 --throughput -1")
             .transcript()
@@ -314,6 +328,7 @@ async fn arguments_that_kafka_refuses_are_refused() {
         ),
         "{nowhere}"
     );
+
     let strict = call("kafka-producer-perf-test")
         .variable("KAFKA_CLI_COMPAT", "4.3")
         .transcript()
@@ -322,6 +337,7 @@ async fn arguments_that_kafka_refuses_are_refused() {
         strict.contains("Usage:") && !strict.contains("exit code"),
         "{strict}"
     );
+
     let keys = call(
         "kafka-producer-perf-test --topic t --num-records 1 --record-size 5 --throughput -1 \
          --record-key-size 3",
@@ -332,6 +348,7 @@ async fn arguments_that_kafka_refuses_are_refused() {
             && strict.ends_with("exit code 1\n"),
         "{strict}"
     );
+
     let strict = call("kafka-producer-perf-test --help")
         .variable("KAFKA_CLI_COMPAT", "4.3")
         .transcript()
@@ -340,6 +357,7 @@ async fn arguments_that_kafka_refuses_are_refused() {
         strict.contains("Usage:") && strict.ends_with("exit code 1\n"),
         "{strict}"
     );
+
     let strict = call("kafka-e2e-latency --version")
         .variable("KAFKA_CLI_COMPAT", "4.3")
         .transcript()
@@ -361,6 +379,7 @@ async fn undelivered_records_are_reported_and_fail_the_command() {
         session(&broker, &[line]).await,
         format!("$ {line}\n! kafka-producer-perf-test: {lost}\nexit code 1\n")
     );
+
     let nothing = "0 records sent, N records/sec (N MB/sec), NaN ms avg latency, N ms max latency, \
                    N ms 50th, N ms 95th, N ms 99th, N ms 99.9th.";
     let compat = call(&format!("{line} --bootstrap-server {}", broker.address))
@@ -371,6 +390,7 @@ async fn undelivered_records_are_reported_and_fail_the_command() {
         mask_numbers(&compat).ends_with(&format!("\n{nothing}\n! {lost}\n")),
         "{compat}"
     );
+
     let address = broker.address;
     let missing = "kafka-producer-perf-test --topic none/such --num-records 5 --record-size 4 \
                    --throughput -1";
@@ -447,6 +467,7 @@ async fn a_consumer_timeout_is_reported() {
         masked_session(&broker, &[line]).await,
         format!("$ {line}\n{printed}exit code 1\n")
     );
+
     let compat = call(&format!("{line} --bootstrap-server {}", broker.address))
         .variable("KAFKA_CLI_COMPAT", "4.3")
         .transcript()
@@ -455,6 +476,7 @@ async fn a_consumer_timeout_is_reported() {
         mask_numbers(&compat).ends_with(&format!("\n{printed}")),
         "{compat}"
     );
+
     let line = "kafka-consumer-perf-test --topic t --num-records 5 --timeout 50 --output json";
     let transcript = masked_session(&broker, &[line]).await;
     assert!(transcript.contains(r#""timedOut":true}"#), "{transcript}");
@@ -477,6 +499,7 @@ async fn end_to_end_latency_is_measured() {
         masked_session(&broker, &[line]).await,
         format!("$ {line}\n{created}{result}")
     );
+
     let records = log(&broker, "t").0;
     assert_eq!(records.len(), 5);
     assert_eq!(records[0], " SSS");
@@ -488,6 +511,7 @@ async fn end_to_end_latency_is_measured() {
         mask_numbers(&transcript).starts_with(&format!("$ {line}\n{result}{notice}")),
         "{transcript}"
     );
+
     let line = "kafka-e2e-latency --topic t --num-records 5 --producer-acks 1 --record-size 3 \
                 --output json";
     let latencies = r#"{"mean":N,"p50":N,"p90":N,"p95":N,"p99":N,"p99.9":N,"p99.99":N,"max":N}"#;

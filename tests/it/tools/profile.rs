@@ -40,6 +40,7 @@ async fn a_profile_selects_a_cluster_by_name() {
         created,
         "! ottla profile: created; 'ottla profile use dev' makes it the default\n"
     );
+
     let file = home.join("ottla/profiles.json");
     assert_eq!(
         std::fs::metadata(&file)
@@ -73,6 +74,7 @@ async fn a_profile_selects_a_cluster_by_name() {
         .await,
         ""
     );
+
     // Flags override the profile.
     assert!(
         run(
@@ -96,6 +98,7 @@ async fn a_profile_selects_a_cluster_by_name() {
             .await
             .starts_with("[{\"name\":\"dev\",\"current\":true,")
     );
+
     let again = "! ottla profile: confirmation required; add --yes to proceed\nexit code 1\n";
     assert_eq!(
         run(
@@ -120,6 +123,7 @@ async fn a_profile_keeps_a_schema_registry_and_hides_its_login() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     std::fs::write(home.join("password"), "hunter2\r\n").expect("a file");
+
     let login = format!(
         "--schema-registry-user ann --schema-registry-password-file {}/password",
         home.display()
@@ -133,6 +137,7 @@ async fn a_profile_keeps_a_schema_registry_and_hides_its_login() {
         ),
     )
     .await;
+
     let registry = "basic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=[hidden]\nbootstrap.servers=BROKER\n";
     let shown = format!(
         "# profile: dev\n# changes: allowed\n{registry}schema.registry.url=http://127.0.0.1:1\n"
@@ -167,6 +172,7 @@ async fn a_properties_file_may_be_a_profile() {
     let broker = Broker::start();
     let file = home.join("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={}\n", broker.address)).expect("a file");
+
     run(
         home,
         &broker,
@@ -185,6 +191,7 @@ async fn a_properties_file_may_be_a_profile() {
         .await,
         "Created topic t.\n"
     );
+
     std::fs::write(&file, "bootstrap.servers=127.0.0.1:1\n").expect("a file");
     assert!(
         run(
@@ -216,6 +223,7 @@ async fn every_tool_enforces_profile_restrictions() {
         "ottla profile create careful --bootstrap-server BROKER --ask-first",
     )
     .await;
+
     for (line, api) in [
         ("kafka-topics --create --topic u", "CreateTopics"),
         ("kafka-topics --delete --topic t", "DeleteTopics"),
@@ -243,6 +251,7 @@ async fn every_tool_enforces_profile_restrictions() {
             "{line}: {asked}"
         );
     }
+
     // An explicit address does not bypass the profile's restrictions.
     let refused = run(
         home,
@@ -251,6 +260,7 @@ async fn every_tool_enforces_profile_restrictions() {
     )
     .await;
     assert!(refused.contains("is read-only"), "{refused}");
+
     for line in [
         "--list",
         "--describe --topic t",
@@ -264,6 +274,7 @@ async fn every_tool_enforces_profile_restrictions() {
         .await;
         assert!(!read.contains("exit code"), "{line}: {read}");
     }
+
     assert_eq!(
         run(
             home,
@@ -291,6 +302,7 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
     let test = Broker::start();
     prod.connect().create_topic("of-prod", 1);
     test.connect().create_topic("of-test", 1);
+
     let at_prod = prod.address.to_string();
     let at_test = test.address.to_string();
     run_ok(call_with_home(
@@ -298,6 +310,7 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
         &format!("ottla profile create test --bootstrap-server {at_test}"),
     ))
     .await;
+
     let exported =
         |line: &str| call_with_home(home, line).variable("KAFKA_BOOTSTRAP_SERVERS", &at_prod);
     for line in [
@@ -315,6 +328,7 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
         )
         .await;
     }
+
     assert_eq!(run_ok(exported("kafka-topics --list")).await, "of-prod\n");
     for line in ["ottla profile use test", "ottla profile list"] {
         let said = exported(line).transcript().await;
@@ -334,8 +348,10 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
         &format!("ottla profile create secured --bootstrap-server {at_prod} {login}"),
     ))
     .await;
+
     let file = home.join("client.properties");
     std::fs::write(&file, format!("bootstrap.servers={at_test}\n")).expect("a file");
+
     let by_flag = format!("--bootstrap-server {at_test}");
     let by_file = format!("--command-config {}", file.display());
     for address in [&by_flag, &by_file] {
@@ -348,6 +364,7 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
         .await;
         assert!(said.contains("this port takes no login"), "{said}");
     }
+
     for address in [by_flag, by_file] {
         // This broker has no SASL, so the call succeeds only without credentials.
         assert_eq!(
@@ -372,11 +389,13 @@ async fn a_guard_holds_however_the_address_is_given() {
     let prod = Broker::start();
     let test = Broker::start();
     prod.connect().create_topic("t", 1);
+
     // The profile connects through a forwarded port that the cluster does not advertise.
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
         .await
         .expect("a port");
     let front = listener.local_addr().expect("an address");
+
     let behind = prod.address;
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
@@ -388,11 +407,13 @@ async fn a_guard_holds_however_the_address_is_given() {
             );
         }
     });
+
     run_ok(call_with_home(
         home,
         &format!("ottla profile create prod --bootstrap-server {front} --read-only"),
     ))
     .await;
+
     run_ok(call_with_home(
         home,
         &format!(
@@ -401,11 +422,13 @@ async fn a_guard_holds_however_the_address_is_given() {
         ),
     ))
     .await;
+
     run_ok(call_with_home(
         home,
         "ottla profile create nowhere --schema-registry http://127.0.0.1:1",
     ))
     .await;
+
     let file = home.join("client.properties");
     for address in [
         front.to_string(),
@@ -430,6 +453,7 @@ async fn a_guard_holds_however_the_address_is_given() {
                 assert_fails(call.input(b"a\n"), "profile 'prod' is read-only").await;
             }
         }
+
         let as_kafka = call_with_home(
             home,
             &format!("kafka-topics --delete --topic t --bootstrap-server {address}"),
@@ -440,10 +464,12 @@ async fn a_guard_holds_however_the_address_is_given() {
         )
         .await;
     }
+
     assert_eq!(
         run_ok(call_with_home(home, "kafka-topics --list --profile prod")).await,
         "t\n"
     );
+
     let create = || {
         call_with_home(
             home,
@@ -455,6 +481,7 @@ async fn a_guard_holds_however_the_address_is_given() {
         "profile 'prod' is read-only",
     )
     .await;
+
     run_ok(create()).await;
     let elsewhere = format!(
         "kafka-topics --create --topic u --bootstrap-server {}",
@@ -486,6 +513,7 @@ async fn clusters_with_the_images_default_id_are_not_confused() {
         .await;
         brokers.push(Broker::start_in(&data));
     }
+
     let staging = brokers[0].address;
     let development = brokers[1].address;
     run_ok(call_with_home(
@@ -493,6 +521,7 @@ async fn clusters_with_the_images_default_id_are_not_confused() {
         &format!("ottla profile create staging --bootstrap-server {staging} --read-only"),
     ))
     .await;
+
     let produce = |address| {
         call_with_home(
             home,

@@ -53,6 +53,7 @@ fn filters_give_what_jq_gives_and_numbers_stay_exact() {
         key: "trace".into(),
         value: Some(b"\xff"[..].into()),
     }];
+
     for (filter, expected) in [
         (
             ".id, .id - 1, .low, (.low | length)",
@@ -141,6 +142,7 @@ fn filters_give_what_jq_gives_and_numbers_stay_exact() {
             "{filter}"
         );
     }
+
     assert_eq!(
         outputs(".a", &record("\u{feff}{\"a\":1}")).as_deref(),
         Ok("1")
@@ -189,6 +191,7 @@ fn a_mistake_in_a_filter_is_named_with_its_place() {
         let error = Query::compile_condition(filter).err().unwrap_or_default();
         assert!(error.contains(expected), "{filter:.40}: {error}");
     }
+
     for outside in [
         "env",
         "$ENV",
@@ -228,6 +231,7 @@ fn filters_are_limited_in_stack_memory_and_time() {
     ] {
         assert_eq!(outputs(filter, &record("1")), Err(excess), "{filter:.40}");
     }
+
     let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
     assert_eq!(
         outputs("walk(.) == ., ([.. | 1] | length)", &record(&nested(128))).as_deref(),
@@ -239,6 +243,7 @@ fn filters_are_limited_in_stack_memory_and_time() {
             .ends_with("the value has more than 128 levels")
     );
     assert!(render(nested(200_000).as_bytes(), Layout::Indented).len() < 410_000);
+
     let mut query = Query::compile_condition("true").expect("a filter");
     query.set_interrupt(Arc::new(AtomicBool::new(true)));
     assert_eq!(query.test(&record("1")), Err(AbortReason::Interrupted));
@@ -256,12 +261,14 @@ fn json() -> impl Strategy<Value = String> {
         "\"\\ud800\"",
         "\" ,:\\\"]\\\\\"",
     ]);
+
     let names = || select(vec!["a", "b", "c", "\\u0061", "\\ud800"]);
     let object = move |member: BoxedStrategy<String>| {
         let member = (names(), member).prop_map(|(name, value)| format!("\"{name}\" :\n{value}"));
         prop::collection::vec(member, 0..5)
             .prop_map(|members| format!("{{ {}}}", members.join(" , ")))
     };
+
     let any = scalar
         .prop_map(str::to_owned)
         .prop_recursive(3, 12, 3, move |inner| {
@@ -291,6 +298,7 @@ fn filter() -> impl Strategy<Value = String> {
         "null",
         "{$key}",
     ]);
+
     let whole = select(vec![".", "..", ".[]", "keys", "length", "@json", "not"]);
     let forms = "(L | R)#(L, R)#(L // R)#(L and R)#(L == R)#(L + R)#[L]#{x: (L)}#{(L | tojson): \
                  (R)}#{\"\\(L)\"}#\"\\(L)\"#@json \"\\(L)\"#\
@@ -299,6 +307,7 @@ fn filter() -> impl Strategy<Value = String> {
                  if L then R end#if L then R else .b end#select(L)#any(L; \
                  R)#first(L)#isempty(L)#(.a = (L))#\
                  (def null: L; null)#reduce (L) as $x (R; .)";
+
     let forms: Vec<&str> = forms.split('#').collect();
     prop_oneof![6 => fields, 1 => whole]
         .prop_map(str::to_owned)

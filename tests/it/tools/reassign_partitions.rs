@@ -29,6 +29,7 @@ async fn a_plan_is_made_executed_and_verified() {
     let broker = Broker::start();
     session(&broker, &["kafka-topics --create --topic t"]).await;
     let dir = tempfile::tempdir().expect("a directory");
+
     // Use a byte order mark and CRLF, like a Windows editor.
     let text = "\u{feff}{\"version\":1,\r\n\"topics\":[{\"topic\":\"t\"}]}\r\n";
     std::fs::write(dir.path().join("topics.json"), text).expect("room");
@@ -40,6 +41,7 @@ async fn a_plan_is_made_executed_and_verified() {
             .collect::<Vec<u8>>(),
     )
     .expect("room");
+
     let any = NOW.replace("DATA", "any");
     assert_eq!(
         transcript(
@@ -110,6 +112,7 @@ async fn a_plan_with_a_mistake_moves_nothing() {
         "\"replicas\":[1],\"log_dirs\":[\"/nowhere\"]",
     );
     write("name.json", "\"replica\":[1]");
+
     let text = transcript(
         &broker,
         dir.path(),
@@ -125,6 +128,7 @@ async fn a_plan_with_a_mistake_moves_nothing() {
         ],
     )
     .await;
+
     let text = Regex::new(r"it has /\S+")
         .expect("a pattern")
         .replace_all(&text, "it has DATA")
@@ -164,6 +168,7 @@ async fn a_plan_with_a_mistake_moves_nothing() {
          ! Try 'kafka-reassign-partitions --help' for the options.\n\
          exit code 1\n"
     );
+
     // Kafka's tool prints its errors to stdout.
     let path = dir.path().join("broker.json");
     let line = format!(

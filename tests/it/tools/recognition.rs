@@ -16,6 +16,7 @@ async fn assert_named(broker: &Broker, cases: &[(&str, &str)]) {
                 .input(b"record\n")
                 .output()
                 .await;
+
             let printed = [
                 output.stderr,
                 if compat.is_empty() {
@@ -25,12 +26,14 @@ async fn assert_named(broker: &Broker, cases: &[(&str, &str)]) {
                 },
             ]
             .concat();
+
             let printed = String::from_utf8_lossy(&printed);
             if !printed.contains(exception) {
                 missing.push(format!("KAFKA_CLI_COMPAT={compat} {line}: {printed}"));
             }
         }
     }
+
     assert!(missing.is_empty(), "{}", missing.join("\n"));
 }
 
@@ -40,6 +43,7 @@ async fn an_error_names_kafkas_exception() {
     broker
         .connect()
         .create_topic_with("t", 2, &[("max.message.bytes", "10")]);
+
     let cases = [
         (
             "kafka-topics --create --topic t",
@@ -96,6 +100,7 @@ async fn an_error_names_kafkas_exception() {
             "RecordTooLargeException",
         ),
     ];
+
     assert_named(&broker, &cases).await;
     let own = call_at(&broker, "ottla topics|--create|--topic|t")
         .output()
@@ -131,6 +136,7 @@ async fn a_missing_right_names_kafkas_exception() {
         "--override",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     ]);
+
     let cases = [
         (
             "kafka-configs --alter --client c --add-config producer_byte_rate=1",
@@ -167,6 +173,7 @@ async fn a_missing_right_names_kafkas_exception() {
             "AuthorizationException",
         ),
     ];
+
     assert_named(&broker, &cases).await;
 }
 
@@ -180,6 +187,7 @@ async fn a_file_that_is_shared_with_brokers_adds_no_lines() {
     ] {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         writeln!(file, "{key}=PLAIN").expect("written");
+
         let list = || {
             call_at(
                 &broker,
@@ -236,6 +244,7 @@ mod processes {
     async fn a_long_running_tool_shows_its_java_class_in_ps() {
         let broker = Broker::start();
         broker.connect().create_topic("t", 1);
+
         for (words, class) in [
             (
                 "kafka-console-consumer|--topic|t",
@@ -293,6 +302,7 @@ mod processes {
         );
         let joined = "Joined group at generation|Finished starting connectors and tasks|Kafka \
                       Connect started";
+
         for (program, properties, class, started, stopped) in [
             (
                 "kafka-server-start",
@@ -351,9 +361,11 @@ mod processes {
             for line in started.split('|') {
                 await_words(&log, line).await;
             }
+
             // The stop scripts of Kafka and Confluent need all of these words.
             await_words(&command_line(&child), "java").await;
             await_words(&command_line(&child), &format!("{class} file ")).await;
+
             kill_process(
                 child
                     .id()

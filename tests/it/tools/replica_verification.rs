@@ -29,6 +29,7 @@ async fn it_ends_when_all_records_are_compared() {
          ! kafka-replica-verification: This tool is deprecated and may be removed in a future \
          major release.\n"
     );
+
     let output = call(&format!("{line} --output json")).output().await;
     let events: Vec<Value> = serde_json::Deserializer::from_slice(&output.stdout)
         .into_iter()
@@ -42,6 +43,7 @@ async fn it_ends_when_all_records_are_compared() {
         ),
         (&json!("started"), &json!(0), &json!(3))
     );
+
     let none = call(&format!(
         "kafka-replica-verification --broker-list {} --topics-include u",
         broker.address

@@ -64,6 +64,7 @@ impl Screen {
         if let Some(directory) = wanted.get_current_dir() {
             command.current_dir(directory);
         }
+
         let stream = || Stdio::from(inside.try_clone().expect("another descriptor"));
         let child = command
             .stdin(stream())
@@ -72,6 +73,7 @@ impl Screen {
             .kill_on_drop(true)
             .spawn()
             .expect("setsid starts");
+
         let shown = watch::Sender::new(ScreenState {
             parser: vt100::Parser::new(dimension(24), dimension(80), 0),
             bytes: Vec::new(),
@@ -79,6 +81,7 @@ impl Screen {
         });
         let mut output = terminal.try_clone().expect("another descriptor");
         let sender = shown.clone();
+
         std::thread::spawn(move || {
             let mut bytes = [0; 16 << 10];
             // On Linux, reading a closed pseudo-terminal returns an error instead of EOF.
@@ -90,6 +93,7 @@ impl Screen {
             }
             sender.send_modify(|shown| shown.is_closed = true);
         });
+
         Screen {
             child,
             terminal,
@@ -115,6 +119,7 @@ impl Screen {
                 .screen_mut()
                 .set_size(dimension(rows), dimension(columns))
         });
+
         let size = Winsize {
             ws_row: rows,
             ws_col: columns,
@@ -122,6 +127,7 @@ impl Screen {
             ws_ypixel: 0,
         };
         rustix::termios::tcsetwinsize(&self.terminal, size).expect("a size");
+
         let is_drawn = |shown: &ScreenState| {
             shown.bytes[before..]
                 .windows(4)
@@ -208,6 +214,7 @@ impl Screen {
         .await
         .map(drop)
         .expect("the terminal is closed");
+
         self.until("its normal state", is_normal).await;
         let modes = rustix::termios::tcgetattr(&self.terminal)
             .expect("the settings")
@@ -216,6 +223,7 @@ impl Screen {
             modes.contains(LocalModes::ICANON | LocalModes::ECHO),
             "{modes:?}"
         );
+
         status.code()
     }
 }

@@ -44,11 +44,13 @@ async fn scripts_run_with_sh_through_symlinks_and_from_any_path() {
     fs::create_dir_all(dir.join("other")).expect("created");
     fs::hard_link(programs::path("ottla"), dir.join("ottla")).expect("linked");
     run_ok(in_dir(&dir, "./ottla links bin")).await;
+
     let packaged = include_str!("../../../packaging/tool.sh").replace("@NAME@", "kafka-topics.sh");
     fs::write(dir.join("kafka-topics.sh"), packaged).expect("written");
     symlink("../bin/kafka-topics.sh", dir.join("other/linked")).expect("linked");
     symlink("../kafka-topics.sh", dir.join("other/relative")).expect("linked");
     symlink(dir.join("other/relative"), dir.join("other/absolute")).expect("linked");
+
     for line in [
         "bin/kafka-topics.sh",
         "sh bin/kafka-topics.sh",
@@ -62,6 +64,7 @@ async fn scripts_run_with_sh_through_symlinks_and_from_any_path() {
         )
         .await;
     }
+
     // `ottla links` recognizes packaged scripts as its own.
     run_ok(in_dir(&dir, "./ottla links .")).await;
 }
@@ -95,6 +98,7 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
     ];
     let dir = links().await;
     let broker = Broker::with_properties(&acls);
+
     fs::create_dir(dir.path().join("old"))
         .and_then(|()| {
             symlink(
@@ -103,6 +107,7 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
             )
         })
         .expect("linked");
+
     let script = |line: &str| {
         in_dir(
             dir.path(),
@@ -113,6 +118,7 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
     for topic in ["t", "one", "tmp1", "tmp2"] {
         broker.connect().create_topic(topic, 1);
     }
+
     assert_eq!(
         shown("kafka-console-producer.sh --topic t", "{\"id\":1}\n\x04")
             .await
@@ -121,6 +127,7 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
         ">>"
     );
     assert_fails(script("kafka-topics.sh --delete --topic tmp.*"), "--yes").await;
+
     for (line, expected) in [
         ("kafka-get-offsets.sh --topic t", "t:0:1\n"),
         ("old/kafka-get-offsets.sh --topic t", "t:0:1\n"),
@@ -139,12 +146,14 @@ async fn a_terminal_gets_kafkas_text_and_prompts() {
     ] {
         assert_eq!(shown(line, "").await, expected, "{line}");
     }
+
     let describe = "kafka-consumer-groups.sh --describe --group g";
     let without_notice = shown(describe, "")
         .await
         .split_once("\nConsumer group 'g' has no active members.\n")
         .map(|(a, b)| [a, b].concat());
     assert_eq!(without_notice, Some(run_ok(script(describe)).await));
+
     for (line, keys, part) in [
         (
             "kafka-consumer-groups.sh --list --output table",
@@ -169,12 +178,14 @@ async fn profiles_still_guard_their_clusters() {
     let dir = links().await;
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
+
     for (guard, part) in [("--read-only", "is read-only"), ("--ask-first", "[y/N]")] {
         let create = call(&format!(
             "ottla profile create prod -b {} {guard} --yes",
             broker.address
         ));
         run_ok(create.variable("XDG_CONFIG_HOME", &dir.path().to_string_lossy())).await;
+
         let shown = on_terminal(
             in_dir(
                 dir.path(),
@@ -187,6 +198,7 @@ async fn profiles_still_guard_their_clusters() {
         .await;
         assert!(shown.contains(part), "{shown}");
     }
+
     assert_eq!(run_ok(call_at(&broker, "kafka-topics|--list")).await, "t\n");
 }
 
@@ -202,6 +214,7 @@ async fn a_signal_reaches_the_tool() {
             broker.address
         ),
     );
+
     let mut child = consumer
         .command
         .stdout(Stdio::piped())
@@ -215,6 +228,7 @@ async fn a_signal_reaches_the_tool() {
         .read_u8()
         .await
         .expect("a record");
+
     kill_process(
         child
             .id()

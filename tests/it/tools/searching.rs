@@ -65,6 +65,7 @@ async fn where_filters_records_and_reports_those_that_it_cannot_evaluate() {
          --where compared a string with a number in 1 record, at offset 4 of t-0; jq sorts strings \
          after numbers, so convert it with tonumber\n"
     );
+
     let (out, err) = stdout_and_stderr(search("--where|.amout > 100")).await;
     assert!(
         out.is_empty()
@@ -90,12 +91,14 @@ async fn where_filters_records_and_reports_those_that_it_cannot_evaluate() {
         .await,
         "2\n"
     );
+
     let (_, err) = stdout_and_stderr(consume(
         &broker,
         "--topic|t|--tail|1|--exit-at-end|--where|.amount > 100",
     ))
     .await;
     assert!(err.contains("a string with a number in 1 record,"), "{err}");
+
     let before_text = consume(
         &broker,
         "--topic|t|--tail|1|--offset|..2|--where|.id > 0|--select|.id",
@@ -104,6 +107,7 @@ async fn where_filters_records_and_reports_those_that_it_cannot_evaluate() {
         stdout_and_stderr(before_text).await,
         ("2\n".to_owned(), String::new())
     );
+
     let skipping = "--topic|t|--tail|2|--exit-at-end|--skip-message-on-error|--select|def f: f + \
                     1; if $offset == 3 then f else $offset end";
     let (out, err) = stdout_and_stderr(consume(&broker, skipping)).await;
@@ -131,10 +135,12 @@ async fn a_group_loses_no_record_to_a_search() {
         "group.initial.rebalance.delay.ms=0",
     ]);
     produce(&broker, "t", "1\n2\n3\n").await;
+
     let member = |flags: &str| call_at(&broker, &format!("{ALL} --topic t --group g{flags}"));
     for flags in [" --where .>1", " --select .", " --key k"] {
         assert_fails(member(flags), "the group would never get the records").await;
     }
+
     assert_fails(
         call_at(
             &broker,
@@ -170,6 +176,7 @@ async fn numbers_with_a_schema_are_compared_as_numbers() {
         r#"{"type":"record","name":"R","fields":[{"name":"amount","type":["null","int","long"]}]}"#;
     let proto = "syntax = \"proto3\";\nmessage R { uint64 amount = 1; }\n";
     let json = r#"{"type":"object"}"#;
+
     for (name, schema, small, large, number) in [
         (
             "r.avsc",
@@ -201,6 +208,7 @@ async fn numbers_with_a_schema_are_compared_as_numbers() {
             &format!("kafka-console-producer {flags} --value-schema-id 7"),
         );
         run_ok(producer.input(format!("{small}\n{large}\n").as_bytes())).await;
+
         let search =
             |more: &str| call_at(&broker, &format!("{ALL} {flags} --where .amount>100{more}"));
         assert_eq!(
@@ -212,6 +220,7 @@ async fn numbers_with_a_schema_are_compared_as_numbers() {
             run_ok(search(" --select .amount")).await,
             format!("{number}\n")
         );
+
         let (_, err) = stdout_and_stderr(call_at(
             &broker,
             &format!("{ALL} --topic {name} --where .amount>100"),
@@ -226,6 +235,7 @@ async fn a_key_is_looked_for_in_its_partition() {
     let broker = Broker::start();
     let mut connection = broker.connect();
     connection.create_topic("t", 5);
+
     let number = 17i64.to_be_bytes();
     for key in [&b"eu"[..], &number, b"long"] {
         connection.produce(
@@ -235,10 +245,12 @@ async fn a_key_is_looked_for_in_its_partition() {
             -1,
         );
     }
+
     let elsewhere = |key: &[u8]| (partition_for_key(key, 5) + 1) % 5;
     for key in [&b"eu"[..], b"us"] {
         connection.produce("t", elsewhere(key), batch(&[(key, b"away")]), -1);
     }
+
     let search = |flags: &str| call_at(&broker, &format!("{ALL} --topic t {flags}"));
     for flags in [
         "eu --partitioner murmur2",
@@ -252,6 +264,7 @@ async fn a_key_is_looked_for_in_its_partition() {
             "{flags}"
         );
     }
+
     let (out, err) = stdout_and_stderr(call_at(
         &broker,
         "kafka-console-consumer --from-beginning --exit-at-end --topic t --key eu --partitioner murmur2",
@@ -262,6 +275,7 @@ async fn a_key_is_looked_for_in_its_partition() {
         partition_for_key(b"eu", 5)
     );
     assert!(out == "home\n" && err.starts_with(&place), "{out}{err}");
+
     let (out, err) = stdout_and_stderr(search("--key us --partitioner murmur2")).await;
     let place = format!(
         "found no record with the key us in t-{}, ",
@@ -286,6 +300,7 @@ async fn a_key_is_looked_for_in_its_partition() {
             .1
             .contains("--key-deserializer long")
     );
+
     connection.create_topic("numbers", 1);
     connection.produce("numbers", 0, batch(&[(&b"k"[..], &number[..])]), -1);
     let selected =
@@ -296,6 +311,7 @@ async fn a_key_is_looked_for_in_its_partition() {
         "is not a valid value for LongDeserializer",
     )
     .await;
+
     // For backward compatibility, `--key` still works as an abbreviation of `--key-deserializer`.
     assert!(run_ok(search("--key long --skip-message-on-error --format %k;")).await == "17;");
     assert_fails(
@@ -319,12 +335,14 @@ async fn lists_of_partitions_and_ranges_of_offsets_are_read() {
             connection.produce(topic, partition, batch(&[(&b"k"[..], &b"v"[..]); 4]), -1);
         }
     }
+
     let places = |flags: &str| {
         call_at(
             &broker,
             &format!("kafka-console-consumer --format %t%p@%o\\n --topic {flags}"),
         )
     };
+
     for (flags, expected) in [
         ("t --partition 0,2-3 --offset 1..2", "t0@1 t2@1 t3@1"),
         ("t --partition 1 --offset 1..=2", "t1@1 t1@2"),
@@ -342,12 +360,14 @@ async fn lists_of_partitions_and_ranges_of_offsets_are_read() {
         lines.sort_unstable();
         assert_eq!(lines.join(" "), expected, "{flags}");
     }
+
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(
         &file,
         r#"{"partitions":[{"topic":"t","partition":0,"offset":2}],"version":1}"#,
     )
     .expect("written");
+
     run_ok(call_at(
         &broker,
         &format!(
@@ -356,11 +376,13 @@ async fn lists_of_partitions_and_ranges_of_offsets_are_read() {
         ),
     ))
     .await;
+
     let (out, err) = stdout_and_stderr(places("t --partition 0 --offset 0..3")).await;
     assert!(
         out == "t0@2\n" && err.starts_with("offset 0 is deleted in t-0"),
         "{out}{err}"
     );
+
     for (flags, words) in [
         ("t --partition 0,9", "topic 't' has no partition 9"),
         ("t --partition 3-1", "write 1-3"),
@@ -371,6 +393,7 @@ async fn lists_of_partitions_and_ranges_of_offsets_are_read() {
     ] {
         assert_fails(places(flags), words).await;
     }
+
     assert_fails(
         places("t --partition 0,1").variable("KAFKA_CLI_COMPAT", "4.3"),
         "Cannot parse argument '0,1'",
@@ -390,6 +413,7 @@ async fn records_are_pretty_printed_on_a_terminal_and_unchanged_in_a_pipe() {
         batch(&[(b"\0\x11", value.as_bytes()), (b"k\n", b"\x1b[2J")]),
         -1,
     );
+
     let read = |flags: &str| call_at(&broker, &format!("{ALL} --topic t{flags}"));
     let columns =
         read(" --formatter-property print.key=true --formatter-property print.headers=true")
@@ -403,6 +427,7 @@ async fn records_are_pretty_printed_on_a_terminal_and_unchanged_in_a_pipe() {
             .await
             .starts_with("{\n  \x1b[1m\"a\"\x1b[0m: \x1b[35m1.10\x1b[0m,\n")
     );
+
     for plain in [
         read(" --output plain"),
         read("").variable("KAFKA_CLI_COMPAT", "4.3"),
@@ -412,10 +437,12 @@ async fn records_are_pretty_printed_on_a_terminal_and_unchanged_in_a_pipe() {
             format!("{value}\n\\u001b[2J\n")
         );
     }
+
     assert_eq!(
         run_ok(read(" --color always")).await,
         format!("{value}\n\x1b[2J\n")
     );
+
     let encoded = read(
         " --key-deserializer hex --value-deserializer base64 --headers-deserializer hex --format \
          %k,%s,%h --key 6b0a",

@@ -90,6 +90,7 @@ async fn a_failed_handshake_names_both_of_javas_exceptions() {
         .nth(1)
         .expect("an address");
     let foreign = list_other.rsplit(' ').next().expect("a file");
+
     for compat in ["", "4.3"] {
         let line =
             format!("kafka-topics --list --bootstrap-server {address} --command-config {foreign}");
@@ -104,6 +105,7 @@ async fn a_failed_handshake_names_both_of_javas_exceptions() {
             "{said}"
         );
     }
+
     stop(node).await;
     stop(other).await;
 }
@@ -119,12 +121,14 @@ async fn an_added_user_gets_in_after_a_restart_and_has_no_rights() {
     ))
     .await;
     stop(node).await;
+
     let (_node, list) = serve(&["--data", &data]).await;
     assert_eq!(succeeds(&list).await, "t\n");
     assert_eq!(
         succeeds(&list.replace("/admin/", "/a.b-c/")).await.trim(),
         ""
     );
+
     let hidden = call(
         &list
             .replace("/admin/", "/a.b-c/")
@@ -153,6 +157,7 @@ async fn the_server_properties_let_a_certificate_in() {
         "--override",
         "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
     ]);
+
     let broker = Broker::start_command(
         command.args(["--override", "controller.quorum.voters=1@127.0.0.1:0"]),
     );
@@ -169,6 +174,7 @@ async fn overrides_can_set_another_ca_and_other_listeners() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path().display();
     succeeds(&format!("ottla certificates {dir}")).await;
+
     let mut command = command(&["--ephemeral", "--secure"]);
     for setting in [
         "listeners=OURS://127.0.0.1:0",
@@ -183,6 +189,7 @@ async fn overrides_can_set_another_ca_and_other_listeners() {
     ] {
         command.args(["--override", setting]);
     }
+
     let broker = Broker::start_command(&mut command);
     let login =
         std::fs::read_to_string(format!("{dir}/users/admin/client.properties")).expect("read");
@@ -210,6 +217,7 @@ async fn a_revoked_user_stays_out_with_another_truststore() {
     )
     .expect("copied");
     succeeds(&format!("ottla certificates {dir}/c --revoke bob")).await;
+
     let store = format!("ssl.truststore.location={dir}/c/server/ca.pem");
     let mut command = command(&[
         "--ephemeral",
@@ -218,6 +226,7 @@ async fn a_revoked_user_stays_out_with_another_truststore() {
         "--override",
         &store,
     ]);
+
     let broker = Broker::start_command(command.args([
         "--override",
         "listeners=SSL://127.0.0.1:0,SASL_SSL://127.0.0.1:0",
@@ -275,6 +284,7 @@ async fn a_password_change_reaches_every_node_and_mechanism() {
     let [.., addresses, _, old] = list.split(' ').collect::<Vec<_>>()[..] else {
         panic!("{list}")
     };
+
     for (address, mechanism) in
         addresses
             .trim_matches('\'')
@@ -287,6 +297,7 @@ async fn a_password_change_reaches_every_node_and_mechanism() {
                 .status
                 .success()
         });
+
         let login = format!(
             "sasl.mechanism={mechanism}\nsasl.jaas.config=\nsasl.username=admin\nsasl.password=p"
         );
@@ -300,6 +311,7 @@ async fn a_password_change_reaches_every_node_and_mechanism() {
             "admin\n"
         );
     }
+
     stop(node).await;
 }
 
@@ -316,6 +328,7 @@ async fn a_start_after_a_change_of_admins_password_prints_how_to_reset_it() {
         ))
         .await;
         stop(node).await;
+
         let (node, advice) = serve_with_advice(&options).await;
         succeeds(
             advice
@@ -324,6 +337,7 @@ async fn a_start_after_a_change_of_admins_password_prints_how_to_reset_it() {
                 .1,
         )
         .await;
+
         stop(node).await;
         let (node, list) = serve(&options).await;
         succeeds(&list).await;
@@ -354,6 +368,7 @@ async fn data_that_was_secured_opens_only_on_request() {
                 &[&place[..], &["--listen", "127.0.0.1:0"], more].concat(),
             ))
         };
+
         let refuses = async |mut command: Command| {
             let mut node = command
                 .stdout(Stdio::piped())
@@ -369,21 +384,25 @@ async fn data_that_was_secured_opens_only_on_request() {
                     .expect("text"),
                 None
             );
+
             let error = String::from_utf8(node.wait_with_output().await.expect("it ends").stderr)
                 .expect("text");
             assert!(error.contains("start it with --secure"), "{error}");
         };
         refuses(open(&[])).await;
+
         if !nodes {
             std::fs::write(&file, "").expect("written");
             refuses(open(&["--config", &file])).await;
         }
+
         // Earlier releases wrote no marker file.
         let marks: Vec<_> = super::check::contents(dir.path())
             .into_keys()
             .filter(|file| file.ends_with("served-with-secure"))
             .collect();
         assert_eq!(marks.len(), if nodes { 2 } else { 1 });
+
         let hidden: Vec<_> = marks
             .iter()
             .map(|mark| {

@@ -16,6 +16,7 @@ async fn groups_are_described_reset_and_deleted() {
             .error_code,
         0
     );
+
     set_reset_to_earliest(&broker, "workers").await;
     let shown = session(
         &broker,
@@ -41,6 +42,7 @@ async fn groups_are_described_reset_and_deleted() {
         ],
     )
     .await;
+
     assert_eq!(
         shown,
         "$ kafka-console-share-consumer --topic t --group workers --max-messages 3 --command-property max.poll.records=3 --quiet\n\
@@ -137,6 +139,7 @@ async fn a_share_group_starts_from_a_consumer_groups_offsets() {
             .error_code,
         0
     );
+
     let reset = |words: &str| {
         run_ok(call_at(
             &broker,
@@ -144,6 +147,7 @@ async fn a_share_group_starts_from_a_consumer_groups_offsets() {
         ))
     };
     assert_eq!(reset("--topic|t|--to-current|--dry-run").await, "t,0,3\n\n");
+
     let exported =
         run_ok(call_at(&broker, "kafka-consumer-groups|--reset-offsets|--group|old|--topic|t|--to-offset|2|--execute|--export")).await;
     let file = tempfile::NamedTempFile::new().expect("a file");

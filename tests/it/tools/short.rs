@@ -64,6 +64,7 @@ async fn every_example_does_the_same_in_both_forms() {
     ];
     let ids =
         regex::Regex::new(r"TopicId: \S+|localhost:\d+ *|127\.0\.0\.1:\d+ *").expect("a pattern");
+
     let on_both = async |lines: [&str; 2]| {
         let run = async |at: usize| {
             let line = lines[at]
@@ -77,6 +78,7 @@ async fn every_example_does_the_same_in_both_forms() {
         let (short, long) = tokio::join!(run(0), run(1));
         assert_eq!(sorted(&short), sorted(&long), "{}", lines[0]);
     };
+
     let mut names = Vec::new();
     for tool in [
         "topics",
@@ -102,9 +104,12 @@ async fn every_example_does_the_same_in_both_forms() {
             }
         }
     }
+
     assert_eq!(names.len(), 23, "{names:?}");
+
     // Kafka's tools have no equivalent of these.
     names.retain(|name| !["ottla topics export", "ottla topics apply"].contains(&name.as_str()));
+
     for name in names {
         let help = run_ok(call(&name.replace("ottla", "ottla help"))).await;
         assert!(
@@ -115,11 +120,13 @@ async fn every_example_does_the_same_in_both_forms() {
                 .all(|line| line.len() <= 80),
             "{help}"
         );
+
         let examples = commands_after(&help, "\nExamples");
         assert!(
             examples.len() >= 2 && examples[0].starts_with(&name),
             "{help}"
         );
+
         // Skip the follow and watch examples, which never exit.
         for pair in examples
             .chunks(2)
@@ -127,10 +134,12 @@ async fn every_example_does_the_same_in_both_forms() {
         {
             on_both([&pair[0], &pair[1]]).await;
         }
+
         if name == "ottla produce" {
             on_both(["kafka-console-producer --topic orders --partition 0"; 2]).await;
         }
     }
+
     for state in [
         "kafka-topics --describe --topic orders",
         "kafka-console-consumer --topic orders --from-beginning --exit-at-end --format \
@@ -150,6 +159,7 @@ async fn topic_arguments_are_literal_names_and_not_patterns() {
         run_stdout(&broker, "topics create a-b list -p 2 -- -x").await,
         "Created topic a-b.\nCreated topic list.\nCreated topic -x.\n"
     );
+
     for verb in ["delete", "describe", "alter -p 3"] {
         fails(
             ottla(&broker, &format!("topics {verb} a.b")),
@@ -162,6 +172,7 @@ async fn topic_arguments_are_literal_names_and_not_patterns() {
         )
         .await;
     }
+
     fails(
         ottla(&broker, "topics delete a.b").variable("KAFKA_CLI_COMPAT", "4.3"),
         "topic 'a.b' does not exist",
@@ -174,6 +185,7 @@ async fn topic_arguments_are_literal_names_and_not_patterns() {
     .await;
     run_stdout(&broker, "topics delete a-b --dry-run").await;
     run_stdout(&broker, "topics alter a-b -p 3 -c retention.ms=1h").await;
+
     let described = run_stdout(&broker, "topic describe a-b --output json").await;
     assert!(
         described.contains("\"partitionCount\":3")
@@ -181,6 +193,7 @@ async fn topic_arguments_are_literal_names_and_not_patterns() {
         "{described}"
     );
     assert_eq!(run_stdout(&broker, "topics").await, "-x\na-b\nlist\n");
+
     run_stdout(&broker, "topic rm list -- -x").await;
     assert_eq!(run_stdout(&broker, "topics ls").await, "a-b\n");
 }
@@ -189,6 +202,7 @@ async fn topic_arguments_are_literal_names_and_not_patterns() {
 async fn errors_use_the_command_syntax_that_was_typed() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
+
     for (line, words) in [
         (
             "topics craete u -p 3",
@@ -272,6 +286,7 @@ async fn errors_use_the_command_syntax_that_was_typed() {
     ] {
         fails(ottla(&broker, line).input(b"a\n"), words).await;
     }
+
     assert_eq!(run_stdout(&broker, "topics").await, "t\n");
     assert_eq!(run_stdout(&broker, "consume t").await, "");
 }
@@ -280,6 +295,7 @@ async fn errors_use_the_command_syntax_that_was_typed() {
 async fn existing_command_lines_keep_their_behavior() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
+
     for compat in ["", "4.3"] {
         for line in [
             "topics delete t --list",
@@ -300,6 +316,7 @@ async fn existing_command_lines_keep_their_behavior() {
             assert!(ours.0 && ours == kafkas, "{line}");
         }
     }
+
     fails(
         call("kafka-topics --list"),
         "--bootstrap-server must be specified",
@@ -322,6 +339,7 @@ async fn existing_command_lines_keep_their_behavior() {
 async fn records_go_only_to_topics_that_exist() {
     let broker = Broker::start();
     broker.connect().create_topic("orders", 1);
+
     for compat in ["", "4.3"] {
         for line in [
             "produce oders",
@@ -337,12 +355,14 @@ async fn records_go_only_to_topics_that_exist() {
             .await;
         }
     }
+
     fails(
         ottla(&broker, "produce --input json").input(br#"{"topic":"oders","value":"a"}"#),
         "topic 'oders' does not exist",
     )
     .await;
     assert_eq!(run_stdout(&broker, "topics").await, "orders\n");
+
     run_ok(ottla(&broker, "produce new --create -k 17 -H a=b -H c:d").input(b"v\n")).await;
     run_ok(ottla(&broker, "produce new -k 18").input(b"w\n")).await;
     assert_eq!(
@@ -417,6 +437,7 @@ async fn groups_are_shown_reset_and_deleted() {
     run_ok(ottla(&broker, "produce t --create").input(b"a\nb\nc\n")).await;
     assert_eq!(run_stdout(&broker, "consume t -g one -n 1").await, "a\n");
     run_stdout(&broker, "groups reset two -t t --to-latest --execute").await;
+
     let lags = async |words: &str| {
         let shown = run_stdout(&broker, words).await;
         let rows = shown
@@ -428,10 +449,12 @@ async fn groups_are_shown_reset_and_deleted() {
             .join(" ")
     };
     assert_eq!(lags("lag").await, "one=2 two=0");
+
     run_stdout(&broker, "groups reset two --to-earliest").await;
     assert_eq!(lags("lag two").await, "two=0");
     run_stdout(&broker, "groups reset two --to-earliest --execute").await;
     assert_eq!(lags("group describe two").await, "two=3");
+
     run_stdout(&broker, "groups delete-offsets two -t t").await;
     assert_eq!(lags("lag").await, "one=2");
     fails(
@@ -450,6 +473,7 @@ async fn groups_are_shown_reset_and_deleted() {
     )
     .await;
     assert!(run_stdout(&broker, "groups").await.contains("one"));
+
     run_stdout(&broker, "groups rm one").await;
     assert!(!run_stdout(&broker, "groups list").await.contains("one"));
 }
@@ -458,6 +482,7 @@ async fn groups_are_shown_reset_and_deleted() {
 async fn configs_are_set_shown_and_unset() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
+
     for (entity, pair) in [
         ("topic t", "cleanup.policy=compact,delete"),
         ("broker 1", "log.cleaner.backoff.ms=1000"),
@@ -473,6 +498,7 @@ async fn configs_are_set_shown_and_unset() {
                 .contains(pair),
             "{entity}"
         );
+
         run_stdout(
             &broker,
             &format!(
@@ -481,6 +507,7 @@ async fn configs_are_set_shown_and_unset() {
             ),
         )
         .await;
+
         let left = ottla(&broker, &format!("configs get {entity}"))
             .output()
             .await
@@ -526,6 +553,7 @@ async fn profile_restrictions_apply_to_every_mutating_command() {
         broker.address
     )))
     .await;
+
     for line in [
         "topics alter t -p 2",
         "topics delete t",
@@ -565,6 +593,7 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
         "topics create users -c cleanup.policy=compact -c retention.ms=-1",
     )
     .await;
+
     let state = async || {
         [
             run_stdout(&broker, "topics describe").await,
@@ -572,6 +601,7 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
         ]
     };
     let before = state().await;
+
     for (words, warning) in [
         (
             "configs set topic orders retention.ms=7",
@@ -622,6 +652,7 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
             "{words}: {shown}"
         );
     }
+
     assert_eq!(state().await, before);
     for words in [
         "configs set topic orders retention.ms=30d",
@@ -636,11 +667,13 @@ async fn destructive_commands_prompt_only_on_a_terminal() {
             "{words}: {shown}"
         );
     }
+
     assert!(
         typed("configs set topic orders retention.ms=1d", "y\n")
             .await
             .contains("Completed updating")
     );
+
     let output = ottla(&broker, "configs set topic orders retention.ms=7")
         .output()
         .await;

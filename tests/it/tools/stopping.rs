@@ -31,17 +31,20 @@ async fn run_and_terminate_at(broker: &Broker, line: &str, words: &str) -> Vec<V
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
     let mut process = child.id().and_then(|id| Pid::from_raw(id as i32));
     let mut printed = Vec::new();
+
     while let Some(line) = lines.next_line().await.expect("text") {
         if let Some(process) = process.take_if(|_| line.contains(words)) {
             kill_process(process, Signal::TERM).expect("sent");
         }
         printed.push(serde_json::from_str(&line).expect("JSON"));
     }
+
     assert_eq!(
         child.wait().await.expect("ends").code(),
         Some(143),
         "{line}"
     );
+
     printed
 }
 
@@ -79,6 +82,7 @@ async fn a_signal_lets_a_consumer_confirm_what_it_has_printed() {
             committed(&broker, group).await,
             count(&events, "records_consumed")
         );
+
         let times = |name: &str| events.iter().filter(|event| event["name"] == name).count();
         assert_eq!(
             times("offsets_committed"),
@@ -89,6 +93,7 @@ async fn a_signal_lets_a_consumer_confirm_what_it_has_printed() {
             }
         );
     }
+
     for mode in ["auto", "sync", "async"] {
         let flags = format!(
             "--topic t --verbose --offset-reset-strategy earliest --group-id s-{mode} \
@@ -127,6 +132,7 @@ async fn a_signal_lets_a_producer_commit_its_transaction() {
 #[ignore = "slow"]
 async fn records_that_were_not_printed_are_not_committed() {
     let broker = broker_with_records(0).await;
+
     // The event for such a record is larger than a pipe's buffer.
     produce(
         &broker,
@@ -134,6 +140,7 @@ async fn records_that_were_not_printed_are_not_committed() {
         &format!("{}\n", "\u{1}".repeat(300_000)).repeat(2),
     )
     .await;
+
     for (group, flags) in [("sync", ""), ("auto", "|--enable-autocommit")] {
         let mut command = call_at(
             &broker,
@@ -154,6 +161,7 @@ async fn records_that_were_not_printed_are_not_committed() {
         child.wait().await.expect("ends");
         assert_eq!(committed(&broker, group).await, 0, "{group}");
     }
+
     run_ok(call_at(
         &broker,
         "kafka-verifiable-consumer|--topic|t|--group-id|one|--enable-autocommit|--max-messages|1",

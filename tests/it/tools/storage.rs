@@ -38,6 +38,7 @@ async fn output_and_errors_match_apache_kafka() {
                 .push_str(line),
         }
     }
+
     assert!(calls.len() > 70, "{} calls", calls.len());
     let work = fixture_dir();
     for (arguments, expected) in calls {
@@ -48,6 +49,7 @@ async fn output_and_errors_match_apache_kafka() {
             .await;
         let mut printed = String::from_utf8(output.stdout).expect("UTF-8");
         let said = String::from_utf8(output.stderr).expect("UTF-8");
+
         if let Some(first) = said.lines().next() {
             // Our usage and file errors are worded differently from Kafka's.
             let own_words = ["usage", "none.properties"]
@@ -55,9 +57,11 @@ async fn output_and_errors_match_apache_kafka() {
                 .find(|theirs| expected.contains(&format!("! {theirs}\n")));
             printed.push_str(&format!("! {}\n", own_words.unwrap_or(first)));
         }
+
         if let Some(code) = output.status.code().filter(|code| *code != 0) {
             printed.push_str(&format!("exit code {code}\n"));
         }
+
         assert_eq!(
             without_ids(&printed),
             without_ids(&expected),
@@ -76,6 +80,7 @@ async fn format_writes_the_same_files_as_apache_kafka() {
         formatted.contains("\"metadataVersion\":\"4.3-IV0\""),
         "{formatted}"
     );
+
     let mut files: Vec<String> = Vec::new();
     for directory in ["m1", "m2", "m3", "m9"] {
         let mut pending = vec![work.path().join(directory)];
@@ -95,6 +100,7 @@ async fn format_writes_the_same_files_as_apache_kafka() {
             }
         }
     }
+
     files.sort();
     assert_eq!(
         files,
@@ -110,6 +116,7 @@ async fn format_writes_the_same_files_as_apache_kafka() {
             "m9/meta.properties",
         ]
     );
+
     let dump = "kafka-dump-log --skip-record-metadata --cluster-metadata-decoder --files \
                 m9/bootstrap.checkpoint";
     let dumped = call(dump).within(work.path()).transcript().await;
@@ -122,6 +129,7 @@ async fn format_writes_the_same_files_as_apache_kafka() {
         payloads[0],
         "{\"type\":\"FEATURE_LEVEL_RECORD\",\"version\":0,\"data\":{\"name\":\"metadata.version\",\"featureLevel\":30}}"
     );
+
     let voters = "kafka-dump-log --deep-iteration --files m9/__cluster_metadata-0/00000000000000000000-0000000000.checkpoint";
     let voters = call(voters).within(work.path()).transcript().await;
     assert!(
@@ -144,6 +152,7 @@ async fn a_broker_starts_on_what_was_formatted() {
         ),
         "{formatted}"
     );
+
     let data = work.path().join("data");
     let broker = test_support::broker::Broker::start_in(&data);
     drop(broker);
@@ -169,6 +178,7 @@ async fn a_node_with_static_voters_serves_after_its_format() {
         .within(work.path())
         .transcript()
         .await;
+
     let broker =
         test_support::broker::Broker::start_with(&["--config", &file.display().to_string()]);
     let created = call(&format!(
@@ -194,6 +204,7 @@ async fn a_misspelt_subcommand_gets_a_suggestion() {
         "$ kafka-storage info --standalone -c x\n! kafka-storage: info does not take --standalone\n\
          ! Try 'kafka-storage --help' for the options.\nexit code 1\n"
     );
+
     let both = format!(
         "{}{}",
         call("kafka-storage random-uuid").transcript().await,

@@ -16,6 +16,7 @@ async fn offsets_are_reset_and_internal_topics_deleted() {
         connection.produce("in", 0, batch(&["x"; 4]), -1).error_code,
         0
     );
+
     let reset = "kafka-streams-application-reset --application-id app";
     let lines = [
         "kafka-consumer-groups --reset-offsets --group app --topic in --to-offset 3 --execute \
@@ -29,6 +30,7 @@ async fn offsets_are_reset_and_internal_topics_deleted() {
         "kafka-consumer-groups --describe --group app --output json".to_owned(),
         format!("{reset} --to-latest --to-earliest"),
     ];
+
     let shown = session(&broker, &lines.each_ref().map(String::as_str)).await;
     let expected = [
         "\nGROUP           TOPIC           PARTITION  NEW-OFFSET\napp             in              0          3\n",
@@ -59,6 +61,7 @@ async fn offsets_are_reset_and_internal_topics_deleted() {
         "! kafka-streams-application-reset: --to-earliest and --to-latest cannot be used together\n\
          ! Try 'kafka-streams-application-reset --help' for the options.\nexit code 1\n",
     ];
+
     let expected: String = lines
         .iter()
         .zip(expected)

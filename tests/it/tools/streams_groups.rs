@@ -25,6 +25,7 @@ async fn an_application_is_described_reset_and_deleted() {
         0
     );
     assert_eq!(streams::commit(&mut connection, epoch), 0);
+
     let running = session(
         &broker,
         &[
@@ -65,6 +66,7 @@ async fn an_application_is_described_reset_and_deleted() {
          stop its member first\n\
          exit code 1\n"
     );
+
     streams::leave(&mut connection);
     let stopped = session(
         &broker,
@@ -83,6 +85,7 @@ async fn an_application_is_described_reset_and_deleted() {
         ],
     )
     .await;
+
     assert_eq!(
         stopped,
         "$ kafka-streams-groups --describe --group app\n\
@@ -149,6 +152,7 @@ fn description() -> StreamsGroupTopologyDescriptionUpdateRequest {
         successors: successors.iter().map(ToString::to_string).collect(),
         ..Default::default()
     };
+
     let mut update = StreamsGroupTopologyDescriptionUpdateRequest {
         group_id: "app".to_owned(),
         member_id: "m".to_owned(),
@@ -166,6 +170,7 @@ fn description() -> StreamsGroupTopologyDescriptionUpdateRequest {
         nodes,
         ..Default::default()
     });
+
     let source = node("all", 1, &["keep"]);
     let processor = node("keep", 2, &[]);
     topology.global_stores.push(TopologyDescriptionGlobalStore {
@@ -244,6 +249,7 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
     let mut connection = streams::connect(&broker);
     connection.create_topic("in", 2);
     let epoch = streams::join(&mut connection).member_epoch;
+
     for (config, outcome) in [
         ("assignor.name=fair", "Registered assignors are: [sticky]"),
         (
@@ -266,6 +272,7 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
         .await;
         assert!(shown.contains(outcome), "{shown}");
     }
+
     for flag in ["", " --assignor"] {
         let shown = session(
             &broker,
@@ -276,6 +283,7 @@ async fn a_groups_configs_are_checked_and_reach_its_members() {
         .await;
         assert_eq!(shown.contains("sticky"), !flag.is_empty(), "{shown}");
     }
+
     let response = connection.call(&streams::heartbeat_request(epoch), 1);
     assert_eq!(
         (

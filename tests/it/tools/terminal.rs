@@ -16,6 +16,7 @@ pub(super) fn pseudo_terminal(columns: u16, rows: u16) -> (File, File) {
     rustix::pty::grantpt(&terminal)
         .and_then(|()| rustix::pty::unlockpt(&terminal))
         .expect("a terminal of our own");
+
     let name = rustix::pty::ptsname(&terminal, Vec::new())
         .expect("it has a name")
         .into_string()
@@ -25,6 +26,7 @@ pub(super) fn pseudo_terminal(columns: u16, rows: u16) -> (File, File) {
         .write(true)
         .open(&name)
         .expect("the terminal opens");
+
     rustix::termios::tcsetwinsize(
         &inside,
         Winsize {
@@ -35,6 +37,7 @@ pub(super) fn pseudo_terminal(columns: u16, rows: u16) -> (File, File) {
         },
     )
     .expect("a size");
+
     (File::from(terminal), inside)
 }
 
@@ -48,8 +51,10 @@ pub(super) async fn on_terminal(mut command: Command, columns: u16, keys: &str) 
         .stderr(stream())
         .env("TERM", "xterm")
         .kill_on_drop(true);
+
     let mut child = command.spawn().expect("starts");
     let described = format!("{command:?}");
+
     // Close our handles to the program's end, or reading would never finish.
     drop((command, inside));
     terminal.write_all(keys.as_bytes()).expect("it takes keys");
@@ -63,9 +68,11 @@ pub(super) async fn on_terminal(mut command: Command, columns: u16, keys: &str) 
         .await
         .is_ok();
     drop(child);
+
     let shown = String::from_utf8(reading.await.expect("read"))
         .expect("a terminal gets only UTF-8")
         .replace("\r\n", "\n");
     assert!(has_ended, "{described} hangs after {shown:?}");
+
     shown
 }

@@ -49,12 +49,14 @@ async fn names_and_partition_counts_are_checked_against_the_policy() {
         "topic.policy.max.partitions=3",
     )
     .await;
+
     run_ok(topics("--create|--topic|team-a|--partitions|3")).await;
     assert_fails(
         topics("--alter|--topic|team-a|--partitions|4"),
         "topic.policy.max.partitions=3",
     )
     .await;
+
     run_ok(topics("--create|--topic|free|--partitions|4")).await;
     let described = run_ok(call_at(
         &broker,
@@ -65,6 +67,7 @@ async fn names_and_partition_counts_are_checked_against_the_policy() {
         described.contains("topic.policy.max.partitions=3 sensitive=false"),
         "{described}"
     );
+
     broker.connect().await_coordinator(0, "a group");
     assert_eq!(
         run_ok(topics("--list")).await,
@@ -78,6 +81,7 @@ async fn no_request_deletes_or_empties_a_protected_topic() {
     let mut connection = broker.connect();
     connection.create_topic("kept-a", 1);
     connection.create_topic("other", 1);
+
     connection.create_topic_with(
         "kept-b",
         1,
@@ -87,6 +91,7 @@ async fn no_request_deletes_or_empties_a_protected_topic() {
             ("min.compaction.lag.ms", "60000"),
         ],
     );
+
     connection.produce("kept-a", 0, batch(&["a"]), -1);
     for words in [
         "kafka-topics|--delete|--topic|kept-a",
@@ -104,6 +109,7 @@ async fn no_request_deletes_or_empties_a_protected_topic() {
     ] {
         assert_fails(call_at(&broker, words), "topic.policy.protected.pattern").await;
     }
+
     for words in [
         "kafka-configs|--alter|--topic|kept-a|--add-config|retention.ms=-1,max.message.bytes=9999",
         "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=60000",
@@ -154,6 +160,7 @@ fn the_changes_of_one_request_are_judged_together() {
             ..Default::default()
         }
     };
+
     let of_topic = change(2, "kept", "retention.ms", None);
     let of_brokers = change(4, "", "log.retention.ms", Some("1"));
     for resources in [
@@ -170,6 +177,7 @@ fn the_changes_of_one_request_are_judged_together() {
             },
             1,
         );
+
         let codes: Vec<_> = altered
             .responses
             .iter()
@@ -209,12 +217,14 @@ async fn a_default_with_an_unresolvable_reference_deletes_nothing() {
     .await;
     broker.connect().create_topic("kept", 1);
     broker.kill();
+
     let broker = Broker::start_command(&mut with_provider(&data));
     let described = run_ok(call_at(
         &broker,
         "kafka-configs|--describe|--topic|kept|--all",
     ))
     .await;
+
     for config in [
         " retention.ms=-1 ",
         " cleanup.policy= ",
@@ -241,6 +251,7 @@ async fn startup_applies_usable_defaults_and_reports_the_others_once() {
         &format!("kafka-configs|--alter|--broker-defaults|--add-config|{defaults}"),
     ))
     .await;
+
     broker.kill();
     let log = tempfile::NamedTempFile::new().expect("a file");
     let mut serve = with_provider(&data);
@@ -251,11 +262,13 @@ async fn startup_applies_usable_defaults_and_reports_the_others_once() {
             .envs([("KEEP", "0"), ("KEEP_BY", "compact")]),
     );
     broker.connect().create_topic("kept", 1);
+
     let described = run_ok(call_at(
         &broker,
         "kafka-configs|--describe|--topic|kept|--all",
     ))
     .await;
+
     for config in [
         " retention.ms=-1 ",
         " cleanup.policy=compact ",
@@ -264,6 +277,7 @@ async fn startup_applies_usable_defaults_and_reports_the_others_once() {
     ] {
         assert!(described.contains(config), "{config}: {described}");
     }
+
     assert_eq!(broker.terminate(), Some(0));
     let log = std::fs::read_to_string(log.path()).expect("the log");
     assert_eq!(log.matches("a dynamic broker config").count(), 3, "{log}");
@@ -274,6 +288,7 @@ async fn open_logs_follow_a_default_whose_file_comes_back() {
     let (_keep, dir) = data_dir();
     let values = tempfile::tempdir().expect("a directory");
     let file = values.path().join("values");
+
     let start = || {
         Broker::start_with(&[
             &format!("--data={}", dir.display()),
@@ -285,6 +300,7 @@ async fn open_logs_follow_a_default_whose_file_comes_back() {
             ),
         ])
     };
+
     std::fs::write(&file, "max=200").expect("written");
     let broker = start();
     let default = format!("message.max.bytes=${{file:{}:max}}", file.display());
@@ -295,6 +311,7 @@ async fn open_logs_follow_a_default_whose_file_comes_back() {
     .await;
     broker.kill();
     std::fs::remove_file(&file).expect("removed");
+
     let broker = start();
     broker.connect().create_topic("open", 1);
     let produce = || {
@@ -304,6 +321,7 @@ async fn open_logs_follow_a_default_whose_file_comes_back() {
             .error_code
     };
     assert_eq!(produce(), 0);
+
     std::fs::write(&file, "max=200").expect("written");
     broker.connect().create_topic("any-change", 1);
     test_support::wait::eventually("the limit applies", || {
@@ -328,6 +346,7 @@ async fn a_protected_topic_cannot_lower_a_retention_that_a_config_provider_sets(
         "is protected",
     )
     .await;
+
     run_ok(call_at(
         &broker,
         "kafka-configs|--alter|--topic|kept|--add-config|retention.ms=-1",
@@ -412,6 +431,7 @@ async fn enabling_elr_cannot_violate_the_min_isr_policy() {
     ))
     .await;
     broker.kill();
+
     let broker = Broker::start_with(&[
         "--data",
         &dir,
@@ -423,6 +443,7 @@ async fn enabling_elr_cannot_violate_the_min_isr_policy() {
     )
     .output()
     .await;
+
     let described = run_ok(call_at(
         &broker,
         "kafka-configs|--describe|--topic|old|--all",
@@ -449,6 +470,7 @@ async fn configs_that_some_nodes_may_not_follow_are_accepted_with_a_warning() {
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
+
     for (words, warning) in [
         (
             "--broker-defaults|--add-config|min.insync.replicas=${env:KEEP}",
@@ -486,6 +508,7 @@ async fn configs_that_some_nodes_may_not_follow_are_accepted_with_a_warning() {
                 .filter(|log| log.contains(warning))
         });
     }
+
     assert_eq!(
         alter("--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}").await,
         ""
@@ -504,6 +527,7 @@ async fn the_log_warns_of_a_secret_on_which_apache_kafka_would_fail() {
                 .stderr(std::fs::File::create(&log).expect("created")),
         )
     };
+
     let logs = |text: &str| {
         test_support::wait::eventually(text, || {
             std::fs::read_to_string(&log)
@@ -511,6 +535,7 @@ async fn the_log_warns_of_a_secret_on_which_apache_kafka_would_fail() {
                 .filter(|log| log.contains(text))
         })
     };
+
     let broker = start(with_provider(&data).env("KEEP", "secret"));
     run_ok(call_at(&broker, "kafka-configs|--alter|--broker|1|--add-config|listener.name.plaintext.ssl.key.password=${env:KEEP}")).await;
     logs("move it to the nodes' files");

@@ -136,12 +136,15 @@ async fn shell_completion_fetches_and_caches_topic_names() {
         let transcript = call.transcript().await;
         transcript.split_once('\n').expect("a line").1.to_owned()
     };
+
     let line = format!(
         "kafka-topics --bootstrap-server={} --describe --topic ",
         broker.address
     );
     assert_eq!(names(line.clone()).await, "one\ntwo\n");
+
     drop(broker);
+
     // The cluster is down now, so the names come from the cache.
     assert_eq!(names(line).await, "one\ntwo\n");
     assert_eq!(
@@ -233,6 +236,7 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
     .await;
     produce(&broker, "t", "1\n2\n3\n").await;
     run_ok(call_at(&broker, "ottla consume t -g billing -n 1")).await;
+
     let shows = async |patterns: &[&str]| {
         let shown = on_terminal(
             call_at(&broker, "ottla topics describe --color never").command,
@@ -240,6 +244,7 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
             "",
         )
         .await;
+
         for pattern in patterns {
             assert!(
                 regex::Regex::new(pattern)
@@ -249,6 +254,7 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
             );
         }
     };
+
     shows(&[
         r"=129600000 \(1d 12h\)",
         r"\(64 MiB\)",
@@ -256,7 +262,9 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
         r"up to 3 records, \d+ B, last write",
     ])
     .await;
+
     shows(&[r"Consumer groups:\n  billing: .*lag 2"]).await;
+
     // Once the cluster has an ACL, all other users are denied DescribeLogDirs.
     run_ok(call_at(&broker, "ottla acls allow admin all cluster")).await;
     shows(&[r" 0 +3 +- +\w+ ago +ok", "up to 3 records, last write"]).await;
@@ -274,6 +282,7 @@ async fn describe_shows_no_total_while_a_partition_is_offline() {
     ))
     .await;
     cluster.take(3).terminate();
+
     let shown = on_terminal(
         call_at(&broker, "ottla topics describe t --color never").command,
         200,
@@ -301,6 +310,7 @@ async fn purge_deletes_records_only_after_a_confirmation() {
     produce(&broker, "t", "1\n2\n").await;
     assert_fails(ottla("topics purge t"), "--yes").await;
     assert_fails(ottla("topics purge t table --yes"), "'table' is compacted").await;
+
     run_ok(ottla("topics purge t --dry-run --yes")).await;
     for (answer, left) in [("n\n", "1\n2\n"), ("y\n", "")] {
         assert!(
@@ -310,6 +320,7 @@ async fn purge_deletes_records_only_after_a_confirmation() {
         );
         assert_eq!(run_ok(ottla("consume t")).await, left);
     }
+
     run_ok(ottla("profile create prod --read-only")).await;
     assert_fails(ottla("topics purge t --yes --profile prod"), "is read-only").await;
     assert_fails(

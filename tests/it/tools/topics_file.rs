@@ -35,6 +35,7 @@ async fn apply_previews_checks_and_executes() {
         "create old kept unlisted -c segment.ms=1h -c leader.replication.throttled.replicas=*",
     ))
     .await;
+
     let file = "- {name: new, partitions: 2}\n- {name: old, partitions: 3, configs: {retention.ms: \
                 30d}}\n- name: kept";
     let diff = "+ new\n    partitions: 2\n~ old\n    partitions: 1 -> 3  # keys will map to different partitions\n    \
@@ -54,6 +55,7 @@ async fn apply_previews_checks_and_executes() {
             .code(),
         Some(3)
     );
+
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     assert_eq!(
@@ -103,6 +105,7 @@ async fn scalars_stay_text_and_an_export_applies_without_changes() {
         run_ok(topics(&broker, "list")).await,
         names.join("\n") + "\n"
     );
+
     let yaml = run_ok(topics(&broker, "export")).await;
     let json = run_ok(topics(&broker, "export --output json")).await;
     let configs = json!({"min.cleanable.dirty.ratio": "0.5", "segment.ms": "10"});
@@ -111,6 +114,7 @@ async fn scalars_stay_text_and_an_export_applies_without_changes() {
         serde_json::from_str::<Value>(&json).expect("JSON")["topics"][0],
         first
     );
+
     let utf16 = format!("\u{feff}{}", yaml.replace('\n', " \r\n"))
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
@@ -127,6 +131,7 @@ async fn scalars_stay_text_and_an_export_applies_without_changes() {
 async fn an_error_names_its_line_and_nothing_is_changed() {
     let broker = Broker::start();
     run_ok(topics(&broker, "create t -p 2")).await;
+
     for (rest, error) in [
         ("  partition: 3", "line 4: unknown field `partition`"),
         ("  name: u", "line 4: duplicate mapping key `name`"),
@@ -179,6 +184,7 @@ async fn an_error_names_its_line_and_nothing_is_changed() {
             .await;
         }
     }
+
     assert_fails(
         topics(&broker, "apply - --execute").input(br#"{"topics": [{"name": null}]}"#),
         "null is not allowed",
@@ -204,6 +210,7 @@ async fn only_changes_that_drop_records_need_confirmation() {
         "--override",
         "log.retention.hours=48",
     ]);
+
     let cases = [
         ("", "retention.ms: 1d", true),
         ("", "retention.bytes: 1g", true),
@@ -227,6 +234,7 @@ async fn only_changes_that_drop_records_need_confirmation() {
             true,
         ),
     ];
+
     for (index, (before, after, drops_records)) in cases.into_iter().enumerate() {
         let [before, after] =
             [before, after].map(|configs| format!("- {{name: t{index}, configs: {{{configs}}}}}"));
@@ -234,6 +242,7 @@ async fn only_changes_that_drop_records_need_confirmation() {
         if drops_records {
             assert_fails(apply(&broker, "--execute", &after), "--yes").await;
         }
+
         run_ok(apply(&broker, "--check", &before)).await;
         run_ok(apply(
             &broker,
@@ -247,6 +256,7 @@ async fn only_changes_that_drop_records_need_confirmation() {
         .await;
         run_ok(apply(&broker, "--check", &after)).await;
     }
+
     let execute = format!(
         "apply {} --execute",
         write(dir.path(), "- {name: t0, configs: {retention.ms: 1h}}")
@@ -263,6 +273,7 @@ async fn only_changes_that_drop_records_need_confirmation() {
 #[tokio::test]
 async fn requests_are_batched_within_the_controllers_limit() {
     let (broker, endpoint) = metrics::start_with(&["--override", "num.partitions=9"]);
+
     // The total time is counted after the response is sent, so a scrape may lack the last request.
     let requests = |api: &str| {
         metrics::value(
@@ -276,12 +287,14 @@ async fn requests_are_batched_within_the_controllers_limit() {
             .collect::<Vec<_>>()
             .concat()
     };
+
     // One request with these 18,000 partitions would be rejected.
     run_ok(apply(&broker, "", &file(2000, ""))).await;
     assert_eq!(
         ["CreateTopics", "DescribeTopicPartitions"].map(requests),
         [9.0, 4.0]
     );
+
     run_ok(apply(&broker, "--execute", &file(20, "partitions: 1"))).await;
     run_ok(apply(
         &broker,
@@ -320,6 +333,7 @@ async fn serve_validates_the_file_first_and_creates_only_missing_topics() {
         )
         .await;
     }
+
     assert!(!Path::new(&data).exists());
     let start = |entries: &str| {
         Broker::start_with(&["--data", &data, "--topics", &write(dir.path(), entries)])

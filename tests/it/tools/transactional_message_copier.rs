@@ -29,6 +29,7 @@ async fn each_record_is_copied_once_across_runs_and_aborts() {
     for topic in ["a", "b", "c"] {
         broker.connect().create_topic(topic, 1);
     }
+
     let numbers: String = (0..40).map(|number| format!("{number}\n")).collect();
     run_ok(call_at(&broker, "kafka-console-producer|--topic|a").input(numbers.as_bytes())).await;
     assert_eq!(
@@ -40,6 +41,7 @@ async fn each_record_is_copied_once_across_runs_and_aborts() {
         10
     );
     assert_eq!(copy(&broker, "--input-topic a --output-topic b").await, 30);
+
     let read = |topic: &str| {
         call_at(
             &broker,
@@ -49,6 +51,7 @@ async fn each_record_is_copied_once_across_runs_and_aborts() {
         )
     };
     assert_eq!(run_ok(read("b")).await, numbers);
+
     // This input has markers and aborted records.
     assert_eq!(
         copy(

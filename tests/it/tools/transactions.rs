@@ -33,6 +33,7 @@ async fn an_open_transaction_is_shown_and_ended() {
         Producer::new(&mut connection, "x", true).send("t", 0, "open"),
         ErrorCode::None
     );
+
     let listed = transcript(&broker, &["kafka-transactions list"]).await;
     let id = listed
         .lines()
@@ -41,6 +42,7 @@ async fn an_open_transaction_is_shown_and_ended() {
         .expect("a producer id")
         .trim()
         .to_owned();
+
     let width = "ProducerId".len().max(id.len());
     let header = format!(
         "TransactionalId\tCoordinator\t{:width$}\tTransactionState\t\n",
@@ -96,6 +98,7 @@ async fn an_open_transaction_is_shown_and_ended() {
              $ kafka-transactions forceTerminateTransaction --transactionalId x\n"
         )
     );
+
     let mut listed = String::new();
     while !listed.contains("Empty") {
         listed = session(&broker, &["kafka-transactions list"]).await;
@@ -112,12 +115,14 @@ async fn a_transaction_without_a_coordinator_is_found_and_aborted() {
         "transaction.partition.verification.enable=false",
     ]);
     session(&broker, &["kafka-topics --create --topic t"]).await;
+
     let mut connection = broker.connect();
     let builder = BatchBuilder::new(Compression::None)
         .producer(4711, 0, 0)
         .transactional(true);
     let mut request = produce_request("t", 0, batch_of(builder, &["lost"]), -1);
     request.transactional_id = Some("nobody".to_owned());
+
     let response = connection
         .call(&request, 11)
         .responses
@@ -125,6 +130,7 @@ async fn a_transaction_without_a_coordinator_is_found_and_aborted() {
         .partition_responses
         .remove(0);
     assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::None);
+
     let found = transcript(
         &broker,
         &["kafka-transactions find-hanging --max-transaction-timeout 0"],

@@ -24,6 +24,7 @@ async fn the_producer_reports_acknowledged_records() {
         "kafka-verifiable-producer --topic a/b --max-messages 1",
         "kafka-verifiable-producer --topic t --acks 2",
     ];
+
     let expected = [
         "{T \"name\":\"startup_complete\"}\n\
          {T \
@@ -48,6 +49,7 @@ async fn the_producer_reports_acknowledged_records() {
         "! kafka-verifiable-producer: --acks takes -1, 0 or 1, not 2\n! Try \
          'kafka-verifiable-producer --help' for the options.\nexit code 1\n",
     ];
+
     let expected: String = lines
         .iter()
         .zip(expected)
@@ -64,8 +66,10 @@ async fn the_consumer_reports_its_lifecycle_events() {
         "group.initial.rebalance.delay.ms=0",
     ]);
     broker.connect().create_topic("t", 1);
+
     let fill = "kafka-verifiable-producer --topic t --max-messages 3";
     events(&broker, &[fill]).await;
+
     let place = "{\"topic\":\"t\",\"partition\":0}";
     for protocol in ["classic", "consumer"] {
         let line = format!(
@@ -88,6 +92,7 @@ async fn the_consumer_reports_its_lifecycle_events() {
              {{T \"name\":\"shutdown_complete\"}}\n\
              {{T \"name\":\"shutdown_requested\"}}\n"
         );
+
         assert_eq!(events(&broker, &[&line]).await, expected);
     }
 }
@@ -101,12 +106,14 @@ async fn a_member_of_a_share_group_tells_what_it_acknowledges() {
         &["kafka-verifiable-producer --topic t --max-messages 2"],
     )
     .await;
+
     for mode in ["auto", "sync", "async"] {
         let line = format!(
             "kafka-verifiable-share-consumer --topic t --group-id {mode} --acknowledgement-mode \
              {mode} --max-messages 2 --offset-reset-strategy earliest"
         );
         let place = "[{\"topic\":\"t\",\"partition\":0,\"count\":2,\"offsets\":[0,1]}]";
+
         let expected = format!(
             "$ {line}\n\
              {{T \"name\":\"startup_complete\"}}\n\

@@ -133,6 +133,7 @@ async fn every_tool_has_a_timeout() {
                 continue;
             }
         };
+
         assert!(
             said.contains("could not connect to")
                 && !said.contains("trying again")
@@ -157,6 +158,7 @@ async fn every_ottla_command_finds_the_local_broker_and_takes_the_short_flags() 
         "sql -e SHOW\tTOPICS",
         "topics",
     ];
+
     // Redirect to a closed port, so that the test cannot reach a real broker on port 9092.
     let closed = format!("127.0.0.1:{}", closed_port().await);
     for line in CALLS
@@ -171,6 +173,7 @@ async fn every_ottla_command_finds_the_local_broker_and_takes_the_short_flags() 
             .transcript()
         };
         let (by_default, named) = tokio::join!(run(""), run(" -b localhost"));
+
         for said in [by_default, named] {
             assert!(
                 said.contains(&format!(
@@ -180,6 +183,7 @@ async fn every_ottla_command_finds_the_local_broker_and_takes_the_short_flags() 
             );
         }
     }
+
     for command in [
         "browse",
         "connect",
@@ -208,6 +212,7 @@ async fn every_tool_waits_behind_a_port_that_closes_connections() {
     .output()
     .await;
     assert!(sent.status.success(), "{sent:?}");
+
     proxy.turn(ProxyMode::Close);
     let mut starting = JoinSet::new();
     for line in CALLS {
@@ -219,8 +224,10 @@ async fn every_tool_waits_behind_a_port_that_closes_connections() {
             )
         });
     }
+
     let children = starting.join_all().await;
     proxy.turn(ProxyMode::Forward);
+
     for (line, mut child) in children {
         // The verifiable clients run until stopped, and print their first line once connected.
         if line.starts_with("verifiable-") {
@@ -233,6 +240,7 @@ async fn every_tool_waits_behind_a_port_that_closes_connections() {
                 .unwrap_or_else(|_| panic!("{line} has printed nothing"));
             continue;
         }
+
         let output = child.wait_with_output().await.expect("it ends");
         assert!(
             !format!("{output:?}").contains("could not connect"),
@@ -265,6 +273,7 @@ async fn a_job_that_starts_before_the_broker_makes_its_topic() {
 async fn in_compat_mode_a_timeout_has_kafkas_output_and_exit_codes() {
     const TIMEOUT: &str = "org.apache.kafka.common.errors.TimeoutException: Timed out waiting for \
                            a node assignment. Call:";
+
     let address = format!("127.0.0.1:{}", closed_port().await);
     let failed = "\nError: Executing consumer group command failed due to";
     let no_brokers = "java.util.concurrent.ExecutionException: \
@@ -272,6 +281,7 @@ async fn in_compat_mode_a_timeout_has_kafkas_output_and_exit_codes() {
                       ListGroups";
     let not_deleted = "\nError: Deletion of some consumer groups failed:\n* Group 'g' could not be \
                        deleted due to:";
+
     for (line, printed, code) in [
         (
             "topics --list",

@@ -45,6 +45,7 @@ async fn a_tool_stops_and_names_both_clusters() {
     let other = Broker::start();
     other.connect().create_topic("orders", 1);
     other.connect().produce("orders", 0, batch(&["kept"]), -1);
+
     let (_broker, address) = start_advertising(other.address);
     let ids = [cluster_id(address), cluster_id(other.address)];
     for line in [
@@ -80,6 +81,7 @@ async fn a_tool_stops_and_names_both_clusters() {
         );
         assert!(!printed.contains("kept"), "{line}: {printed}");
     }
+
     let health = call(&format!("ottla health --bootstrap-server {address}"))
         .output()
         .await;
@@ -154,6 +156,7 @@ async fn the_guard_holds_if_both_clusters_have_the_default_id_of_the_image() {
     let prod = free_address();
     let dev = free_address();
     let mut brokers = Vec::new();
+
     for (name, address) in [("prod", prod), ("dev", dev)] {
         let file = home.path().join(format!("{name}.properties"));
         let controller = free_address();
@@ -174,6 +177,7 @@ async fn the_guard_holds_if_both_clusters_have_the_default_id_of_the_image() {
             &file.display().to_string(),
         ])));
     }
+
     Connection::open(prod).create_topic("orders", 1);
     run_ok(run(&format!(
         "ottla profile create prod --bootstrap-server {prod} --read-only"
@@ -216,6 +220,7 @@ async fn the_guard_holds_if_a_tunnel_is_redirected_under_a_running_producer() {
         tunnel.address
     )))
     .await;
+
     run_ok(run("ottla topics --profile prod")).await;
     for target in [
         "--profile dev".to_owned(),
@@ -234,5 +239,6 @@ async fn the_guard_holds_if_a_tunnel_is_redirected_under_a_running_producer() {
             "{target}"
         );
     }
+
     assert_eq!(prod.connect().everything("orders"), []);
 }

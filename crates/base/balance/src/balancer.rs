@@ -187,9 +187,11 @@ impl Balancer {
                 .map(|loss| (loss, now))
                 .collect();
         }
+
         balancer.absent_since = cluster.absent_brokers().map(|key| (key, None)).collect();
         balancer.adopt_running_moves(now, cluster);
         let mut scope = balancer.scope(now, cluster);
+
         // Traffic comes from a short sample, so it keeps the higher skew threshold.
         scope
             .gates
@@ -203,6 +205,7 @@ impl Balancer {
                     },
                 )
             }));
+
         let mut plan = planner::plan(cluster, &scope);
         balancer.queue.clone_from(&plan.moves);
         plan.moves
@@ -316,10 +319,13 @@ impl Balancer {
         if losses.is_empty() {
             self.refusing.clear();
         }
+
         let has_too_many_down = cluster.has_too_many_down(&losses);
+
         // Reset the timers during a likely network outage, so that brokers get time to rejoin.
         self.due_at
             .retain(|loss, _| losses.contains(loss) && !has_too_many_down);
+
         if let Some(timers) = self
             .timers
             .filter(|_| !self.is_leaders_only && !has_too_many_down)
@@ -331,12 +337,15 @@ impl Balancer {
                     .or_insert(now.saturating_add(timers.heal_after))
             });
         }
+
         self.ended.retain(|_, (_, until)| *until > now);
+
         // A new broker needs its share of all partitions, including recently moved ones.
         let was_empty = std::mem::replace(&mut self.empty, cluster.empty_brokers());
         let has_newcomer = !self.empty.is_subset(&was_empty);
         self.cooldown_until
             .retain(|_, until| *until > now && !has_newcomer);
+
         let is_whole =
             |it: &Partition| it.replicas.iter().all(|id| cluster.loss(it, *id).is_none());
         self.backoff_until.retain(|name, (until, has_healed)| {
@@ -346,21 +355,25 @@ impl Balancer {
                         .find(name)
                         .is_some_and(|at| is_whole(&cluster.partitions[at])))
         });
+
         self.adopt_running_moves(now, cluster);
         self.track_absent_brokers(now, cluster, has_too_many_down, &mut round);
         self.undeleted = self.clearing.update(now, cluster, |id| {
             self.running.values().any(|it| it.one.from.contains(&id))
         });
         self.update_progress(now, cluster, !has_too_many_down, &mut round);
+
         let scope = self.scope(now, cluster);
         let mut layout = Layout::new(cluster, &scope);
         round.has_other_moves = layout.has_other_moves;
         if let Some(timers) = self.timers.filter(|_| self.rules.mode != Mode::Off) {
             self.replan(now, &layout, scope, timers, &mut round);
         }
+
         if self.rules.allows_moves() && !self.running.values().any(RunningMove::seems_cancelled) {
             self.begin(now, &mut layout, &mut round);
         }
+
         round
     }
 
@@ -387,6 +400,7 @@ impl Balancer {
                     limit: self.timers.unwrap_or_default().heal_after,
                 });
             }
+
             self.absent_since.insert(
                 key,
                 since.filter(|_| !has_too_many_down).unwrap_or(Some(now)),
@@ -419,6 +433,7 @@ impl Balancer {
             .iter()
             .filter(|(name, (to, _))| is_old(name, to))
             .map(|(name, _)| name);
+
         PlanScope {
             is_leaders_only: self.is_leaders_only,
             disk_limit: self.rules.disk_limit,
@@ -475,16 +490,19 @@ impl Balancer {
             .running
             .values()
             .any(|it| it.stage == MoveStage::Copying && !it.one.lost.is_empty());
+
         for (name, mut it) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
                 round.events.push(Event::GivenUp(it.one, Cause::Deleted));
                 continue;
             };
+
             let partition = &cluster.partitions[at];
             let stage = moving::stage(cluster, at, &it.one);
             if std::mem::replace(&mut it.stage, stage) != stage {
                 it.since = now;
             }
+
             let waited = now.saturating_sub(it.since);
             let mut ended = None;
             match stage {
@@ -516,6 +534,7 @@ impl Balancer {
                         it.one.reason =
                             moving::reason_of_adopted_move(cluster, partition, &it.one.to);
                     }
+
                     let cause = moving::should_cancel(cluster, at, &it.one, |id| {
                         self.is_awaited(now, cluster, id)
                     })
@@ -529,16 +548,19 @@ impl Balancer {
                         // Removing its throttle lets a log directory move finish sooner.
                         ended = self.yields_to_repair(now, cluster, at, &it.one, false);
                     }
+
                     if may_act && matches!(cause, Some(Cause::Full(_))) {
                         let ways_back = moving::source_dirs(cluster, at, &it.one);
                         it.cancelled = it.cancelled.or(cause.filter(|_| !ways_back.is_empty()));
                         round.take_back.extend(ways_back);
                     }
+
                     it.copied = moving::bytes_copied(cluster, at, &it.one);
                     let lag = it.copied.iter().fold(0, |lag: u64, copied| {
                         lag.saturating_add(partition.size.saturating_sub(*copied))
                     });
                     it.one.size = it.one.size.max(partition.size);
+
                     if !cluster.has_known_size(partition)
                         || it
                             .one
@@ -558,11 +580,13 @@ impl Balancer {
                     }
                 }
             }
+
             match ended {
                 Some(cause) => self.abandon_move(now, it.one, cause, round),
                 None => _ = self.running.insert(name, it),
             }
         }
+
         round
             .events
             .extend(stalled.into_iter().map(|name| Event::Stalled {
@@ -630,6 +654,7 @@ impl Balancer {
             else {
                 continue;
             };
+
             for copy in &it.one.copies {
                 let sender = partition
                     .leader
@@ -645,6 +670,7 @@ impl Balancer {
                 }
             }
         }
+
         own.iter()
             .filter_map(|side| rates.get(side))
             .copied()
@@ -665,6 +691,7 @@ impl Balancer {
                 .iter()
                 .any(|volume| layout.spaces[*volume].room(layout.disk_limit.full()) < 0)
         };
+
         let basis = (
             scope.due.clone(),
             layout.pause,
@@ -674,6 +701,7 @@ impl Balancer {
                 .map(|it| (it.id, it.obstacle, is_full(&it.volumes)))
                 .collect(),
         );
+
         let life = if self.blocked_since.is_some() {
             BLOCKED_PLAN_TTL
         } else {
@@ -683,6 +711,7 @@ impl Balancer {
             .basis
             .as_ref()
             .is_some_and(|(known, at)| *known == basis && now.saturating_sub(*at) < life);
+
         // In advisory mode, this check is the only way that a move leaves the plan.
         let is_outdated = |one: &Move| {
             layout
@@ -690,22 +719,27 @@ impl Balancer {
                 .find(&one.name)
                 .is_none_or(|at| layout.cluster.partitions[at].replicas != one.from)
         };
+
         if is_fresh
             && !self.is_idle()
             && (self.rules.allows_moves() || !self.queue.iter().any(is_outdated))
         {
             return;
         }
+
         if self.is_idle() || layout.pause == Some(Cause::OthersMove) {
             self.balancing.clear();
         }
+
         self.basis = Some((basis, now));
         let present = ConvergedState::from_layout(layout);
         self.rest = self
             .rest
             .take()
             .filter(|rest| layout.pause.is_none() && rest.is_similar_to(&present));
+
         let is_converged = self.rest.is_some();
+
         // Leader counts do not fluctuate, so they are checked even when converged.
         scope
             .gates
@@ -715,6 +749,7 @@ impl Balancer {
                 .iter()
                 .map(|measure| (*measure, Threshold::Active)),
         );
+
         let mut plan = planner::plan(layout.cluster, &scope);
         let mut problems = std::mem::take(&mut plan.problems);
         if plan.moves.is_empty() && self.running.is_empty() && layout.pause.is_none() {
@@ -723,6 +758,7 @@ impl Balancer {
 
         self.skewed_since
             .retain(|measure, _| plan.evened.contains(measure));
+
         let mut due = self.balancing.clone();
         let mut early = BTreeSet::new();
         for measure in plan.evened.difference(&self.balancing) {
@@ -733,6 +769,7 @@ impl Balancer {
                 early.insert(*measure)
             };
         }
+
         if !early.is_empty() {
             // Balancing any metric changes leaders, so rebalance the leaders too.
             scope.gates.retain(|measure, _| {
@@ -747,6 +784,7 @@ impl Balancer {
             };
             problems.extend(early.into_iter().map(waits));
         }
+
         self.skewed_since
             .retain(|measure, _| !plan.evened.contains(measure));
         self.balancing.append(&mut plan.evened);
@@ -763,6 +801,7 @@ impl Balancer {
                 .cloned()
                 .map(Event::Hindered),
         );
+
         // Keep reporting skews that were not re-evaluated in this round.
         told.retain(|it| {
             is_converged
@@ -771,6 +810,7 @@ impl Balancer {
                 && !is_among(&problems, it)
         });
         self.problems = [problems, told].concat();
+
         if !plan.moves.is_empty() && plan.moves != self.queue {
             let bytes = plan
                 .moves
@@ -788,6 +828,7 @@ impl Balancer {
     /// Starts the planned moves that are ready, in order.
     fn begin(&mut self, now: Duration, layout: &mut Layout<'_>, round: &mut RoundOutput) {
         let cluster = layout.cluster;
+
         // Repairs compete for slots only with other repairs. Balancing moves wait for all repairs.
         let mut all = MoveSlots::new(self.rules.max_moves);
         let mut healing = MoveSlots::new(self.rules.max_moves);
@@ -803,14 +844,17 @@ impl Balancer {
             }
             .has_capacity_for(one, leader);
             let has_slot = must || (is_free && (healing.is_empty() || !one.is_low_priority()));
+
             if has_slot {
                 all.take(one, leader, size);
                 if one.reason.is_replica_repair() {
                     healing.take(one, leader, size);
                 }
             }
+
             has_slot
         };
+
         for it in self.running.values() {
             try_start(
                 &it.one,
@@ -818,6 +862,7 @@ impl Balancer {
                 true,
             );
         }
+
         let has_waited = self
             .blocked_since
             .is_some_and(|since| now.saturating_sub(since) > BLOCKED_TIMEOUT);
@@ -825,11 +870,13 @@ impl Balancer {
             .blocked_since
             .and_then(|_| moving::outgoing_bytes(layout, &self.queue))
             .unwrap_or_default();
+
         for one in std::mem::take(&mut self.queue) {
             let Some(at) = cluster.find(&one.name) else {
                 round.events.push(Event::GivenUp(one, Cause::Deleted));
                 continue;
             };
+
             // Without the partition's size and the free space, a copy could exceed the disk limit.
             let source = cluster.partitions[at]
                 .leader
@@ -841,6 +888,7 @@ impl Balancer {
                 .chain(source)
                 .find(|id| self.is_awaited(now, cluster, *id));
             let ready = moving::may_begin(layout, at, &one, &outgoing);
+
             match ready.and_then(|volumes| {
                 awaited.map_or(Ok(volumes), |id| Err(Blocker::Temporary(Cause::Silent(id))))
             }) {
@@ -867,6 +915,7 @@ impl Balancer {
                 Ok(_) | Err(Blocker::Temporary(_)) => self.queue.push(one),
             }
         }
+
         self.blocked_since = (self.running.is_empty() && !self.queue.is_empty())
             .then(|| self.blocked_since.unwrap_or(now));
     }

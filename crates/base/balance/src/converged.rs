@@ -32,17 +32,20 @@ impl ConvergedState {
             loads
                 .extend((0..layout.nodes.len()).map(|node| (layout.load_of(node, measure), floor)));
         }
+
         for space in layout.spaces.iter().filter(|it| it.is_open) {
             loads.extend([
                 (space.capacity, TINY_BYTES),
                 (space.capacity - space.free, TINY_BYTES),
             ]);
         }
+
         let barred = (0..layout.parts.len())
             .filter(|at| {
                 layout.parts[*at].exemption.is_some() || layout.move_blocker(*at).is_some()
             })
             .count();
+
         ConvergedState {
             brokers: layout
                 .nodes

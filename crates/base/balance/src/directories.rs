@@ -25,17 +25,20 @@ pub(crate) fn balance_volumes(layout: &mut Layout<'_>, gate: Threshold) {
 /// Moves replicas from the fullest possible volume to the emptiest. Returns whether any moved.
 fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) -> bool {
     let mut volumes = layout.nodes[node].volumes.clone();
+
     // A cordoned directory is drained only on an operator's request.
     volumes.retain(|volume| layout.spaces[*volume].is_open);
     volumes.shared_sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
     let Some(to) = volumes.pop() else {
         return false;
     };
+
     let (begin, least_gain) = if gate == Threshold::Active {
         (STOP_GAP_PER_MILLE, 1)
     } else {
         (START_GAP_PER_MILLE, START_GAP_PER_MILLE / 2)
     };
+
     for from in volumes {
         let mut source = layout.spaces[from].clone();
         let mut target = layout.spaces[to].clone();
@@ -43,6 +46,7 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
         if gap <= begin {
             break;
         }
+
         let is_free = |at: &usize| {
             layout.parts[*at].size > TINY_BYTES
                 && layout.parts[*at].exemption.is_none()
@@ -53,6 +57,7 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
             .filter(is_free)
             .collect();
         chosen.shared_sort_by_key(|at| Reverse(layout.parts[*at].size));
+
         chosen.retain(|at| {
             let size = layout.parts[*at].size;
             let was_uneven = source.fullness() - target.fullness() > STOP_GAP_PER_MILLE;
@@ -67,6 +72,7 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
             }
             is_taken
         });
+
         if gap - (source.fullness() - target.fullness()).abs() >= least_gain {
             chosen.into_iter().for_each(|at| {
                 layout.relocate(at, node, to, Reason::Skew(LoadMetric::Directories))
@@ -74,5 +80,6 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
             return true;
         }
     }
+
     false
 }

@@ -148,6 +148,7 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
         .values()
         .filter_map(|it| it.rack.as_deref())
         .collect();
+
     let unknown = |node| VolumeState {
         node,
         directories: Vec::new(),
@@ -156,11 +157,13 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
         leaving: 0,
         is_open: true,
     };
+
     let mut nodes = Vec::new();
     let mut spaces = (0..cluster.brokers.len()).map(unknown).collect::<Vec<_>>();
     for (node, (&id, broker)) in cluster.brokers.iter().enumerate() {
         let directories = cluster.directories(id);
         let first = spaces.len();
+
         for (volume, directories) in volume::group_into_volumes(directories) {
             let is_open = directories.iter().any(|it| !it.is_cordoned);
             spaces.push(VolumeState {
@@ -172,6 +175,7 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
                 is_open,
             });
         }
+
         let obstacle = if !broker.is_running {
             Some(Cause::Down(id))
         } else if broker.is_cordoned {
@@ -188,6 +192,7 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
             // Exclude a broker without a rack, since rack awareness cannot be guaranteed for it.
             (broker.rack.is_none() && !racks.is_empty()).then_some(Cause::NoRack(id))
         };
+
         let volumes = if spaces.len() == first {
             vec![node]
         } else {
@@ -204,6 +209,7 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
             loads: [0; 3],
         });
     }
+
     (nodes, spaces)
 }
 
@@ -226,12 +232,14 @@ impl<'a> Layout<'a> {
             reuses_space: true,
             changes: 0,
         };
+
         for loss in &losses {
             if let Reason::DiskFailed(id) = *loss {
                 let node = layout.node(id);
                 layout.nodes[node].obstacle.get_or_insert(Cause::Failed(id));
             }
         }
+
         layout.add_partitions();
         layout.add_directories(scope);
         layout.origin = layout.slots.as_slice().into();
@@ -246,6 +254,7 @@ impl<'a> Layout<'a> {
             .filter(|(part, _)| part.fixed == Some(Cause::Moving));
         let has_other_moves = moving.any(|(_, it)| !scope.own.contains(&it.name));
         layout.has_other_moves = has_other_moves;
+
         // A broker that went down only recently suggests a rolling restart.
         let restarting = losses
             .iter()
@@ -254,6 +263,7 @@ impl<'a> Layout<'a> {
                 Reason::BrokerDown(id) => Some(Cause::Down(*id)),
                 _ => None,
             });
+
         let led = cluster.partitions.iter().filter(|it| it.leader.is_some());
         let mut receivers = led.flat_map(|it| {
             it.target
@@ -276,11 +286,13 @@ impl<'a> Layout<'a> {
             .or(has_other_moves.then_some(Cause::OthersMove))
             .or(awaited)
             .or(silent);
+
         for (names, cause) in [(&scope.own, Cause::Moving), (&scope.barred, Cause::Refused)] {
             for at in names.iter().filter_map(|name| cluster.find(name)) {
                 layout.parts[at].fixed.get_or_insert(cause);
             }
         }
+
         scope
             .cooling_down
             .iter()
@@ -300,6 +312,7 @@ impl<'a> Layout<'a> {
                 out_of_sync += usize::from(is_lost || !it.isr.contains(id));
                 self.slots.push(node);
             }
+
             let has_leader = it
                 .leader
                 .is_some_and(|id| self.cluster.loss(it, id).is_none());
@@ -311,6 +324,7 @@ impl<'a> Layout<'a> {
             let size = it.size.min(MAX_LOAD) as i64;
             let rate = it.rate.min(MAX_LOAD) as i64;
             let exemption = it.is_excluded.then_some(Cause::Excluded);
+
             self.parts.push(PartitionState {
                 start,
                 end: self.slots.len(),
@@ -339,6 +353,7 @@ impl<'a> Layout<'a> {
                 .copied()
                 .unwrap_or(0);
             self.will_clear(volume, undeleted.min(MAX_LOAD) as i64);
+
             for stored in directories.iter().flat_map(|it| &it.replicas) {
                 let part = self.parts[stored.partition];
                 let size = stored.size.min(MAX_LOAD) as i64;
@@ -347,6 +362,7 @@ impl<'a> Layout<'a> {
                         .replicas
                         .contains(&id)
                 };
+
                 match self.slot(stored.partition, node) {
                     Some(slot) if stored.is_future => {
                         future_replicas.push((slot, volume, part.size, size))
@@ -361,11 +377,13 @@ impl<'a> Layout<'a> {
                 }
             }
         }
+
         for (slot, volume, size, copied) in future_replicas {
             self.will_clear(self.slots[slot], size);
             self.spaces[volume].free -= size - copied;
             self.slots[slot] = volume;
         }
+
         for (at, it) in self
             .cluster
             .partitions
@@ -382,6 +400,7 @@ impl<'a> Layout<'a> {
                 else {
                     continue;
                 };
+
                 if let Some(volume) = node
                     .volumes
                     .iter()
@@ -393,6 +412,7 @@ impl<'a> Layout<'a> {
                 }
             }
         }
+
         self.cluster
             .future_replicas()
             .for_each(|(at, ..)| self.parts[at].fixed = Some(Cause::Moving));

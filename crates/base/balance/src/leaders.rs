@@ -100,11 +100,13 @@ impl LeaderCounts {
                 end += topic.len();
                 end - topic.len()..end
             });
+
         let leaders: Vec<Option<usize>> = (0..layout.parts.len())
             .map(|at| planned_leader(layout, at, true))
             .collect();
         let mut totals = vec![0; layout.nodes.len()];
         leaders.iter().flatten().for_each(|node| totals[*node] += 1);
+
         let is_free = (0..layout.parts.len())
             .map(|at| can_change_leader(layout, at))
             .collect();
@@ -162,6 +164,7 @@ impl LeaderCounts {
                 else {
                     return;
                 };
+
                 if (
                     tally.of_topic[from] - tally.of_topic[to],
                     tally.totals[from] - tally.totals[to],
@@ -172,6 +175,7 @@ impl LeaderCounts {
                     tally.transfer_leadership(layout, at, to, LoadMetric::Leaders);
                 }
             });
+
             if layout.changes == before {
                 return;
             }
@@ -190,6 +194,7 @@ impl LeaderCounts {
         };
         let mut peers: Vec<usize> = layout.peers().collect();
         peers.shared_sort_by_key(|node| -self.totals[*node]);
+
         if peers
             .first()
             .zip(peers.last())
@@ -197,6 +202,7 @@ impl LeaderCounts {
         {
             return false;
         }
+
         let mut links = vec![BTreeMap::new(); layout.nodes.len()];
         self.for_each_movable(|tally, at, from| {
             links[from].extend(
@@ -205,6 +211,7 @@ impl LeaderCounts {
                     .map(|to| (to, at)),
             );
         });
+
         // Skip brokers already visited by a failed search from a more loaded broker.
         let mut is_seen = vec![false; layout.nodes.len()];
         let mut came_by = vec![None; layout.nodes.len()];
@@ -220,6 +227,7 @@ impl LeaderCounts {
                     }
                     return true;
                 }
+
                 for (&to, &at) in links[node]
                     .iter()
                     .filter(|(to, _)| !std::mem::replace(&mut is_seen[**to], true))
@@ -229,6 +237,7 @@ impl LeaderCounts {
                 }
             }
         }
+
         false
     }
 }
@@ -253,6 +262,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
     );
     let mut tally = LeaderCounts::new(layout);
     let mut of_topics: BTreeMap<(usize, usize), i64> = BTreeMap::new();
+
     // The candidate leadership transfers for each broker pair, with their rates and topics.
     let mut offers = BTreeMap::<(usize, usize), Vec<(i64, usize, usize)>>::new();
     for (topic, at) in tally
@@ -272,9 +282,11 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                 .push((layout.parts[at].rate, at, topic));
         }
     }
+
     offers
         .values_mut()
         .for_each(|offers| offers.sort_unstable());
+
     band.balance_pairs(
         layout.peers().map(|node| (loads[node], node)).collect(),
         |from, to, gap| {
@@ -287,6 +299,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                     )
                 })
             };
+
             let mut quiet: Vec<_> = offers
                 .get(&(to, from))
                 .into_iter()
@@ -294,6 +307,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                 .filter_map(|it| offer(it, to, from))
                 .take(MAX_SWAP_CANDIDATES)
                 .collect();
+
             let limit = max_transfer(gap) + quiet.last().map_or(0, |(rate, _)| *rate);
             let busy = offers
                 .get(&(from, to))?
@@ -304,6 +318,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                 .filter_map(|it| offer(it, from, to))
                 .take(MAX_SWAP_CANDIDATES)
                 .collect();
+
             // A broker with more leaders can transfer one without taking one in return.
             quiet.extend((tally.totals[from] > tally.totals[to]).then_some((0, None)));
             let found = find_best_swap(&busy, &quiet, gap, |one, other| match (one, other) {
@@ -316,6 +331,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                 offers.remove(&(from, to));
                 return None;
             };
+
             for ((at, topic, _), from, to) in one
                 .map(|it| (it, from, to))
                 .into_iter()
@@ -325,6 +341,7 @@ pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
                 *of_topics.entry((topic, to)).or_default() += 1;
                 tally.transfer_leadership(layout, at, to, LoadMetric::LeaderTraffic);
             }
+
             Some(gain)
         },
     );

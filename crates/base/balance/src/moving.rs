@@ -88,6 +88,7 @@ pub(crate) fn may_begin(
     if let Some(id) = find_recovered_broker(cluster, partition, one) {
         return Err(Blocker::Permanent(Cause::Returned(id)));
     }
+
     match layout
         .pause
         .filter(|_| layout.has_too_many_down || one.reason >= Reason::Racks)
@@ -96,6 +97,7 @@ pub(crate) fn may_begin(
         Some(cause) => return Err(Blocker::Permanent(cause)),
         None => {}
     }
+
     let mut volumes = Vec::new();
     for Destination { broker, directory } in &one.copies {
         let node = layout
@@ -106,6 +108,7 @@ pub(crate) fn may_begin(
         if let Some(cause @ (Cause::Down(_) | Cause::Cordoned(_))) = node.obstacle {
             return Err(Blocker::Permanent(cause));
         }
+
         // The plan relies on space that other moves may not have freed yet.
         let takes = |volume: &usize| {
             let space = &layout.spaces[*volume];
@@ -115,6 +118,7 @@ pub(crate) fn may_begin(
                     .iter()
                     .any(|it| it.path == *path && !it.is_cordoned)
             });
+
             let room = match outgoing.get(volume) {
                 _ if one.may_exceed_limit => space.room(MAX_USAGE_PERCENT),
                 Some(bytes) => space
@@ -127,6 +131,7 @@ pub(crate) fn may_begin(
                 && space.is_open
                 && (space.capacity == 0 || room - space.leaving >= layout.parts[at].size)
         };
+
         volumes.push(
             node.volumes
                 .iter()
@@ -135,6 +140,7 @@ pub(crate) fn may_begin(
                 .ok_or(Blocker::Temporary(Cause::NoRoom))?,
         );
     }
+
     let bar = if one.reason.is_replica_repair() {
         layout.repair_blocker(at)
     } else if one.copies.is_empty() {
@@ -165,6 +171,7 @@ pub(crate) fn outgoing_bytes(layout: &Layout<'_>, queue: &[Move]) -> Option<BTre
             }
         }
     }
+
     layout
         .spaces
         .iter()
@@ -270,7 +277,9 @@ pub(crate) fn should_cancel(
                 .then_some(Cause::Full(copy.broker))
         }
     };
+
     let failed = one.copies.iter().find_map(failure);
+
     // Prefer a new replica that is already in sync over an old one that just came back.
     let has_arrived = partition
         .isr
@@ -300,6 +309,7 @@ pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
         None if partition.replicas == one.to => {}
         _ => return MoveStage::Missing(Cause::Changed),
     }
+
     for copy in one.copies.iter().filter(|it| one.from.contains(&it.broker)) {
         match find_destination_replica(cluster, at, one, copy) {
             Some((_, stored)) if stored.is_future => return MoveStage::Copying,
@@ -311,12 +321,14 @@ pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
             None => return MoveStage::Missing(Cause::Changed),
         }
     }
+
     // Only a replica in the ISR is ever elected.
     let preferred = one
         .to
         .first()
         .copied()
         .filter(|id| partition.isr.contains(id) && cluster.loss(partition, *id).is_none());
+
     if preferred.is_some() && partition.leader != preferred {
         MoveStage::Electing
     } else {
@@ -353,6 +365,7 @@ pub(crate) fn find_balancer_moves(cluster: &Cluster) -> BTreeMap<usize, Move> {
             })
             .collect();
         let reason = reason_of_adopted_move(cluster, partition, &to);
+
         Move {
             name: partition.name.clone(),
             from: partition.replicas.clone(),
@@ -364,12 +377,14 @@ pub(crate) fn find_balancer_moves(cluster: &Cluster) -> BTreeMap<usize, Move> {
             may_exceed_limit: false,
         }
     };
+
     let reassigned = cluster
         .partitions
         .iter()
         .enumerate()
         .filter(|(_, it)| it.is_marked && it.target.is_some());
     let mut moves: BTreeMap<usize, Move> = reassigned.map(|(at, it)| (at, under_way(it))).collect();
+
     for (at, broker, directory) in cluster
         .future_replicas()
         .filter(|(at, ..)| cluster.partitions[*at].is_marked)
@@ -384,5 +399,6 @@ pub(crate) fn find_balancer_moves(cluster: &Cluster) -> BTreeMap<usize, Move> {
             });
         }
     }
+
     moves
 }

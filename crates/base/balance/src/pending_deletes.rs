@@ -65,6 +65,7 @@ impl PendingDeletes {
                     .iter()
                     .flat_map(|it| &it.replicas)
                     .find(|it| it.partition == at && !it.is_future);
+
                 if let Some(stored) = stored.filter(|_| matters) {
                     let fresh = MovedBytes {
                         other: non_replica_bytes(volume),
@@ -94,11 +95,13 @@ impl PendingDeletes {
             if is_source(*id) {
                 account.until = now + DELETION_TIMEOUT;
             }
+
             let volumes = volume::group_into_volumes(cluster.directories(*id));
             let volume = volumes
                 .iter()
                 .find(|(_, directories)| directories[0].path == *path)
                 .filter(|_| account.until > now);
+
             // Newly produced data counts as replica bytes, so it does not affect this estimate.
             let bytes = volume.map_or(0, |(volume, _)| {
                 non_replica_bytes(volume)
@@ -108,8 +111,10 @@ impl PendingDeletes {
             if bytes > (account.moved / 50).max(TINY_BYTES.unsigned_abs()) {
                 left.insert(place.clone(), bytes);
             }
+
             account.until > now
         });
+
         left
     }
 }

@@ -205,19 +205,23 @@ pub(crate) fn place_replicas(
         if layout.pause.is_some() {
             return;
         }
+
         left.append(&mut repair::spread_over_racks(layout));
         let [bytes, traffic, replicas] = &mut gates;
         rebalance(layout, LoadMetric::Bytes, bytes);
         rebalance(layout, LoadMetric::Traffic, traffic);
+
         // Balance replica counts along with bytes, or a new broker would get no small topics.
         if (*bytes, *replicas) == (Threshold::Active, Threshold::High) {
             *replicas = Threshold::Low;
         }
+
         rebalance(layout, LoadMetric::Replicas, replicas);
         if scope.threshold_for(LoadMetric::Directories) != Threshold::Off {
             directories::balance_volumes(layout, scope.threshold_for(LoadMetric::Directories));
         }
     });
+
     left
 }
 
@@ -239,6 +243,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
         .map(|measure| (*measure, loads(&layout, *measure, false)))
         .chain(of_leaders)
         .collect();
+
     let is_paused = layout.pause.is_some();
 
     let mut left = repair::UnfixedProblems::new();
@@ -264,6 +269,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
             }
         }
     }
+
     // Leader changes execute first, but are planned last, against the final replica placement.
     let elects = !is_paused && scope.threshold_for(LoadMetric::Leaders) != Threshold::Off;
     if elects {
@@ -280,6 +286,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
             (Some(it.reason), 0)
         }
     });
+
     let mut evened = BTreeSet::new();
     for part in moves.iter().map(|(at, _)| &layout.parts[*at]) {
         evened.extend(part.reordered_for);
@@ -289,12 +296,14 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
             None
         });
     }
+
     evened.extend(
         moves
             .iter()
             .any(|(_, it)| it.reason == Reason::Election)
             .then_some(LoadMetric::Leaders),
     );
+
     let mut shares: Vec<BrokerLoad> = layout
         .nodes
         .iter()
@@ -304,6 +313,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
             loads: BTreeMap::new(),
         })
         .collect();
+
     for (measure, before) in before {
         for ((share, before), after) in shares
             .iter_mut()
@@ -313,6 +323,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
             share.loads.insert(measure, [before, after]);
         }
     }
+
     Plan {
         moves: moves.into_iter().map(|(_, it)| it).collect(),
         problems: collect_problems(&layout, left),
@@ -335,6 +346,7 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
     if places == before && !needs_election() {
         return None;
     }
+
     let mut copies = Vec::new();
     for space in places
         .iter()
@@ -348,12 +360,14 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
             .filter(|it| !it.is_cordoned)
             .map(|it| it.path.as_str())
             .collect();
+
         // Pick the directory explicitly: brokers choose by partition count and may pick a full
         // volume.
         let directory = open
             .get(at % open.len().max(1))
             .filter(|_| node.volumes.len() > 1)
             .map(|path| (*path).to_owned());
+
         if directory.is_some() || !partition.replicas.contains(&node.id) {
             copies.push(Destination {
                 broker: node.id,
@@ -361,6 +375,7 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
             });
         }
     }
+
     let to: Vec<i32> = layout
         .replica_brokers(at)
         .map(|node| layout.nodes[node].id)
@@ -373,18 +388,21 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
         None if needs_election() => Reason::Election,
         None => return None,
     };
+
     let lost = partition
         .replicas
         .iter()
         .copied()
         .filter(|id| !to.contains(id) && layout.cluster.loss(partition, *id).is_some())
         .collect();
+
     // Urgent repairs start first, even if a late pass planned them. They must not block the moves
     // that were within the disk limit when an earlier pass planned those.
     let ends_full = |volume: &usize| {
         !before.contains(volume) && layout.spaces[*volume].room(layout.disk_limit.full()) < 0
     };
     let may_exceed_limit = part.is_urgent || places.iter().any(ends_full);
+
     Some(Move {
         name: partition.name.clone(),
         from: partition.replicas.clone(),
@@ -408,17 +426,20 @@ fn collect_problems(layout: &Layout<'_>, left: repair::UnfixedProblems) -> Vec<P
                 Some(partitions.map_or((1, at), |(count, first)| (count + 1, first.min(at))));
         }
     }
+
     all.extend(
         layout
             .pause
             .map(|cause| ((ProblemKind::Paused, cause), None)),
     );
+
     let left_out = layout
         .nodes
         .iter()
         .filter_map(|node| node.obstacle)
         .filter(|it| !matches!(it, Cause::Down(_) | Cause::Silent(_)));
     all.extend(left_out.map(|cause| ((ProblemKind::LeftOut, cause), None)));
+
     let named =
         |(count, first): (usize, usize)| (count, layout.cluster.partitions[first].name.to_string());
     all.into_iter()

@@ -358,6 +358,7 @@ impl fmt::Display for PlanProblem {
             }
             ProblemKind::LeftOut => f.write_str("a broker is left out"),
         }?;
+
         write!(f, ", because {}", self.cause)?;
         match &self.partitions {
             None => Ok(()),

@@ -52,6 +52,7 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
             ))
         }));
     }
+
     // Space goes to partitions that reject writes, then to the smallest ISRs, then to large
     // partitions, so that small ones fill the gaps.
     lost.shared_sort_by_cached_key(|(at, ..)| {
@@ -61,6 +62,7 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
             Reverse(layout.parts[*at].size),
         )
     });
+
     let mut left = UnfixedProblems::new();
     for (at, from, reason) in lost {
         let wait = if layout.has_too_many_down {
@@ -68,6 +70,7 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
         } else {
             (!scope.due.contains(&reason)).then_some(Cause::Waiting)
         };
+
         match wait
             .or(layout.repair_blocker(at))
             .map_or_else(|| find_replacement_volume(layout, scope, at, from), Err)
@@ -80,6 +83,7 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
             Err(cause) => left.push((reason, cause, Some(at))),
         }
     }
+
     left
 }
 
@@ -101,8 +105,10 @@ fn find_replacement_volume(
             && !layout.holds(at, *node)
             && !partition.offline.contains(&layout.nodes[*node].id)
     };
+
     let mut candidates = (0..layout.nodes.len()).filter(may_take).peekable();
     candidates.peek().ok_or(Cause::NoBroker)?;
+
     let is_urgent = is_below_min_isr(layout, scope, at);
     let rank = |node: usize| {
         let roomy = layout.volume_for(at, node, layout.disk_limit.full());
@@ -112,6 +118,7 @@ fn find_replacement_volume(
             .refusing
             .contains(&(partition.name.clone(), layout.nodes[node].id));
         let is_forbidden = roomy.is_none() && !is_urgent;
+
         Some((
             is_forbidden,
             has_refused,
@@ -122,6 +129,7 @@ fn find_replacement_volume(
             volume,
         ))
     };
+
     let (is_forbidden, .., volume) = candidates.filter_map(rank).min().ok_or(Cause::NoRoom)?;
     if is_forbidden {
         Err(Cause::DiskLimit)
@@ -149,6 +157,7 @@ fn other_broker_volume(
         {
             continue;
         }
+
         let rack_count = layout.rack_count(at, from, layout.nodes[node].rack);
         match layout.volume_for(at, node, layout.disk_limit.target_percent()) {
             Some(_) if rack_count > most => cause = Cause::Racks,
@@ -161,6 +170,7 @@ fn other_broker_volume(
             None => {}
         }
     }
+
     best.map(|(.., volume)| volume).ok_or(cause)
 }
 
@@ -177,16 +187,19 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
         if layout.spaces[volume].room(limit) >= 0 {
             continue;
         }
+
         let reason = Reason::VolumeFull(layout.nodes[from].id);
         if layout.has_too_many_down {
             left.push((reason, Cause::TooManyDown, None));
             continue;
         }
+
         let mut held: Vec<usize> = (0..layout.parts.len())
             .filter(|at| layout.places(*at).contains(&volume))
             .collect();
         held.retain(|at| layout.parts[*at].size > TINY_BYTES);
         held.shared_sort_by_key(|at| layout.parts[*at].size);
+
         let mut obstacle = None;
         for is_local in [true, false] {
             // Move the largest replicas that do not overshoot, then the smallest that suffices.
@@ -203,6 +216,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
                 {
                     continue;
                 }
+
                 let found = if is_local {
                     layout.dir_move_blocker(at).map_or_else(
                         || {
@@ -220,6 +234,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
                         layout.rack_count(at, from, layout.nodes[from].rack),
                     )
                 };
+
                 match found {
                     Ok(target) => layout.relocate(at, from, target, reason),
                     Err(cause) => {
@@ -235,6 +250,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
                 }
             }
         }
+
         if layout.spaces[volume].room(layout.disk_limit.full()) < 0 {
             left.push(
                 obstacle.map_or((reason, Cause::OtherFiles, None), |(cause, at)| {
@@ -243,6 +259,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
             );
         }
     }
+
     left
 }
 
@@ -253,6 +270,7 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
         .filter_map(|node| layout.nodes[node].rack)
         .collect();
     let mut left = UnfixedProblems::new();
+
     for at in 0..if racks.is_empty() {
         0
     } else {
@@ -269,6 +287,7 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
                     .iter()
                     .any(|rack| layout.rack_count(at, *from, Some(*rack)) < rack_count(*from))
             });
+
             let is_down = |node: usize| matches!(layout.nodes[node].obstacle, Some(Cause::Down(_)));
             let Some(from) = crowded
                 .into_iter()
@@ -276,6 +295,7 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
             else {
                 break;
             };
+
             let most = rack_count(from) - 1;
             match other_broker_volume(layout, at, from, most) {
                 Ok(volume) => layout.relocate(at, from, volume, Reason::Racks),
@@ -296,5 +316,6 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
             }
         }
     }
+
     left
 }

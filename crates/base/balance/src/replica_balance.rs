@@ -132,6 +132,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
     if !band.is_uneven(loads().max().unwrap_or(0), loads().min().unwrap_or(0)) {
         return;
     }
+
     let mut shelves =
         candidates_by_broker(layout, measure, |at| affects_metric(layout, at, measure));
     for (node, shelf) in shelves.iter_mut().enumerate() {
@@ -140,6 +141,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
         // new brokers would share partitions only with each other and could not swap leaders with
         // old ones.
         let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
+
         shelf.shared_sort_by_cached_key(|it| {
             let is_old = layout
                 .volumes_before(it.at)
@@ -156,6 +158,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
             )
         });
     }
+
     let bytes = layout.band(LoadMetric::Bytes);
     let traffic = layout.band(LoadMetric::Traffic);
     let mut evening = BalancePass {
@@ -167,6 +170,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
         reaches: BTreeMap::new(),
         shares: Some(TopicShares::new(layout)),
     };
+
     for (step, spreads_topics) in [
         (MoveRule::Both, true),
         (MoveRule::One, true),
@@ -180,6 +184,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
                 .iter_mut()
                 .for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
         }
+
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors = BTreeMap::new();
         balance_broker_pairs(layout, measure, |layout, from, to| {
@@ -192,6 +197,7 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
             )
         });
     }
+
     if measure == LoadMetric::Traffic {
         swap_replicas(layout, bytes);
     }
@@ -241,6 +247,7 @@ impl BalancePass {
                 weight,
             )
         };
+
         match self.measure {
             LoadMetric::Traffic => stays_balanced(&self.bytes, LoadMetric::Bytes, item.size),
             LoadMetric::Replicas => {
@@ -280,6 +287,7 @@ impl BalancePass {
         if limit <= 0 || room < 0 || *cursor == shelf.len() {
             return None;
         }
+
         if !*self.reaches.entry((from, rack)).or_insert_with(|| {
             shelf
                 .iter()
@@ -287,6 +295,7 @@ impl BalancePass {
         }) {
             return None;
         }
+
         let start = std::mem::replace(cursor, shelf.len());
         for (position, item) in shelf.iter().enumerate().skip(start) {
             if item.weight > limit
@@ -295,9 +304,11 @@ impl BalancePass {
             {
                 continue;
             }
+
             let Some(volume) = layout.target_volume(item.at, from, to) else {
                 continue;
             };
+
             if self
                 .shares
                 .as_mut()
@@ -305,10 +316,12 @@ impl BalancePass {
             {
                 continue;
             }
+
             *cursor = position + 1;
             layout.relocate(item.at, from, volume, Reason::Skew(self.measure));
             return Some(item.weight);
         }
+
         None
     }
 }
@@ -321,11 +334,13 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
     shelves
         .iter_mut()
         .for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
+
     let mut hopeless = BTreeSet::new();
     balance_broker_pairs(layout, LoadMetric::Traffic, |layout, from, to| {
         if hopeless.contains(&(from, to)) {
             return None;
         }
+
         let gap =
             layout.load_of(from, LoadMetric::Traffic) - layout.load_of(to, LoadMetric::Traffic);
         let offer = |it: &Candidate, from, to| {
@@ -338,6 +353,7 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
             .filter_map(|it| offer(it, from, to))
             .take(MAX_SWAP_CANDIDATES)
             .collect();
+
         let quiet: Vec<_> = shelves[to]
             .iter()
             .take(MAX_SCANNED_REPLICAS)
@@ -353,10 +369,12 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
             hopeless.insert((from, to));
             return None;
         };
+
         for ((item, volume), node) in [(one, from), (other, to)] {
             layout.relocate(item.at, node, volume, Reason::Skew(LoadMetric::Traffic));
             shelves[node].retain(|it| it.at != item.at);
         }
+
         Some(gain)
     });
 }
@@ -372,6 +390,7 @@ pub(crate) fn find_main_blocker(
     let to = layout.peers().min_by_key(load)?;
     let limit = max_transfer(load(&from) - load(&to));
     let mut causes: BTreeMap<Cause, (i64, Vec<usize>)> = BTreeMap::new();
+
     for at in (0..layout.parts.len()).filter(|at| layout.holds(*at, from) && !layout.holds(*at, to))
     {
         let cause = (!layout.keeps_rack_spread(at, from, layout.nodes[to].rack))
@@ -383,6 +402,7 @@ pub(crate) fn find_main_blocker(
                 .is_none()
                 .then_some(Cause::NoRoom)
         });
+
         if let Some(cause) = cause
             .filter(|_| affects_metric(layout, at, measure) && layout.weight(at, measure) <= limit)
         {
@@ -391,6 +411,7 @@ pub(crate) fn find_main_blocker(
             partitions.push(at);
         }
     }
+
     causes
         .into_iter()
         .max_by_key(|(_, (weight, _))| *weight)

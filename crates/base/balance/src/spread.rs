@@ -93,10 +93,12 @@ pub fn spread<K: Clone + Ord>(
             ..Partition::default()
         }
     };
+
     let mut all: Vec<Partition> = others
         .iter()
         .map(|(key, replicas)| model(key, replicas.clone()))
         .collect();
+
     // One replica more than there are brokers is enough to fail.
     all.extend(partitions.iter().map(|(key, old)| {
         model(
@@ -104,6 +106,7 @@ pub fn spread<K: Clone + Ord>(
             resize(old, count_of(old).clamp(1, brokers.len() + 1), brokers),
         )
     }));
+
     let mut cluster = Cluster::new(all);
     for (id, it) in brokers {
         cluster.add(
@@ -116,6 +119,7 @@ pub fn spread<K: Clone + Ord>(
             },
         );
     }
+
     let chosen: Vec<_> = partitions
         .iter()
         .filter_map(|(key, old)| Some((cluster.find(&name(key))?, key, old)))
@@ -127,12 +131,14 @@ pub fn spread<K: Clone + Ord>(
         goal.is_even,
     );
     let mut assignment = Assignment::new();
+
     for (at, key, old) in chosen {
         let new: Vec<i32> = layout
             .replica_brokers(at)
             .map(|node| layout.nodes[node].id)
             .collect();
         let count = count_of(old);
+
         if new.len() != count || !new.iter().all(|id| brokers.contains_key(id)) {
             let obstacle = brokers
                 .iter()
@@ -144,6 +150,7 @@ pub fn spread<K: Clone + Ord>(
                     ),
                     state => format!("broker {id} {}", state.obstacle().unwrap_or("is too full")),
                 });
+
             let usable = brokers
                 .keys()
                 .filter(|id| count == 0 || new.contains(id))
@@ -155,14 +162,17 @@ pub fn spread<K: Clone + Ord>(
                 obstacle,
             });
         }
+
         assignment.insert(key.clone(), new);
     }
+
     Ok(assignment)
 }
 
 /// Returns `count` replicas. Additional ones get ids that no broker has.
 fn resize(replicas: &[i32], count: usize, brokers: &Brokers) -> Vec<i32> {
     let mut replicas = replicas.to_vec();
+
     // Drop replicas in this order: those that are down (they may lack records), those that must
     // leave, those in the fullest rack, then from the end of the list.
     while replicas.len() > count {
@@ -173,6 +183,7 @@ fn resize(replicas: &[i32], count: usize, brokers: &Brokers) -> Vec<i32> {
                 .filter(|other| other.rack == it.rack)
                 .count()
         };
+
         let rank = |at: &usize| {
             brokers
                 .get(&replicas[*at])
@@ -183,6 +194,7 @@ fn resize(replicas: &[i32], count: usize, brokers: &Brokers) -> Vec<i32> {
         let surplus = (0..replicas.len()).max_by_key(rank).unwrap_or_default();
         replicas.remove(surplus);
     }
+
     replicas
         .into_iter()
         .chain(i32::MIN..0)
@@ -207,6 +219,7 @@ fn place<'a>(
             },
         )
     });
+
     let scope = PlanScope {
         due: cluster.losses(),
         gates: gates.into(),
@@ -219,6 +232,7 @@ fn place<'a>(
     for (at, part) in layout.parts.iter_mut().enumerate() {
         part.fixed = (!chosen.contains(&at)).then_some(Cause::Excluded);
     }
+
     for (&id, broker) in brokers {
         let node = layout.node(id);
         let is_drained =
@@ -234,6 +248,7 @@ fn place<'a>(
             space.free = i64::try_from(room).unwrap_or(i64::MAX);
         }
     }
+
     planner::place_replicas(&mut layout, &scope);
 
     // A full or cordoned broker may lose replicas, but must not gain leaders.
@@ -244,12 +259,14 @@ fn place<'a>(
     }) {
         node.obstacle.get_or_insert(Cause::Cordoned(node.id));
     }
+
     // Unless balancing load, change the preferred leader only if its replica was moved.
     for &at in chosen {
         if !is_even && layout.places(at)[0] == layout.volumes_before(at)[0] {
             layout.parts[at].fixed = Some(Cause::Excluded);
         }
     }
+
     planner::place_leaders(&mut layout, &scope);
     layout
 }

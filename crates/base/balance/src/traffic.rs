@@ -31,11 +31,13 @@ impl ProduceRateMeter {
             end: offsets.end,
             rate: 0.0,
         };
+
         // The end offset decreases if the topic was recreated or the log was truncated.
         let Some(seen) = self.0.get_mut(name).filter(|seen| seen.end <= offsets.end) else {
             self.0.insert(name.clone(), fresh);
             return;
         };
+
         let elapsed = now.saturating_sub(seen.at).as_secs_f64();
         if elapsed > 0.0 {
             let record = size as f64 / offsets.end.saturating_sub(offsets.start).max(1) as f64;

@@ -86,6 +86,7 @@ pub(crate) fn group_into_volumes(directories: &[Directory]) -> Vec<(Volume, Vec<
         let Some((total, usable)) = directory.space.filter(|(total, _)| *total > 0) else {
             continue;
         };
+
         let held = directory
             .replicas
             .iter()
@@ -108,5 +109,6 @@ pub(crate) fn group_into_volumes(directories: &[Directory]) -> Vec<(Volume, Vec<
             )),
         }
     }
+
     volumes
 }

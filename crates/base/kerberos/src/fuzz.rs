@@ -25,8 +25,10 @@ pub fn fuzz(bytes: &[u8]) {
     cache::format::read_ticket(&mut Cursor(bytes), false);
     kdc::dns::parse(bytes);
     gss::fuzz(bytes);
+
     let text = String::from_utf8_lossy(bytes);
     let _ = Principal::parse(&text, Some("A"));
+
     // Strip `include` directives, which would open arbitrary files.
     if let Ok(config) = Config::parse(&text.replace("include", "")) {
         let _ = (

@@ -80,6 +80,7 @@ impl Keytab {
                 }
             })
         };
+
         let wanted: Vec<&RawEntry<'_>> = all
             .iter()
             .filter(|entry| is_wanted(&entry.principal))
@@ -88,6 +89,7 @@ impl Keytab {
         let whose = principal
             .map(|principal| format!(" of {principal}"))
             .unwrap_or_default();
+
         let Some(first) = wanted.first() else {
             let present = format_first_items(
                 &principals(&all)
@@ -100,6 +102,7 @@ impl Keytab {
                  with ktadd"
             )));
         };
+
         let mut keys = Vec::new();
         for entry in wanted
             .iter()
@@ -111,9 +114,11 @@ impl Keytab {
                 key: Key::new(entry.enctype, entry.key, &name)?,
             });
         }
+
         if keys.is_empty() {
             Enctype::require(first.enctype, &format!("the key{whose} in {name}"))?;
         }
+
         keys.shared_sort_by_key(|entry| Reverse(entry.version));
         Ok(keys)
     }
@@ -221,10 +226,12 @@ mod tests {
     #[test]
     fn deleted_and_weak_keys_are_skipped_and_newest_comes_first() {
         let hole = [&(-3i32).to_be_bytes()[..], &[9; 3]].concat();
+
         // Old tools write only the 8-bit key version.
         let mut short = entry("ann", 258, 17);
         short.truncate(short.len() - 4);
         short[3] -= 4;
+
         let entries = [
             MAGIC.to_vec(),
             short,
@@ -234,6 +241,7 @@ mod tests {
             entry("old", 1, 23),
             vec![0; 9],
         ];
+
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, entries.concat()).unwrap();
         let keytab = Keytab::open(&format!("FILE:{}", file.path().display())).unwrap();

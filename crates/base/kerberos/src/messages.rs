@@ -497,6 +497,7 @@ impl Authenticator {
             (7, write_optional(self.sequence)),
             (8, TypedData::write_list(&self.authorization)),
         ];
+
         asn1::message(AUTHENTICATOR, &fields)
     }
 }
@@ -534,11 +535,13 @@ impl ApReply {
             ),
             (3, write_optional(self.sequence)),
         ];
+
         let encrypted = EncryptedData::new(
             session_key,
             Usage::ApReply,
             &asn1::message(ENC_AP_REP_PART, &fields),
         )?;
+
         Ok(asn1::message(
             AP_REP,
             &[

@@ -26,6 +26,7 @@ impl Principal {
         let mut part = String::new();
         let mut in_realm = false;
         let mut characters = text.chars();
+
         while let Some(character) = characters.next() {
             match character {
                 '\\' => {
@@ -47,15 +48,18 @@ impl Principal {
                 _ => part.push(character),
             }
         }
+
         if part.is_empty() || components.iter().any(String::is_empty) {
             return Err(malformed("has an empty part"));
         }
+
         if in_realm {
             return Ok(Principal {
                 components,
                 realm: part,
             });
         }
+
         components.push(part);
         let realm = default_realm
             .ok_or_else(|| malformed("has no realm, and krb5.conf has no default_realm"))?;
@@ -153,6 +157,7 @@ mod tests {
                 .components(),
             ["ann@corp.com"]
         );
+
         for (text, cause) in [
             ("", "empty"),
             ("a@", "empty"),

@@ -49,6 +49,7 @@ impl TestKdc {
             Principal::ticket_granting(realm, realm),
             (1, Key::random(ENCTYPE).expect("a key")),
         )]);
+
         let realm = Realm {
             name: realm.to_owned(),
             accounts,
@@ -57,11 +58,13 @@ impl TestKdc {
             salt: None,
             requests: 0,
         };
+
         let kdc = TestKdc {
             address: listener.local_addr().expect("an address"),
             realm: Arc::new(Mutex::new(realm)),
         };
         let realm = Arc::downgrade(&kdc.realm);
+
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let mut length = [0; 4];
@@ -78,6 +81,7 @@ impl TestKdc {
                 let _ = stream.write_all(&with_u32_length(&answer));
             }
         });
+
         kdc
     }
 
@@ -198,6 +202,7 @@ impl Realm {
             times,
             authorization,
         } = part.clone();
+
         let head = [
             (0, asn1::flags(flags)),
             (1, key.write()),
@@ -205,6 +210,7 @@ impl Realm {
             (3, write_name(&client)),
             (4, transited.write()),
         ];
+
         let plain = asn1::message(
             ENC_TICKET_PART,
             &[
@@ -214,6 +220,7 @@ impl Realm {
             ]
             .concat(),
         );
+
         let (version, service_key) = &self.accounts[service];
         let sealed = EncryptedData {
             key_version: Some(*version),
@@ -226,6 +233,7 @@ impl Realm {
             (3, sealed.write()),
         ];
         let key = key.to_key("the ticket").expect("a key");
+
         Credential {
             client,
             service: service.clone(),
@@ -249,12 +257,14 @@ impl Realm {
                 self.salt.as_deref().map(asn1::string).unwrap_or_default(),
             ),
         ]);
+
         let padata = TypedData::write_padata(&[TypedData {
             kind: PA_ETYPE_INFO2,
             bytes: asn1::sequence(&[hint]),
         }]);
         let number = asn1::int(KRB_ERROR.into());
         let now = asn1::time(self.clock.now_ms() / 1000);
+
         asn1::message(
             KRB_ERROR,
             &[
@@ -283,6 +293,7 @@ impl Realm {
             .unwrap_or_default();
         let body = fields.get(4).and_then(Value::fields).ok_or(60)?;
         let mut service = read_name(&body, 2, 3).ok_or(60)?;
+
         let (part, reply_key, usage) = if number == AS_REQ {
             let client = read_name(&body, 2, 1).ok_or(60)?;
             let (_, key) = self.accounts.get(&client).ok_or(6)?;
@@ -311,18 +322,22 @@ impl Realm {
             if granting.times.end <= part.times.start {
                 return Err(32);
             }
+
             if body.get(0).and_then(Value::flags).ok_or(60)? & RENEW == 0 {
                 part.times.end = granting.times.end;
             }
+
             (
                 part,
                 granting.key.to_key("the ticket").or(Err(14))?,
                 Usage::TgsReply,
             )
         };
+
         if !self.accounts.contains_key(&service) {
             service = Principal::ticket_granting(self.refers_to.as_ref().ok_or(7)?, &self.name);
         }
+
         let nonce = body.get(7).ok_or(60)?.encoded.to_vec();
         let head = [
             (0, part.key.write()),
@@ -338,6 +353,7 @@ impl Realm {
             ENC_AS_REP_PART,
             &[&head[..], &write_times(part.times), &tail].concat(),
         );
+
         let fields = [
             (0, asn1::int(VERSION)),
             (1, asn1::int((number + 1).into())),
@@ -396,6 +412,7 @@ pub(crate) fn encode_cache_ticket(ticket: &Credential) -> Vec<u8> {
         times,
         ticket,
     } = ticket;
+
     let times = [times.start, times.start, times.end, times.renew_till]
         .map(|time| (time as u32).to_be_bytes())
         .concat();
@@ -407,6 +424,7 @@ pub(crate) fn encode_cache_ticket(ticket: &Credential) -> Vec<u8> {
         times,
     ]
     .concat();
+
     [
         &head[..],
         &[0],

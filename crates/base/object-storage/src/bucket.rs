@@ -273,15 +273,18 @@ impl Bucket {
                 }
                 verdict => verdict.map(Some),
             };
+
             if let (Err(error), Ok(_)) = (self.remove_probes(&key).await, &verdict) {
                 tracing::warn!("{error}");
             }
+
             match verdict? {
                 None => {}
                 Some(ConditionSupport::Missing) => break,
                 Some(support) => return Ok(support),
             }
         }
+
         tracing::warn!(
             "{self} does not honour conditional writes, so two clusters could claim it at once; \
              give each its own prefix"
@@ -297,11 +300,13 @@ impl Bucket {
             .await
             .unwrap_or_default();
         self.delete(own).await?;
+
         let newest_ms = all
             .iter()
             .map(|object| object.modified_ms)
             .max()
             .unwrap_or_default();
+
         for object in &all {
             let key = object.key.strip_prefix(&*self.prefix).unwrap_or_default();
             if key.starts_with(PROBE_KEY_PREFIX)
@@ -310,6 +315,7 @@ impl Bucket {
                 self.delete(key).await?;
             }
         }
+
         Ok(())
     }
 

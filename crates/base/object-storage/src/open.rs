@@ -134,6 +134,7 @@ fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
             Ok(Bucket::directory(url))
         };
     };
+
     if scheme.eq_ignore_ascii_case("file") {
         let url = Url::parse(url).ok().filter(|url| {
             rest.starts_with('/') && url.query().is_none() && url.fragment().is_none()
@@ -143,6 +144,7 @@ fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
             .map(Bucket::directory)
             .ok_or_else(|| invalid(EXPECTED));
     }
+
     let rest = rest.strip_prefix("//").ok_or_else(|| invalid(EXPECTED))?;
     let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (name, folder) = place.split_once('/').unwrap_or((place, ""));
@@ -152,6 +154,7 @@ fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
              into ?endpoint=URL",
         ));
     }
+
     let bucket = match PROVIDERS
         .iter()
         .find(|provider| provider.scheme.eq_ignore_ascii_case(scheme))
@@ -171,6 +174,7 @@ fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
                 };
                 settings.set(key, &format!("the URL's {option}"), &value)?;
             }
+
             Bucket::from_store((provider.open)(settings)?)
         }
         None => Memory::find(name)
@@ -178,6 +182,7 @@ fn open_by_url(url: &str, settings: &mut Settings) -> Result<Bucket> {
             .ok_or_else(|| invalid(EXPECTED))?
             .bucket(),
     };
+
     let bucket = match folder.trim_end_matches('/') {
         "" => bucket,
         folder => bucket.with_prefix(&format!("{folder}/")),

@@ -149,6 +149,7 @@ impl CrashMarkers {
                 .filter(|length| *length > 0)?;
             Some((file.metadata().ok()?.modified().ok()?, reason))
         };
+
         let paths = fs::read_dir(&self.folder)
             .ok()
             .filter(|_| self.root.is_trusted())?
@@ -159,6 +160,7 @@ impl CrashMarkers {
             .filter_map(end)
             .collect();
         ends.shared_sort();
+
         let (later, second) = ends.pop()?;
         let (earlier, first) = ends.pop()?;
         (later.duration_since(earlier).ok()? < CRASH_WINDOW).then(|| Quarantine {
@@ -189,6 +191,7 @@ mod tests {
         let marks = CrashMarkers::new(&root, &"job", &1);
         simulate_crash(&marks, "old", 2 * CRASH_WINDOW);
         simulate_crash(&marks, "a", CRASH_WINDOW / 2);
+
         let _of_a_running_process = marks.write("living").expect("written");
         drop(marks.write("survived").expect("written"));
         simulate_crash(
@@ -202,6 +205,7 @@ mod tests {
             Duration::ZERO,
         );
         assert!(marks.verdict().is_none());
+
         simulate_crash(&marks, "b", Duration::ZERO);
         assert!(
             marks
@@ -210,6 +214,7 @@ mod tests {
                 .to_string()
                 .ends_with("first a, and then b")
         );
+
         root.clear(&"job");
         assert!(marks.verdict().is_none());
     }

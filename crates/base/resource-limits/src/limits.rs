@@ -40,6 +40,7 @@ pub fn memory_limit() -> usize {
             .ok()?;
         kilobytes.checked_mul(1024)
     });
+
     let groups = read(Path::new("/proc/self/cgroup"));
     let of_groups = groups.lines().flat_map(|line| {
         let (root, file, group) = match line.split_once(":memory:") {
@@ -50,6 +51,7 @@ pub fn memory_limit() -> usize {
             ),
             None => ("/sys/fs/cgroup", "memory.max", line.strip_prefix("0::")),
         };
+
         let folders = group
             .into_iter()
             .flat_map(|group| Path::new(group.trim_start_matches('/')).ancestors());
@@ -60,6 +62,7 @@ pub fn memory_limit() -> usize {
                 .ok()
         })
     });
+
     of_groups
         .chain(machine)
         .chain(allocation_limit())

@@ -25,6 +25,7 @@ static IS_ABORTING: AtomicBool = AtomicBool::new(false);
 /// Starts the watcher thread, at most once.
 pub(crate) fn start() {
     static STARTED: Once = Once::new();
+
     STARTED.call_once(|| {
         let Ok(stat) = File::open("/proc/self/stat") else {
             return;
@@ -35,6 +36,7 @@ pub(crate) fn start() {
         else {
             return;
         };
+
         let _ = aborts::install_abort_hook(move || {
             let began = Instant::now();
             IS_ABORTING.store(true, Ordering::SeqCst);
@@ -63,25 +65,30 @@ fn watch(stat: &File) {
     let Some(mut growth) = sample(stat).map(|now| MemorySurge::new(pages / 8, now)) else {
         return;
     };
+
     loop {
         thread::park_timeout(if growth.is_in_progress() {
             SURGE_POLL_INTERVAL
         } else {
             POLL_INTERVAL
         });
+
         let was_growing = growth.is_in_progress();
         let is_aborting = IS_ABORTING.load(Ordering::SeqCst);
         if was_growing {
             threads::sample_running_jobs();
         }
+
         let Some(now) = sample(stat) else { continue };
         growth.note(now);
+
         if was_growing != growth.is_in_progress() {
             threads::set_counting(growth.is_in_progress());
             Account::all()
                 .iter()
                 .for_each(|account| account.faults.store(0, Ordering::Relaxed));
         }
+
         let pages_attributed_to_job = |account: &Account| {
             growth.pages_attributed_to_job(account.faults.load(Ordering::Relaxed), now)
         };
@@ -96,6 +103,7 @@ fn watch(stat: &File) {
                 account.clear_blame()
             }
         }
+
         if is_aborting {
             // When memory runs out, the job whose allocation fails may not be the cause.
             let may_lack_memory = allocation_limit().is_some()

@@ -120,6 +120,7 @@ pub(crate) fn check_for_tls() -> Result<(), SettingError> {
         &HTTPS_PROPERTIES.map(|(name, _)| name),
     ]
     .concat();
+
     let is_refused = |SystemProperty { name, value, .. }: &&SystemProperty| {
         let begins_with = |beginnings: &[&str]| {
             beginnings
@@ -134,6 +135,7 @@ pub(crate) fn check_for_tls() -> Result<(), SettingError> {
             && !obeyed.contains(&name.as_str())
             && !ALLOWED_VALUES.iter().any(is_usual)
     };
+
     let refused: Vec<String> = all()?
         .iter()
         .filter(is_refused)
@@ -142,6 +144,7 @@ pub(crate) fn check_for_tls() -> Result<(), SettingError> {
     if refused.is_empty() {
         return Ok(());
     }
+
     let names = refused.join(", ");
     Err(SettingError(format!(
         "ottla does not support {names}, which may affect TLS trust: remove it, and use the ssl.* \

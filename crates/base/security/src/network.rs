@@ -36,6 +36,7 @@ impl Network {
                 prefix_bits: up_to(bits, 32)?.into(),
             });
         }
+
         let bits: i32 = bits
             .parse()
             .map_err(|_| malformed(text, " - invalid prefix length"))?;
@@ -45,6 +46,7 @@ impl Network {
                 " - prefix length must be between 0 and 128",
             ));
         }
+
         // Java accepts brackets and an IPv6 zone id, and ignores both when matching.
         let bare = address
             .strip_prefix('[')
@@ -54,6 +56,7 @@ impl Network {
             .split_once('%')
             .filter(|(_, zone)| !zone.is_empty())
             .map_or(bare, |(bare, _)| bare);
+
         match bare
             .parse::<Ipv6Addr>()
             .map_err(|_| malformed(address, ""))?

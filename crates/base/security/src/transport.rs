@@ -199,6 +199,7 @@ impl AsyncRead for ReadAhead {
             ahead,
             expects_more,
         } = self.get_mut();
+
         if ahead.is_empty() && !*expects_more {
             ready!(Pin::new(stream).poll_read(context, buffer))?;
         } else {
@@ -214,6 +215,7 @@ impl AsyncRead for ReadAhead {
                 *ahead = bytes;
             }
         }
+
         *expects_more = buffer.remaining() == 0;
         Poll::Ready(Ok(()))
     }

@@ -39,6 +39,7 @@ pub(crate) fn log_denial(service: &str, who: &dyn Display, what: &str, why: &str
         *paid_at = Some(paid + DENIAL_INTERVAL);
         std::mem::take(left_out)
     };
+
     let more = if left_out > 0 {
         format!(" ({left_out} earlier denials were not logged)")
     } else {

@@ -56,6 +56,7 @@ impl CrossSiteGuard {
             .as_ref()
             .map_or(is_local, |pages| !pages.are_guarded);
         origins.extend(names.pages.iter().flat_map(|pages| pages.origins.clone()));
+
         if checks_host && names.include_private {
             names.own.push(
                 rustix::system::uname()
@@ -67,6 +68,7 @@ impl CrossSiteGuard {
                 &std::fs::read_to_string("/etc/hosts").unwrap_or_default(),
             ));
         }
+
         CrossSiteGuard {
             origins,
             names,
@@ -83,6 +85,7 @@ impl CrossSiteGuard {
         };
         let address = text(HOST);
         let has_pages = self.names.pages.is_some();
+
         if let Some(origin) = text(ORIGIN) {
             let site = origin.strip_prefix(if is_encrypted { "https://" } else { "http://" });
             let is_own = has_pages && site.is_some() && site == address.as_deref();
@@ -102,6 +105,7 @@ impl CrossSiteGuard {
                 ));
             }
         }
+
         let Some(address) = address.filter(|_| self.checks_host) else {
             return Ok(());
         };
@@ -116,6 +120,7 @@ impl CrossSiteGuard {
         let domain = host.rsplit('.').next().unwrap_or_default();
         let is_private =
             self.names.include_private && (domain == host || PRIVATE_DOMAINS.contains(&domain));
+
         if host.parse::<IpAddr>().is_ok()
             || domain == "localhost"
             || is_private
@@ -127,6 +132,7 @@ impl CrossSiteGuard {
         {
             return Ok(());
         }
+
         Err(format!(
             "This server does not answer under the name {host}; if a proxy has that name, set {}",
             self.names.key
@@ -173,6 +179,7 @@ mod tests {
             own: vec!["Proxy".to_owned()],
             ..AllowedHosts::default()
         };
+
         let own = [
             "localhost:8083",
             "LOCALHOST.",
@@ -183,6 +190,7 @@ mod tests {
             "proxy:80",
         ];
         assert_eq!(own.map(|host| is_host_allowed(&names, host)), [true; 7]);
+
         let others = [
             "example.com:8083",
             "localhost.example.com",

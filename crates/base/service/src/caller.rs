@@ -219,6 +219,7 @@ impl Caller {
                 // Safe to skip: no records flow while the brokers are unreachable.
                 Err(_) => continue,
             };
+
             if let Err(denied) = topics
                 .iter()
                 .try_for_each(|topic| now.require(operation, Resource::topic(topic)))

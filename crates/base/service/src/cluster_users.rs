@@ -180,6 +180,7 @@ impl ClusterUsers {
             }
             mechanisms.shared_sort_by_key(|mechanism| *mechanism != known.mechanism);
         }
+
         for mechanism in mechanisms {
             let at = Instant::now();
             match connect(with_user_credentials(
@@ -212,6 +213,7 @@ impl ClusterUsers {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(false)
     }
 
@@ -259,6 +261,7 @@ impl ClusterUsers {
         {
             return Ok(Arc::clone(acls));
         }
+
         let asked_at = Instant::now();
         let mut acls = self.rules.clone();
         let mut random = Random::from_entropy();
@@ -270,6 +273,7 @@ impl ClusterUsers {
         acls.set_matches_networks(
             ottla_client::internal::matches_networks(admin, &bindings).await?,
         );
+
         for binding in bindings {
             let pattern = binding.pattern;
             let entry = binding.entry;
@@ -284,6 +288,7 @@ impl ClusterUsers {
             };
             acls.insert(Uuid::random(&mut random), acl);
         }
+
         Ok(Arc::clone(&known.insert((Arc::new(acls), asked_at)).0))
     }
 }
@@ -315,6 +320,7 @@ mod tests {
         let own: Properties = own
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into();
+
         for typed in [
             "a\" tokenauth=\"true",
             "${file:/secrets:password}",
@@ -327,6 +333,7 @@ mod tests {
                     .all(|value| value != "own" && !value.contains("${"))
             );
             assert_eq!(properties["security.protocol"], "SASL_SSL");
+
             let module = parse_property(&properties["sasl.jaas.config"]).expect("valid");
             assert_eq!(
                 [

@@ -71,6 +71,7 @@ pub(crate) async fn answer(
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return text_response(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     }
+
     match request.uri().path() {
         METRICS => {
             let format = negotiate_format(

@@ -286,6 +286,7 @@ mod tests {
             "Some c.",
             &[(Labels::one("request", "Fetch"), distribution)],
         );
+
         let text = exposition.into_text();
         let has = |line: &str| {
             assert!(

@@ -228,6 +228,7 @@ pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result
             format!("KAFKA_LOG={text}: {error}; an example is warn,ottla::broker=debug")
         })?,
     };
+
     let root = targets.default_level().map_or("OFF", level_name);
     {
         let mut state = loggers().state();
@@ -237,6 +238,7 @@ pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result
             .map(|(name, level)| (name.to_owned(), level_name(level).to_owned()))
             .collect();
     }
+
     let paths = levels_by_module_path(targets.iter());
     let by_path = Targets::new()
         .with_default(targets.default_level().unwrap_or(LevelFilter::OFF))
@@ -244,6 +246,7 @@ pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result
     let (filter, handle) = reload::Layer::new(by_path);
     let _ = loggers().filter.set(handle);
     let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+
     // Ignore write errors (full disk, closed pipe): reporting them on stderr would panic.
     let lines = fmt::layer()
         .event_format(Line)

@@ -62,6 +62,7 @@ impl Users {
                 }
                 _ => (password.to_owned(), false),
             };
+
             let roles = parts
                 .filter(|role| !role.is_empty())
                 .map(str::to_owned)
@@ -75,6 +76,7 @@ impl Users {
                 },
             );
         }
+
         Ok(users)
     }
 
@@ -190,8 +192,10 @@ impl Logins {
         caller: &Caller,
     ) -> Result<Permissions, AuthError> {
         const INVALID_CREDENTIALS: AuthError = AuthError::Unknown("wrong user or password");
+
         let (name, password) = caller.credentials().ok_or(AuthError::Unknown("no login"))?;
         caller.set_user(&String::from_utf8_lossy(&name));
+
         let check = async {
             let name = str::from_utf8(&name).map_err(|_| INVALID_CREDENTIALS)?;
             if let Some(user) = self.users.authenticate(name, &password) {
@@ -204,10 +208,12 @@ impl Logins {
                     },
                 ));
             }
+
             let (Some(cluster), Ok(password)) = (&self.users.cluster, str::from_utf8(&password))
             else {
                 return Err(INVALID_CREDENTIALS);
             };
+
             // Box the large client future, so that it does not enlarge every request's future.
             let user = Box::pin(cluster.admit(name, &Secret::new(password)))
                 .await
@@ -217,11 +223,13 @@ impl Logins {
                 Permissions::ClusterAcls(user.ok_or(INVALID_CREDENTIALS)?),
             ))
         };
+
         let (roles, rights) = throttle
             .attempt(caller.address(), (&name, &password), check)
             .await?;
         let admits =
             |role: &String| role == "**" || roles.iter().any(|own| role == "*" || own == role);
+
         if self.roles.iter().any(admits) {
             Ok(rights)
         } else {
@@ -266,6 +274,7 @@ mod tests {
                 check(&["**"], &format!("{user}:secret")).await.is_ok(),
                 "{user}"
             );
+
             for guess in [
                 "",
                 "secre",

@@ -67,6 +67,7 @@ pub fn serve(
             tls: guard.tls.clone(),
         })
         .collect();
+
     let options = Options {
         name: "metrics",
         names,
@@ -74,6 +75,7 @@ pub fn serve(
         cors: None,
         limits: LIMITS,
     };
+
     http_server::serve(
         Arc::new(MetricsApi(observed)),
         options,

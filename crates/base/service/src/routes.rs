@@ -132,6 +132,7 @@ pub fn find<'t, Handler>(
     } else {
         method.as_str()
     };
+
     table
         .iter()
         .find(|route| route.method == method && matches_pattern(route.path, path))
@@ -164,11 +165,13 @@ pub fn list_methods(
     } else {
         refusal()
     };
+
     if asked == Method::OPTIONS {
         response
             .headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     }
+
     response.headers_mut().extend(
         HeaderValue::from_str(&methods)
             .ok()

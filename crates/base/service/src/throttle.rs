@@ -73,10 +73,12 @@ impl Throttle {
         });
         let was_refused = || self.with_record(&key, |record| record.refused.contains(&password));
         let mut turn = None;
+
         if !was_accepted && !was_refused() {
             // An attempt ahead in the queue may have tried the same password.
             turn = Some(failures.lock().await).filter(|_| !was_refused());
         }
+
         if let Some(pause_ends) = turn
             .as_ref()
             .map(|turn| turn.1)
@@ -84,6 +86,7 @@ impl Throttle {
         {
             sleep_until(pause_ends).await;
         }
+
         let checking = if was_accepted {
             None
         } else {
@@ -91,23 +94,28 @@ impl Throttle {
         };
         let checked = check.await;
         drop(checking);
+
         if was_accepted != checked.is_ok() {
             self.with_record(&key, |record| {
                 record.accepted = checked.is_ok().then_some(password)
             });
         }
+
         if checked.is_ok() {
             return checked;
         }
+
         self.with_record(&key, |record| {
             record.refused.retain(|known| *known != password);
             record.refused.push_front(password);
             record.refused.truncate(MAX_WRONG_PASSWORDS);
         });
+
         let Some(mut turn) = turn else {
             sleep(FAILURE_BACKOFF.exact(0)).await;
             return checked;
         };
+
         let count = if turn.1.elapsed() < ENTRY_TTL {
             turn.0
         } else {

@@ -24,6 +24,7 @@ fn properties_from_vars(
                 .any(|it| name.starts_with(it))
             || value.starts_with("tcp://")
     };
+
     let property = |(name, value): (String, String)| {
         let name = name
             .strip_prefix(prefix)

@@ -43,6 +43,7 @@ pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Se
     {
         return None;
     }
+
     let proof = digest(
         &SHA1_FOR_LEGACY_USE_ONLY,
         &[
@@ -51,8 +52,10 @@ pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Se
         ]
         .concat(),
     );
+
     let mut response = Response::new(Bytes::new());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+
     response.headers_mut().extend([
         (CONNECTION, HeaderValue::from_static("Upgrade")),
         (UPGRADE, HeaderValue::from_static("websocket")),
@@ -61,6 +64,7 @@ pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Se
             HeaderValue::try_from(STANDARD.encode(proof)).ok()?,
         ),
     ]);
+
     let (sender, messages) = mpsc::channel(4);
     let upgrade = request.extensions_mut().remove::<OnUpgrade>()?;
     let held = request.extensions().get::<BusyGuard>().cloned();
@@ -86,6 +90,7 @@ async fn run(upgrade: OnUpgrade, mut messages: mpsc::Receiver<Message>) -> io::R
             },
         }
     };
+
     drop((messages, pinged));
     let reason = &reason[..reason.floor_char_boundary(MAX_CONTROL_BYTES - 2)];
     write(
@@ -133,17 +138,20 @@ async fn read_until_close(
         if second & 0x80 == 0 || (opcode >= CLOSE && length > MAX_CONTROL_BYTES as u64) {
             return Err(io::ErrorKind::InvalidData.into());
         }
+
         let mask = reader.read_u32().await?.to_be_bytes();
         if opcode < CLOSE {
             copy(&mut (&mut reader).take(length), &mut sink()).await?;
             continue;
         }
+
         let mut payload = vec![0; length as usize];
         reader.read_exact(&mut payload).await?;
         payload
             .iter_mut()
             .zip(mask.iter().cycle())
             .for_each(|(byte, mask)| *byte ^= mask);
+
         match opcode {
             CLOSE => return Ok(payload),
             PING => _ = pings.send(payload).await,

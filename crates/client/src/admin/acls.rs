@@ -117,15 +117,18 @@ impl Admin {
                 ..Default::default()
             })
         };
+
         let code = |response: &DescribeAclsResponse| ErrorCode::from_code(response.error_code);
         let response = call.call_controller("describeAcls", build, code).await?;
         ApiError::check(response.error_code, response.error_message)?;
+
         let bindings = response.resources.into_iter().flat_map(|resource| {
             let pattern = (
                 resource.resource_type,
                 resource.resource_name,
                 resource.pattern_type,
             );
+
             resource.acls.into_iter().map(move |it| {
                 to_acl_binding(
                     pattern.clone(),
@@ -136,6 +139,7 @@ impl Admin {
                 )
             })
         });
+
         Ok(bindings.collect())
     }
 
@@ -152,6 +156,7 @@ impl Admin {
             permission_type: it.entry.permission_type.code(),
             ..Default::default()
         });
+
         let creations: Vec<AclCreation> = creations.collect();
         let build = |_, _| {
             Ok(CreateAclsRequest {
@@ -162,6 +167,7 @@ impl Admin {
         let code = |response: &CreateAclsResponse| {
             first_error_code(response.results.iter().map(|it| it.error_code))
         };
+
         let results = match call.call_controller("createAcls", build, code).await {
             Ok(response) => response
                 .results
@@ -189,6 +195,7 @@ impl Admin {
             permission_type: filter.permission_type(),
             ..Default::default()
         });
+
         let wanted: Vec<DeleteAclsFilter> = wanted.collect();
         let build = |_, _| {
             Ok(DeleteAclsRequest {
@@ -199,6 +206,7 @@ impl Admin {
         let code = |response: &DeleteAclsResponse| {
             first_error_code(response.filter_results.iter().map(|it| it.error_code))
         };
+
         let results = match call.call_controller("deleteAcls", build, code).await {
             Ok(response) => {
                 let results = response.filter_results.into_iter().map(|result| {
@@ -216,10 +224,12 @@ impl Admin {
                     });
                     deleted.collect()
                 });
+
                 results.collect()
             }
             Err(error) => vec![Err(error); filters.len()],
         };
+
         zip_results(filters, results)
     }
 }

@@ -77,6 +77,7 @@ impl Admin {
                     rack: broker.rack.clone(),
                     is_fenced: false,
                 });
+
                 return Ok(ClusterDescription {
                     cluster_id: metadata.cluster_id.clone(),
                     controller_id: metadata.controller_id,
@@ -84,6 +85,7 @@ impl Admin {
                     authorized_operations: None,
                 });
             }
+
             let version = connection.version_of::<DescribeClusterRequest>()?;
             let request = DescribeClusterRequest {
                 include_fenced_brokers: include_fenced_brokers && version >= 2,
@@ -92,6 +94,7 @@ impl Admin {
             };
             let response = connection.send(&request).await?;
             ApiError::check(response.error_code, response.error_message)?;
+
             let mut brokers: Vec<DescribedBroker> = response
                 .brokers
                 .into_iter()
@@ -104,6 +107,7 @@ impl Admin {
                 })
                 .collect();
             brokers.shared_sort_by_key(|broker| broker.id);
+
             Ok(ClusterDescription {
                 cluster_id: Some(response.cluster_id).filter(|id| !id.is_empty()),
                 controller_id: (response.controller_id >= 0).then_some(response.controller_id),
@@ -135,6 +139,7 @@ impl Admin {
                 });
             topics.collect::<Vec<_>>()
         });
+
         let request = DescribeLogDirsRequest {
             topics,
             ..Default::default()
@@ -143,6 +148,7 @@ impl Admin {
             .iter()
             .map(|broker| (*broker, RequestTarget::Broker(*broker), request.clone()));
         let mut results = BTreeMap::new();
+
         for (broker, outcome) in call
             .call_each_target("describeLogDirs", requests, |_| ErrorCode::None)
             .await
@@ -154,6 +160,7 @@ impl Admin {
                         Err(ClientError::Api(error)) => Some(error),
                         _ => None,
                     };
+
                     let replicas = directory.topics.into_iter().flat_map(|topic| {
                         topic.partitions.into_iter().map(move |partition| {
                             let info = ReplicaInfo {
@@ -167,6 +174,7 @@ impl Admin {
                             )
                         })
                     });
+
                     let description = LogDirDescription {
                         error,
                         replicas: replicas.collect_map(),
@@ -177,10 +185,12 @@ impl Admin {
                     };
                     (directory.log_dir, description)
                 });
+
                 Ok(directories.collect_map())
             });
             results.insert(broker, outcome);
         }
+
         results
     }
 }

@@ -37,6 +37,7 @@ impl Admin {
                 Ok(response)
             })
             .await?;
+
         let resources = response.config_resources.into_iter();
         Ok(resources
             .map(|it| {

@@ -274,6 +274,7 @@ impl Admin {
                             include_documentation,
                             ..Default::default()
                         };
+
                         let resources: Vec<ConfigResource> = resources
                             .into_iter()
                             .map(|(resource, ())| resource)
@@ -284,6 +285,7 @@ impl Admin {
                             request,
                         )
                     });
+
             let mut results = BTreeMap::new();
             for (resources, outcome) in call
                 .call_each_target("describeConfigs", requests, |_| ErrorCode::None)
@@ -306,6 +308,7 @@ impl Admin {
                 });
                 results.extend(per_item_results(resources, outcome));
             }
+
             results
         })
     }
@@ -342,6 +345,7 @@ impl Admin {
                         value: op.value.clone(),
                         ..Default::default()
                     };
+
                 let request = IncrementalAlterConfigsRequest {
                     resources: changes
                         .iter()
@@ -357,6 +361,7 @@ impl Admin {
                     validate_only,
                     ..Default::default()
                 };
+
                 let resources: Vec<ConfigResource> =
                     changes.into_iter().map(|(resource, _)| resource).collect();
                 (
@@ -365,6 +370,7 @@ impl Admin {
                     request,
                 )
             });
+
             let mut results = BTreeMap::new();
             for (resources, outcome) in call
                 .call_each_target("incrementalAlterConfigs", requests, |_| ErrorCode::None)
@@ -385,6 +391,7 @@ impl Admin {
                 });
                 results.extend(per_item_results(resources, outcome));
             }
+
             results
         })
     }
@@ -410,6 +417,7 @@ impl Admin {
                     value: Some(value.clone()),
                     ..Default::default()
                 };
+
             let request = AlterConfigsRequest {
                 resources: configs
                     .iter()
@@ -425,6 +433,7 @@ impl Admin {
                 validate_only,
                 ..Default::default()
             };
+
             let resources: Vec<ConfigResource> =
                 configs.into_iter().map(|(resource, _)| resource).collect();
             (
@@ -433,6 +442,7 @@ impl Admin {
                 request,
             )
         });
+
         let mut results = BTreeMap::new();
         for (resources, outcome) in call
             .call_each_target("alterConfigs", requests, |_| ErrorCode::None)
@@ -453,6 +463,7 @@ impl Admin {
             });
             results.extend(per_item_results(resources, outcome));
         }
+
         results
     }
 }

@@ -53,6 +53,7 @@ impl Admin {
             principal_name: it.name.clone(),
             ..Default::default()
         });
+
         let request = CreateDelegationTokenRequest {
             // An empty owner means the caller, which old brokers understand too.
             owner_principal_type: Some(
@@ -63,9 +64,11 @@ impl Admin {
             max_lifetime_ms,
             ..Default::default()
         };
+
         call.run_with_retries("createDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
+
             Ok(DelegationToken {
                 token_id: response.token_id,
                 hmac: response.hmac,
@@ -102,9 +105,11 @@ impl Admin {
             owners,
             ..Default::default()
         };
+
         call.run_with_retries("describeDelegationToken", || async {
             let response = call.cluster.send_to_any(&request).await?;
             ApiError::check(response.error_code, None)?;
+
             let tokens = response.tokens.into_iter().map(|it| DelegationToken {
                 token_id: it.token_id,
                 hmac: it.hmac,
@@ -128,6 +133,7 @@ impl Admin {
                 expiry_timestamp: it.expiry_timestamp,
                 max_timestamp: it.max_timestamp,
             });
+
             Ok(tokens.collect())
         })
         .await

@@ -39,6 +39,7 @@ impl Admin {
                 });
             topics.collect()
         });
+
         let build = |_, timeout_ms| {
             let election_type = election_type as i8;
             let topic_partitions = topic_partitions.clone();
@@ -49,9 +50,11 @@ impl Admin {
                 ..Default::default()
             })
         };
+
         let code = |response: &ElectLeadersResponse| ErrorCode::from_code(response.error_code);
         let response = call.call_controller("electLeaders", build, code).await?;
         ApiError::check(response.error_code, None)?;
+
         let results = response
             .replica_election_results
             .into_iter()

@@ -66,6 +66,7 @@ impl Admin {
                 Ok(response)
             })
             .await?;
+
         let finalized = response.finalized_features.into_iter().map(|it| {
             (
                 it.name,
@@ -75,6 +76,7 @@ impl Admin {
                 },
             )
         });
+
         let supported = response.supported_features.into_iter().map(|it| {
             (
                 it.name,
@@ -84,6 +86,7 @@ impl Admin {
                 },
             )
         });
+
         Ok(FeatureMetadata {
             finalized: finalized.collect_map(),
             finalized_epoch: (response.finalized_features_epoch >= 0)
@@ -114,6 +117,7 @@ impl Admin {
                     ..Default::default()
                 }
             });
+
             Ok(UpdateFeaturesRequest {
                 timeout_ms,
                 feature_updates: feature_updates.collect(),
@@ -121,6 +125,7 @@ impl Admin {
                 ..Default::default()
             })
         };
+
         let code = |response: &UpdateFeaturesResponse| ErrorCode::from_code(response.error_code);
         let outcome = call.call_controller("updateFeatures", build, code).await;
         let outcome = outcome.and_then(|response| {
@@ -138,6 +143,7 @@ impl Admin {
             );
             Ok(results)
         });
+
         per_item_results(updates.keys().cloned(), outcome)
     }
 }

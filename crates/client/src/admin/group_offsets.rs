@@ -36,8 +36,10 @@ pub fn offsets_of_groups<'a>(
                 .await,
             );
         }
+
         let mut unsupported = groups.to_vec();
         unsupported.retain(|group| matches!(results.get(group), Some(Err(error)) if error.is_unsupported_version()));
+
         for groups in unsupported.chunks(CONCURRENT_REQUESTS) {
             let mut requests = JoinSet::new();
             for group in groups {
@@ -52,6 +54,7 @@ pub fn offsets_of_groups<'a>(
             }
             results.extend(requests.join_all().await);
         }
+
         results
     })
 }

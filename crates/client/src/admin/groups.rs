@@ -130,6 +130,7 @@ fn list_groups_request(
     if !filter.states.is_empty() && version < STATES_FILTER_VERSION {
         return too_old(STATES_FILTER_VERSION, "states".to_owned());
     }
+
     let mut types: &[GroupType] = &filter.types;
     if !types.is_empty() && version < TYPES_FILTER_VERSION {
         // Older brokers have only classic groups, so omit a filter that includes that type.
@@ -145,6 +146,7 @@ fn list_groups_request(
         }
         types = &[];
     }
+
     Ok(ListGroupsRequest {
         states_filter: filter
             .states
@@ -220,6 +222,7 @@ impl ClassicGroupDescription {
                 upgraded: None,
             })
         });
+
         Ok(ConsumerGroupDescription {
             group_id: self.group_id,
             is_simple_consumer_group: self.protocol.is_empty(),
@@ -288,11 +291,13 @@ impl Admin {
     ) -> Boxed<'a, Result<ListedGroups, ClientError>> {
         Box::pin(async move {
             let call = &self.call();
+
             // Refresh the broker list first, because each group is listed only by its coordinator.
             call.run_with_retries("listGroups", || async {
                 call.cluster.refresh(Topics::None, AutoCreate::Never).await
             })
             .await?;
+
             let metadata = call.cluster.metadata();
             let mut connecting = JoinSet::new();
             for broker in metadata.brokers.keys().copied() {
@@ -302,6 +307,7 @@ impl Admin {
                     (broker, call.list_groups_on_broker(broker, &filter).await)
                 });
             }
+
             let mut listed = ListedGroups::default();
             let mut seen = BTreeMap::new();
             for (broker, outcome) in connecting.join_all().await {
@@ -314,6 +320,7 @@ impl Admin {
                     ),
                 }
             }
+
             listed.errors.shared_sort_by_key(|(broker, _)| *broker);
             listed.groups = seen.into_values().collect();
             Ok(listed)
@@ -334,6 +341,7 @@ impl Admin {
             ApiError::check(response.error_code, None)?;
             Ok(response)
         };
+
         let response = self.run_with_retries("listGroups", attempt).await?;
         let groups = response.groups.into_iter().filter(|it| {
             filter.protocols.is_empty() || filter.protocols.contains(&it.protocol_type)
@@ -380,6 +388,7 @@ impl Admin {
                             // The request below reports the error.
                             Err(_) => true,
                         };
+
                         for group in groups {
                             let by_broker = if serves && !classic.contains(&group) {
                                 &mut modern
@@ -389,6 +398,7 @@ impl Admin {
                             by_broker.entry(broker).or_default().push(group);
                         }
                     }
+
                     let answers = call.send_to_brokers(modern, |connection, groups: &[String]| {
                         let request = ConsumerGroupDescribeRequest {
                             group_ids: groups.to_vec(),
@@ -399,6 +409,7 @@ impl Admin {
                             connection.version_of::<ConsumerGroupDescribeRequest>()?,
                         ))
                     });
+
                     for (broker, groups, answer) in answers.await {
                         match answer {
                             Err(error) => results.extend(fail_all_items(groups, &error)),
@@ -431,6 +442,7 @@ impl Admin {
                             }
                         }
                     }
+
                     for (id, outcome) in call.describe_classic_round(old).await {
                         let outcome = outcome.and_then(|group| call.classic_consumer_group(group));
                         let outcome =
@@ -450,6 +462,7 @@ impl Admin {
                             });
                         results.insert(id, outcome);
                     }
+
                     results
                 },
             )
@@ -487,6 +500,7 @@ impl Admin {
             };
             Ok((request, connection.version_of::<DescribeGroupsRequest>()?))
         });
+
         for (broker, groups, answer) in answers.await {
             match answer {
                 Err(error) => results.extend(fail_all_items(groups, &error)),
@@ -500,6 +514,7 @@ impl Admin {
                 }
             }
         }
+
         results
     }
 
@@ -534,6 +549,7 @@ impl Admin {
                 })
                 .collect()
         };
+
         let mut members: Vec<MemberDescription> = group
             .members
             .into_iter()
@@ -550,6 +566,7 @@ impl Admin {
             })
             .collect();
         members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+
         ConsumerGroupDescription {
             group_id: group.group_id,
             is_simple_consumer_group: false,
@@ -582,6 +599,7 @@ impl Admin {
             })
             .collect();
         members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+
         ClassicGroupDescription {
             group_id: group.group_id,
             protocol: group.protocol_type,
@@ -622,6 +640,7 @@ impl Admin {
             groups_names: groups.to_vec(),
             ..Default::default()
         };
+
         let read = |_, response: DeleteGroupsResponse| {
             response
                 .results
@@ -634,6 +653,7 @@ impl Admin {
                 })
                 .collect_map()
         };
+
         call.send_to_coordinators(
             "deleteConsumerGroups",
             groups.iter().cloned(),
@@ -668,6 +688,7 @@ impl Admin {
             let topics = partitions.map(|partitions| {
                 by_topic(partitions.iter().map(|it| (it.topic.clone(), it.partition)))
             });
+
             // From version 10 on, requests identify topics by id, but the caller gives only names.
             let build = |connection: &crate::conn::Connection| {
                 let version = connection.version_up_to::<OffsetFetchRequest>(9)?;
@@ -675,6 +696,7 @@ impl Admin {
                     require_stable: require_stable && version >= 7,
                     ..Default::default()
                 };
+
                 if version >= 8 {
                     let topics = topics.as_ref().map(|topics| {
                         let topics =
@@ -687,6 +709,7 @@ impl Admin {
                                 });
                         topics.collect()
                     });
+
                     request.groups = vec![OffsetFetchRequestGroup {
                         group_id: group.to_owned(),
                         topics,
@@ -706,8 +729,10 @@ impl Admin {
                         topics.collect()
                     });
                 }
+
                 Ok((request, version))
             };
+
             let code = |response: &ottla_wire::protocol::messages::OffsetFetchResponse,
                         version: i16| {
                 let code = if version >= 8 {
@@ -723,6 +748,7 @@ impl Admin {
                         .iter()
                         .flat_map(|topic| topic.partitions.iter())
                 });
+
                 match ErrorCode::from_code(code) {
                     ErrorCode::None
                         if partitions.any(|partition| unstable(partition.error_code)) =>
@@ -732,15 +758,18 @@ impl Admin {
                     code => code,
                 }
             };
+
             let (response, _) = call
                 .call_coordinator("listConsumerGroupOffsets", group, build, code)
                 .await?;
+
             // A response has groups from version 8 on, and topics before that.
             let mut results = response
                 .groups
                 .into_iter()
                 .flat_map(group_offsets::extract_offsets)
                 .collect_map();
+
             for topic in response.topics {
                 for it in topic.partitions {
                     let offset = group_offsets::to_committed_offset(
@@ -752,6 +781,7 @@ impl Admin {
                     results.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
                 }
             }
+
             Ok(results)
         })
     }
@@ -772,6 +802,7 @@ impl Admin {
             };
             Ok((request, connection.version_up_to::<OffsetCommitRequest>(9)?))
         };
+
         let code = |response: &ottla_wire::protocol::messages::OffsetCommitResponse, _: i16| {
             coordinator_error_code(response.topics.iter().flat_map(|topic| {
                 topic
@@ -780,6 +811,7 @@ impl Admin {
                     .map(|partition| partition.error_code)
             }))
         };
+
         let outcome = call
             .call_coordinator("alterConsumerGroupOffsets", group, build, code)
             .await
@@ -794,6 +826,7 @@ impl Admin {
                 });
                 results.collect_map()
             });
+
         per_item_results(offsets.keys().cloned(), outcome)
     }
 
@@ -812,6 +845,7 @@ impl Admin {
                 };
                 (it.topic.clone(), entry)
             }));
+
             let topics = topics
                 .into_iter()
                 .map(|(name, partitions)| OffsetDeleteRequestTopic {
@@ -819,6 +853,7 @@ impl Admin {
                     partitions,
                     ..Default::default()
                 });
+
             let request = OffsetDeleteRequest {
                 group_id: group.to_owned(),
                 topics: topics.collect(),
@@ -826,12 +861,14 @@ impl Admin {
             };
             Ok((request, connection.version_of::<OffsetDeleteRequest>()?))
         };
+
         let code = |response: &ottla_wire::protocol::messages::OffsetDeleteResponse, _: i16| {
             ErrorCode::from_code(response.error_code)
         };
         let (response, _) = call
             .call_coordinator("deleteConsumerGroupOffsets", group, build, code)
             .await?;
+
         let results = response.topics.into_iter().flat_map(|topic| {
             topic.partitions.into_iter().map(move |partition| {
                 (
@@ -840,6 +877,7 @@ impl Admin {
                 )
             })
         });
+
         Ok(per_item_results(
             partitions.iter().cloned(),
             Ok(results.collect_map()),
@@ -867,6 +905,7 @@ impl Admin {
             };
             Ok((request, connection.version_of::<LeaveGroupRequest>()?))
         };
+
         let code = |response: &ottla_wire::protocol::messages::LeaveGroupResponse, _: i16| {
             ErrorCode::from_code(response.error_code)
         };

@@ -47,6 +47,7 @@ impl Admin {
                 .or_default()
                 .push(replica.topic_partition.clone());
         }
+
         let requests = by_broker.into_iter().map(|(broker_id, directories)| {
             let replicas: Vec<TopicPartitionReplica> = directories
                 .values()
@@ -56,6 +57,7 @@ impl Admin {
                     broker_id,
                 })
                 .collect();
+
             let dirs = directories.into_iter().map(|(path, partitions)| {
                 let topics = by_topic(partitions.into_iter().map(|it| (it.topic, it.partition)));
                 let topics = topics
@@ -71,6 +73,7 @@ impl Admin {
                     ..Default::default()
                 }
             });
+
             let request = AlterReplicaLogDirsRequest {
                 dirs: dirs.collect(),
                 ..Default::default()
@@ -81,6 +84,7 @@ impl Admin {
                 request,
             )
         });
+
         let mut results = BTreeMap::new();
         for ((broker_id, replicas), outcome) in call
             .call_each_target("alterReplicaLogDirs", requests, |_| ErrorCode::None)
@@ -104,6 +108,7 @@ impl Admin {
             });
             results.extend(per_item_results(replicas, outcome));
         }
+
         results
     }
 
@@ -120,6 +125,7 @@ impl Admin {
                 .or_default()
                 .insert(replica.topic_partition.clone());
         }
+
         let brokers: Vec<i32> = by_broker.keys().copied().collect();
         let all: BTreeSet<&TopicPartition> = replicas
             .iter()
@@ -128,6 +134,7 @@ impl Admin {
         let all: Vec<TopicPartition> = all.into_iter().cloned().collect();
         let mut described = call.describe_log_dirs(&brokers, Some(&all)).await;
         let mut results = BTreeMap::new();
+
         for (broker_id, wanted) in by_broker {
             let directories = described.remove(&broker_id);
             for topic_partition in wanted {
@@ -151,10 +158,12 @@ impl Admin {
                                 None => {}
                             }
                         }
+
                         Ok(info)
                     }
                     None => Err(ClientError::from(ErrorCode::UnknownServerError)),
                 };
+
                 results.insert(
                     TopicPartitionReplica {
                         topic_partition,
@@ -164,6 +173,7 @@ impl Admin {
                 );
             }
         }
+
         results
     }
 }

@@ -252,6 +252,7 @@ impl Admin {
                     }
                 }
             }
+
             pending = again;
             if !pending.is_empty()
                 && let Err(error) = attempts.pause(to_retriable(last)).await
@@ -259,6 +260,7 @@ impl Admin {
                 done.extend(pending.drain(..).map(|item| (item, Err(error.clone()))));
             }
         }
+
         done
     }
 
@@ -300,6 +302,7 @@ impl Admin {
                 (key, admin.run_with_retries(call, attempt).await)
             });
         }
+
         asking.join_all().await
     }
 
@@ -313,7 +316,9 @@ impl Admin {
         for broker in items.keys() {
             self.begin_connecting(*broker, &mut connecting);
         }
+
         let mut started = Vec::new();
+
         // Send each request as soon as its broker connects, so that a slow broker delays no others.
         while let Some(connected) = connecting.join_next().await {
             let Ok((broker, connection)) = connected else {
@@ -328,6 +333,7 @@ impl Admin {
             });
             started.push((broker, items, pending));
         }
+
         let mut answers = Vec::new();
         for (broker, items, pending) in started {
             let answer = match pending {
@@ -343,6 +349,7 @@ impl Admin {
             };
             answers.push((broker, items, answer));
         }
+
         answers
     }
 
@@ -391,6 +398,7 @@ impl Admin {
         let Some((kind, _)) = items.first().and_then(K::coordinator) else {
             return (coordinators, failed);
         };
+
         let keys: Vec<&str> = items
             .iter()
             .filter_map(|item| Some(item.coordinator()?.1))
@@ -409,6 +417,7 @@ impl Admin {
                 }
             }
         }
+
         (coordinators, failed)
     }
 
@@ -461,6 +470,7 @@ impl Admin {
                     code => Err(ClientError::from(code)),
                 }
             };
+
             match attempt.await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {

@@ -111,6 +111,7 @@ impl Admin {
                                 .map(|spec| spec.first_version())
                                 .max();
                             let with_isolation = isolation_level != IsolationLevel::ReadUncommitted;
+
                             if version < needed.unwrap_or(0) || (with_isolation && version < 2) {
                                 let theirs = connection.served().range(ListOffsetsRequest::KEY);
                                 let mut ours = ListOffsetsRequest::KEY.versions();
@@ -123,6 +124,7 @@ impl Admin {
                                 }
                                 .into());
                             }
+
                             let topics = by_topic(partitions.iter().map(
                                 |(partition, current_leader_epoch)| {
                                     let entry = ListOffsetsPartition {
@@ -136,6 +138,7 @@ impl Admin {
                                     (partition.topic.clone(), entry)
                                 },
                             ));
+
                             let topics =
                                 topics
                                     .into_iter()
@@ -144,6 +147,7 @@ impl Admin {
                                         partitions,
                                         ..Default::default()
                                     });
+
                             let request = ListOffsetsRequest {
                                 replica_id: -1,
                                 isolation_level: isolation_level as i8,
@@ -154,6 +158,7 @@ impl Admin {
                             Ok((request, version))
                         },
                     );
+
                     for (_, partitions, answer) in answers.await {
                         match answer {
                             Err(error) => results.extend(fail_all_items(
@@ -183,6 +188,7 @@ impl Admin {
                             }
                         }
                     }
+
                     results
                 },
             )
@@ -218,6 +224,7 @@ impl Admin {
                                 },
                             ))
                         }));
+
                         let topics =
                             topics
                                 .into_iter()
@@ -226,6 +233,7 @@ impl Admin {
                                     partitions,
                                     ..Default::default()
                                 });
+
                         let request = DeleteRecordsRequest {
                             topics: topics.collect(),
                             timeout_ms,
@@ -234,6 +242,7 @@ impl Admin {
                         Ok((request, connection.version_of::<DeleteRecordsRequest>()?))
                     },
                 );
+
                 for (_, partitions, answer) in answers.await {
                     match answer {
                         Err(error) => results.extend(fail_all_items(
@@ -257,6 +266,7 @@ impl Admin {
                         }
                     }
                 }
+
                 results
             },
         )

@@ -113,6 +113,7 @@ fn producers(response: DescribeProducersResponse) -> Results<TopicPartition, Vec
                     current_transaction_start_offset: (producer.current_txn_start_offset >= 0)
                         .then_some(producer.current_txn_start_offset),
                 });
+
             let outcome = ApiError::check(partition.error_code, partition.error_message)
                 .map(|()| producers.collect());
             results.insert(
@@ -121,5 +122,6 @@ fn producers(response: DescribeProducersResponse) -> Results<TopicPartition, Vec
             );
         }
     }
+
     results
 }

@@ -87,6 +87,7 @@ impl Admin {
             }],
             ..Default::default()
         };
+
         let request = DescribeQuorumRequest {
             topics: vec![topic],
             ..Default::default()
@@ -109,6 +110,7 @@ impl Admin {
                 .next()
                 .ok_or_else(|| odd("the response does not describe the metadata log"))?;
             ApiError::check(partition.error_code, partition.error_message)?;
+
             let nodes = response.nodes.into_iter().map(|node| {
                 let listeners = node.listeners.into_iter();
                 (
@@ -122,6 +124,7 @@ impl Admin {
                         .collect(),
                 )
             });
+
             Ok(QuorumInfo {
                 leader_id: partition.leader_id,
                 leader_epoch: i64::from(partition.leader_epoch),

@@ -62,6 +62,7 @@ impl Admin {
                 ..Default::default()
             }
         });
+
         let request = DescribeClientQuotasRequest {
             components: components.collect(),
             strict: filter.strict,
@@ -74,6 +75,7 @@ impl Admin {
                 Ok(response)
             })
             .await?;
+
         let described = response
             .entries
             .unwrap_or_default()
@@ -93,6 +95,7 @@ impl Admin {
                         .collect_map(),
                 )
             });
+
         Ok(described.collect_map())
     }
 
@@ -112,6 +115,7 @@ impl Admin {
                     entity_name: entity_name.clone(),
                     ..Default::default()
                 });
+
             let ops = alteration.ops.iter().map(|(key, value)| OpData {
                 key: key.clone(),
                 value: value.unwrap_or_default(),
@@ -124,6 +128,7 @@ impl Admin {
                 ..Default::default()
             }
         });
+
         let entries: Vec<EntryData> = entries.collect();
         let build = |_, _| {
             Ok(AlterClientQuotasRequest {
@@ -132,6 +137,7 @@ impl Admin {
                 ..Default::default()
             })
         };
+
         let code = |response: &AlterClientQuotasResponse| {
             let moved = response
                 .entries
@@ -143,6 +149,7 @@ impl Admin {
                 ErrorCode::None
             }
         };
+
         let outcome = call
             .call_controller("alterClientQuotas", build, code)
             .await
@@ -160,6 +167,7 @@ impl Admin {
                 });
                 results.collect_map()
             });
+
         per_item_results(
             alterations
                 .iter()

@@ -27,6 +27,7 @@ impl Admin {
                 port: it.port,
                 ..Default::default()
             });
+
             Ok(AddRaftVoterRequest {
                 cluster_id: None,
                 timeout_ms,
@@ -36,6 +37,7 @@ impl Admin {
                 ..Default::default()
             })
         };
+
         let code = |response: &AddRaftVoterResponse| ErrorCode::from_code(response.error_code);
         let response = call.call_controller("addRaftVoter", build, code).await?;
         ApiError::check(response.error_code, response.error_message)

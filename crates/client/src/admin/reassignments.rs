@@ -44,6 +44,7 @@ impl Admin {
             });
             topics.collect::<Vec<_>>()
         });
+
         let build = |_, timeout_ms| {
             Ok(ListPartitionReassignmentsRequest {
                 timeout_ms,
@@ -51,6 +52,7 @@ impl Admin {
                 ..Default::default()
             })
         };
+
         let code = |response: &ListPartitionReassignmentsResponse| {
             ErrorCode::from_code(response.error_code)
         };
@@ -58,6 +60,7 @@ impl Admin {
             .call_controller("listPartitionReassignments", build, code)
             .await?;
         ApiError::check(response.error_code, response.error_message)?;
+
         let reassignments = response.topics.into_iter().flat_map(|topic| {
             topic.partitions.into_iter().map(move |partition| {
                 let reassignment = PartitionReassignment {
@@ -102,6 +105,7 @@ impl Admin {
                 },
             )
         }));
+
         let topics = topics
             .into_iter()
             .map(|(name, partitions)| ReassignableTopic {
@@ -109,6 +113,7 @@ impl Admin {
                 partitions,
                 ..Default::default()
             });
+
         let topics: Vec<ReassignableTopic> = topics.collect();
         let build = |_, timeout_ms| {
             let topics = topics.clone();
@@ -119,6 +124,7 @@ impl Admin {
                 ..Default::default()
             })
         };
+
         let code = |response: &AlterPartitionReassignmentsResponse| {
             ErrorCode::from_code(response.error_code)
         };
@@ -139,6 +145,7 @@ impl Admin {
                 });
                 Ok(results.collect_map())
             });
+
         per_item_results(targets.keys().cloned(), outcome)
     }
 }

@@ -70,6 +70,7 @@ impl Admin {
         } else {
             i16::MAX
         })?;
+
         let partitions = fetch.offsets.iter().map(|(partition, offset)| {
             let wanted = FetchPartition {
                 partition: partition.partition,
@@ -80,6 +81,7 @@ impl Admin {
             };
             (partition.topic.clone(), wanted)
         });
+
         let topic = |(topic, partitions): (String, Vec<FetchPartition>)| match version
             > MAX_TOPIC_NAME_VERSION
         {
@@ -94,6 +96,7 @@ impl Admin {
                 ..Default::default()
             },
         };
+
         let mut request = FetchRequest {
             max_wait_ms: wire_millis(fetch.max_wait),
             min_bytes: 1,
@@ -102,11 +105,13 @@ impl Admin {
             topics: by_topic(partitions).into_iter().map(topic).collect(),
             ..Default::default()
         };
+
         if version >= 15 {
             request.replica_state.replica_id = DEBUGGING_CONSUMER;
         } else {
             request.replica_id = DEBUGGING_CONSUMER;
         }
+
         let limit = self
             .cluster
             .request_timeout()
@@ -134,6 +139,7 @@ fn read(
             name(topic.topic_id)
         };
         let Some(name) = name else { continue };
+
         for partition in topic.partitions {
             let outcome = match ErrorCode::from_code(partition.error_code) {
                 ErrorCode::None => {
@@ -150,11 +156,13 @@ fn read(
                 }
                 code => Err(code.into()),
             };
+
             results.insert(
                 TopicPartition::new(name.clone(), partition.partition_index),
                 outcome,
             );
         }
     }
+
     results
 }

@@ -56,6 +56,7 @@ impl Admin {
                 ..Default::default()
             })
             .collect();
+
         let request = DescribeUserScramCredentialsRequest {
             users: Some(users),
             ..Default::default()
@@ -67,6 +68,7 @@ impl Admin {
                 Ok(response)
             })
             .await?;
+
         let results = response.results.into_iter().map(|result| {
             let infos = result
                 .credential_infos
@@ -142,6 +144,7 @@ impl Admin {
                 }
             }
         }
+
         let code = |response: &AlterUserScramCredentialsResponse| {
             let moved = response
                 .results
@@ -153,6 +156,7 @@ impl Admin {
                 ErrorCode::None
             }
         };
+
         let outcome = call
             .call_controller(
                 "alterUserScramCredentials",
@@ -167,6 +171,7 @@ impl Admin {
                     .map(|it| (it.user, ApiError::check(it.error_code, it.error_message)))
                     .collect_map()
             });
+
         per_item_results(alterations.keys().cloned(), outcome)
     }
 }

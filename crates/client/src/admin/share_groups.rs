@@ -91,6 +91,7 @@ impl Admin {
             group_ids: groups.to_vec(),
             ..Default::default()
         };
+
         let read = |broker, response: ShareGroupDescribeResponse| {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
@@ -100,6 +101,7 @@ impl Admin {
                     .map(to_member_description)
                     .collect();
                 members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+
                 let description = ShareGroupDescription {
                     group_id: group.group_id.clone(),
                     members,
@@ -112,8 +114,10 @@ impl Admin {
                 };
                 (group.group_id, outcome.map(|()| description))
             });
+
             described.collect_map()
         };
+
         call.send_to_coordinators("describeShareGroups", groups.iter().cloned(), request, read)
             .await
     }
@@ -142,17 +146,20 @@ impl Admin {
                         });
                         topics.collect()
                     });
+
                 DescribeShareGroupOffsetsRequestGroup {
                     group_id: group.clone(),
                     topics,
                     ..Default::default()
                 }
             });
+
             DescribeShareGroupOffsetsRequest {
                 groups: wanted.collect(),
                 ..Default::default()
             }
         };
+
         let read = |_, response: DescribeShareGroupOffsetsResponse| {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
@@ -172,11 +179,14 @@ impl Admin {
                         )
                     })
                 });
+
                 let offsets = offsets.collect_map();
                 (group.group_id, outcome.map(|()| offsets))
             });
+
             described.collect_map()
         };
+
         call.send_to_coordinators(
             "listShareGroupOffsets",
             groups.keys().cloned(),
@@ -208,6 +218,7 @@ impl Admin {
                     )
                 },
             ));
+
             let topics = topics.into_iter().map(|(topic_name, partitions)| {
                 AlterShareGroupOffsetsRequestTopic {
                     topic_name,
@@ -215,6 +226,7 @@ impl Admin {
                     ..Default::default()
                 }
             });
+
             let request = AlterShareGroupOffsetsRequest {
                 group_id: group.to_owned(),
                 topics: topics.collect(),
@@ -225,6 +237,7 @@ impl Admin {
                 connection.version_of::<AlterShareGroupOffsetsRequest>()?,
             ))
         };
+
         let code = |response: &AlterShareGroupOffsetsResponse, _: i16| {
             coordinator_error_code(response.error_code)
         };
@@ -242,6 +255,7 @@ impl Admin {
                 });
                 Ok(results.collect_map())
             });
+
         per_item_results(offsets.keys().cloned(), outcome)
     }
 
@@ -269,6 +283,7 @@ impl Admin {
                 connection.version_of::<DeleteShareGroupOffsetsRequest>()?,
             ))
         };
+
         let code = |response: &DeleteShareGroupOffsetsResponse, _: i16| {
             coordinator_error_code(response.error_code)
         };

@@ -212,6 +212,7 @@ pub fn streams_group_details<'a>(
             include_topology_description: with_topology,
             ..Default::default()
         };
+
         let read = |broker, response: StreamsGroupDescribeResponse| {
             let described = response.groups.into_iter().map(|group| {
                 let outcome = ApiError::check(group.error_code, group.error_message);
@@ -221,6 +222,7 @@ pub fn streams_group_details<'a>(
                     .map(to_member_description)
                     .collect();
                 members.shared_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+
                 let description = StreamsGroupDescription {
                     group_id: group.group_id.clone(),
                     group_epoch: group.group_epoch,
@@ -231,6 +233,7 @@ pub fn streams_group_details<'a>(
                     coordinator: call.coordinator_node(broker),
                     authorized_operations: authorized_operations(group.authorized_operations),
                 };
+
                 let details = StreamsGroupDetails {
                     group: description,
                     assignor: group.assignor_name,
@@ -239,8 +242,10 @@ pub fn streams_group_details<'a>(
                 };
                 (group.group_id, outcome.map(|()| details))
             });
+
             described.collect_map()
         };
+
         call.send_to_coordinators(
             "describeStreamsGroups",
             groups.iter().cloned(),

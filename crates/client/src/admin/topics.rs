@@ -109,6 +109,7 @@ impl Admin {
         if owner.is_none() || !depends_on_others || topic.contains("connect") {
             return Ok(owner);
         }
+
         // Connect requires compaction. If the policy cannot be read, the topic stays protected.
         let described = self
             .describe_configs(&[ConfigResource::topic(topic)], None, false, false)
@@ -189,6 +190,7 @@ impl Admin {
                     }
                 })
                 .await;
+
             per_item_results(names.iter().cloned(), outcome)
         })
     }
@@ -226,6 +228,7 @@ impl Admin {
         if sorted.is_empty() {
             return Ok(found);
         }
+
         loop {
             let from = cursor
                 .as_ref()
@@ -242,6 +245,7 @@ impl Admin {
                 cursor: cursor.clone(),
                 ..Default::default()
             };
+
             let response = self.cluster.send_to_any(&request).await?;
             for topic in response.topics {
                 let Some(name) = topic.name else { continue };
@@ -249,6 +253,7 @@ impl Admin {
                     found.insert(name, Err(error));
                     continue;
                 }
+
                 let partitions = topic.partitions.into_iter().map(TopicPartitionInfo::from);
                 match found.get_mut(&name) {
                     // A topic that does not fit into one page continues in the next.
@@ -267,11 +272,13 @@ impl Admin {
                     }
                 }
             }
+
             let next = response.next_cursor.map(|next| Cursor {
                 topic_name: next.topic_name,
                 partition_index: next.partition_index,
                 ..Default::default()
             });
+
             // If the cursor does not advance, this loop would never end.
             match (next, &cursor) {
                 (None, _) => break,
@@ -284,11 +291,13 @@ impl Admin {
                 (Some(next), _) => cursor = Some(next),
             }
         }
+
         for description in found.values_mut().flatten() {
             description
                 .partitions
                 .shared_sort_by_key(|partition| partition.partition);
         }
+
         Ok(found)
     }
 
@@ -305,6 +314,7 @@ impl Admin {
         };
         let response = connection.send(&request).await?;
         ApiError::check(response.error_code, None)?;
+
         let described = response.topics.into_iter().map(|topic| {
             let name = topic.name.unwrap_or_default();
             let id = topic.topic_id;
@@ -323,8 +333,10 @@ impl Admin {
                     authorized_operations: authorized_operations(topic.topic_authorized_operations),
                 }
             });
+
             (name, id, outcome)
         });
+
         Ok(described.collect())
     }
 
@@ -354,6 +366,7 @@ impl Admin {
                     ..Default::default()
                 })
             };
+
             let code = |response: &CreateTopicsResponse| {
                 first_error_code(response.topics.iter().map(|it| it.error_code))
             };
@@ -374,8 +387,10 @@ impl Admin {
                         ApiError::check(topic.error_code, topic.error_message).map(|()| created),
                     )
                 });
+
                 results.collect_map()
             });
+
             per_item_results(topics.iter().map(|topic| topic.name.clone()), results)
         })
     }
@@ -383,6 +398,7 @@ impl Admin {
     /// Deletes topics by name.
     pub async fn delete_topics(&self, names: &[String]) -> Results<String, ()> {
         let call = &self.call();
+
         // The field for the names depends on the version, and filling the wrong one is an error.
         let build = |version, timeout_ms| {
             let state = |name: &String| DeleteTopicState {
@@ -402,6 +418,7 @@ impl Admin {
                 },
             })
         };
+
         let code = |response: &DeleteTopicsResponse| {
             first_error_code(response.responses.iter().map(|it| it.error_code))
         };
@@ -439,6 +456,7 @@ impl Admin {
                 broker_ids: brokers.clone(),
                 ..Default::default()
             };
+
             let build = |_, timeout_ms| {
                 let topics = topics.iter().map(|(name, new)| CreatePartitionsTopic {
                     name: name.clone(),
@@ -449,6 +467,7 @@ impl Admin {
                         .map(|assignments| assignments.iter().map(assignment).collect()),
                     ..Default::default()
                 });
+
                 Ok(CreatePartitionsRequest {
                     topics: topics.collect(),
                     timeout_ms,
@@ -456,6 +475,7 @@ impl Admin {
                     ..Default::default()
                 })
             };
+
             let code = |response: &CreatePartitionsResponse| {
                 first_error_code(response.results.iter().map(|it| it.error_code))
             };

@@ -95,6 +95,7 @@ impl Admin {
     ) -> Result<Results<i32, Vec<TransactionListing>>, ClientError> {
         let call = &self.call();
         call.describe_cluster(false).await?;
+
         let request = ListTransactionsRequest {
             state_filters: filter
                 .states
@@ -109,6 +110,7 @@ impl Admin {
                 .filter(|pattern| !pattern.is_empty()),
             ..Default::default()
         };
+
         let metadata = call.cluster.metadata();
         let requests = metadata
             .brokers
@@ -116,6 +118,7 @@ impl Admin {
             .map(|broker| (*broker, RequestTarget::Broker(*broker), request.clone()));
         let code = |response: &ListTransactionsResponse| ErrorCode::from_code(response.error_code);
         let mut results = BTreeMap::new();
+
         for (broker, outcome) in call
             .call_each_target("listTransactions", requests, code)
             .await
@@ -133,6 +136,7 @@ impl Admin {
             });
             results.insert(broker, outcome);
         }
+
         Ok(results)
     }
 
@@ -149,6 +153,7 @@ impl Admin {
                 ..Default::default()
             }
         };
+
         let read = |coordinator_id, response: DescribeTransactionsResponse| {
             let described = response.transaction_states.into_iter().map(|it| {
                 let outcome = ApiError::check(it.error_code, None);
@@ -158,6 +163,7 @@ impl Admin {
                         .into_iter()
                         .map(move |p| TopicPartition::new(it.topic.clone(), p))
                 });
+
                 let description = TransactionDescription {
                     coordinator_id,
                     state: TransactionState::parse(&it.transaction_state),
@@ -168,13 +174,16 @@ impl Admin {
                         .then_some(it.transaction_start_time_ms),
                     topic_partitions: partitions.collect(),
                 };
+
                 (
                     TransactionalId(it.transactional_id),
                     outcome.map(|()| description),
                 )
             });
+
             described.collect_map()
         };
+
         to_string_keys(
             call.send_to_coordinators(
                 "describeTransactions",
@@ -204,6 +213,7 @@ impl Admin {
                                 partition_indexes: vec![partition.partition],
                                 ..Default::default()
                             };
+
                             let marker = WritableTxnMarker {
                                 producer_id: spec.producer_id,
                                 producer_epoch: spec.producer_epoch,
@@ -212,12 +222,14 @@ impl Admin {
                                 coordinator_epoch: spec.coordinator_epoch,
                                 ..Default::default()
                             };
+
                             let request = WriteTxnMarkersRequest {
                                 markers: vec![marker],
                                 ..Default::default()
                             };
                             Ok((request, connection.version_of::<WriteTxnMarkersRequest>()?))
                         });
+
                     for (_, _, answer) in answers.await {
                         let outcome = match answer {
                             Err(error) => Err(error),
@@ -236,10 +248,12 @@ impl Admin {
                         };
                         results.insert(partition.clone(), outcome);
                     }
+
                     results
                 },
             )
             .await;
+
         results
             .remove(partition)
             .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()))
@@ -265,6 +279,7 @@ impl Admin {
                             transaction_timeout_ms: timeout,
                             ..Default::default()
                         };
+
                         let outcome =
                             call.cluster
                                 .send_to(broker, &request)
@@ -276,9 +291,11 @@ impl Admin {
                         results.insert(id, outcome);
                     }
                 }
+
                 results
             },
         );
+
         to_string_keys(results.await)
     }
 

@@ -45,6 +45,7 @@ impl Cluster {
             .map(|it| (self.inner.pool.rank_broker(it.id), it))
             .collect();
         brokers.retain(|(_, broker)| self.preferred_broker.is_none_or(|id| id == broker.id));
+
         // Break ties randomly, so that clients spread over the brokers and none sticks to one that
         // cannot reach the controller.
         if brokers.len() > 1 {
@@ -54,6 +55,7 @@ impl Cluster {
             }
             brokers.shared_sort_by_key(|(rank_broker, _)| *rank_broker);
         }
+
         if let Some(connection) = brokers.first().and_then(|(_, best)| {
             self.inner
                 .pool
@@ -61,6 +63,7 @@ impl Cluster {
         }) {
             return Ok(self.bind_deadline(connection));
         }
+
         let brokers: Vec<Broker> = brokers
             .into_iter()
             .map(|(_, broker)| broker.clone())
@@ -81,6 +84,7 @@ impl Cluster {
                         .await
                 }
             });
+
             let mut failures: Vec<ConnectFailure> = match first_success(attempts).await {
                 Ok(connection) => return Ok(connection),
                 Err(errors) => errors
@@ -88,16 +92,19 @@ impl Cluster {
                     .flat_map(|error: ConnectFailures| error.failures)
                     .collect(),
             };
+
             // A cluster id mismatch may mean a recreated cluster, so try the bootstrap servers.
             if !may_bootstrap && !has_wrong_cluster(&failures) {
                 return Err(ConnectFailures { failures }.into());
             }
+
             let mut options = self.inner.pool.options().clone();
             if let Some(deadline) = self.deadline {
                 options.setup_timeout = options
                     .setup_timeout
                     .min(deadline.saturating_duration_since(Instant::now()));
             }
+
             match self.connect_to_bootstrap_server(&options, &failures).await {
                 Ok(connection) => {
                     self.update_features(&connection);
@@ -107,6 +114,7 @@ impl Cluster {
                     if error.failures.iter().any(proves_outage) {
                         self.reachability().bootstrap_failed();
                     }
+
                     // If there are known brokers, their failures have reported the outage.
                     if failures.is_empty() {
                         for failure in &error.failures {
@@ -116,6 +124,7 @@ impl Cluster {
                             );
                         }
                     }
+
                     failures.retain(|failure| {
                         error
                             .failures
@@ -159,6 +168,7 @@ impl Cluster {
         let Ok(port) = u16::try_from(broker.port) else {
             return failed(ConnectError::Io("the port is out of range".to_owned()));
         };
+
         let start = Instant::now();
         let connecting =
             pool.connection(broker.id, use_, &broker.host, port, |connection, limit| {
@@ -184,12 +194,14 @@ impl Cluster {
         if failures.authentication().is_some() || !failures.failures.iter().any(proves_outage) {
             return;
         }
+
         let metadata = self.metadata();
         let map = &self.inner.pool.credentials().address_map;
         let (mapped, unmapped): (Vec<&Broker>, Vec<&Broker>) = metadata
             .brokers
             .values()
             .partition(|it| map.get(&it.host, it.port).is_some());
+
         let unmapped = unmapped
             .iter()
             .filter_map(|it| {
@@ -199,6 +211,7 @@ impl Cluster {
                 )))
             })
             .collect();
+
         let brokers = Brokers {
             unmapped,
             mapped: mapped.len(),
@@ -228,11 +241,13 @@ impl Cluster {
                 self.refresh(Topics::None, AutoCreate::Never).await?;
                 broker = self.metadata().brokers.get(&broker_id).cloned();
             }
+
             let pool = self
                 .own
                 .as_ref()
                 .filter(|(own, _)| *own == use_)
                 .map_or(&self.inner.pool, |(_, pool)| pool);
+
             match broker {
                 Some(broker) => match self.connection_to(pool, &broker, use_).await {
                     Err(error)

@@ -38,6 +38,7 @@ impl Cluster {
         let missing: Vec<usize> = (0..keys.len())
             .filter(|index| outcomes[*index].is_none())
             .collect();
+
         if !missing.is_empty() {
             let wanted: Vec<&str> = missing.iter().map(|index| keys[*index]).collect();
             match self.find_coordinators(kind, &wanted).await {
@@ -53,6 +54,7 @@ impl Cluster {
                 }
             }
         }
+
         outcomes
             .into_iter()
             .map(|outcome| {
@@ -81,6 +83,7 @@ impl Cluster {
                 CoordinatorKind::Group => 0,
                 CoordinatorKind::Transaction => 1,
             };
+
             if connection.version_of::<FindCoordinatorRequest>()? >= MIN_BATCHED_LOOKUP_VERSION {
                 let coordinator_keys = keys.iter().map(|key| (*key).to_owned()).collect();
                 let request = FindCoordinatorRequest {
@@ -93,12 +96,14 @@ impl Cluster {
                     .into_iter()
                     .map(|found| (found.key.clone(), found))
                     .collect();
+
                 let of_key = |key: &&str| {
                     let found = found
                         .get(*key)
                         .cloned()
                         .ok_or(ErrorCode::CoordinatorNotAvailable)?;
                     ApiError::check(found.error_code, found.error_message)?;
+
                     Ok(self.remember_coordinator(
                         kind,
                         key,
@@ -112,6 +117,7 @@ impl Cluster {
                 };
                 return Ok(keys.iter().map(of_key).collect());
             }
+
             let mut requests = Vec::new();
             for key in keys {
                 let request = FindCoordinatorRequest {
@@ -121,6 +127,7 @@ impl Cluster {
                 };
                 requests.push((*key, connection.start(&request)?));
             }
+
             let mut outcomes = Vec::new();
             for (key, request) in requests {
                 let outcome = request.answer().await.map_err(ClientError::from).and_then(
@@ -137,6 +144,7 @@ impl Cluster {
                 );
                 outcomes.push(outcome);
             }
+
             Ok(outcomes)
         })
     }

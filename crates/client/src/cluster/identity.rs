@@ -102,12 +102,14 @@ impl Cluster {
             let Some((check, cluster_id)) = self.expected_id() else {
                 return Ok(());
             };
+
             // Controllers, recognized by their lack of the Metadata API, do not validate the ids.
             let compares_ids = connection.served().serves(ApiKey::Metadata)
                 && connection
                     .version_of::<ApiVersionsRequest>()
                     .is_ok_and(|version| version >= API_VERSIONS_WITH_IDS);
             let mut verdict = None;
+
             if check.checks_node_id && compares_ids && !check.proxied().contains(broker) {
                 let request = ApiVersionsRequest {
                     cluster_id: Some(cluster_id.clone()),
@@ -120,12 +122,15 @@ impl Cluster {
                     .map_err(|error| to_connect_error(error.into()))?;
                 verdict = Some(ErrorCode::from_code(response.error_code));
             }
+
             if verdict != Some(ErrorCode::None) {
                 verify_cluster_id(&cluster_id, &describe(&connection, limit).await?)?;
             }
+
             if verdict == Some(ErrorCode::RebootstrapRequired) {
                 self.accept_proxy(check, broker, &cluster_id, limit).await?;
             }
+
             Ok(())
         })
     }
@@ -147,6 +152,7 @@ impl Cluster {
         } else {
             Some(false)
         };
+
         match is_proxied {
             Some(true) => {
                 tracing::warn!(
@@ -161,6 +167,7 @@ impl Cluster {
             // Keep the known brokers, because they are now the only way to reach the cluster.
             None => tracing::debug!("no bootstrap server responded for this cluster"),
         }
+
         Err(ConnectError::Io(mismatch))
     }
 
@@ -207,11 +214,13 @@ impl Cluster {
                 &credentials.address_map.actual(&servers[index]),
             ))
         };
+
         let Some((_, expected)) = self.expected_id() else {
             let (connection, index) = connect_any(servers, options, credentials).await?;
             note_answer(index);
             return Ok(connection);
         };
+
         let mut rejected = Vec::new();
         let mut failures = Vec::new();
         let mut replacement = None;
@@ -222,6 +231,7 @@ impl Cluster {
                 setup_timeout: options.setup_timeout.saturating_sub(start.elapsed()),
                 ..options.clone()
             };
+
             let (connection, index) =
                 match connect_any_except(servers, &rejected, &options, credentials).await {
                     Ok(connected) => connected,
@@ -230,8 +240,10 @@ impl Cluster {
                         break;
                     }
                 };
+
             let server = format_address(&servers[index]);
             let address = connection.peer();
+
             let error = match describe(
                 &connection.clone().until(self.deadline),
                 self.inner.pool.options().setup_timeout,
@@ -252,6 +264,7 @@ impl Cluster {
                     }
                 },
             };
+
             rejected.push(address);
             failures.push(ConnectFailure {
                 server,
@@ -265,6 +278,7 @@ impl Cluster {
         let Some((connection, response)) = replacement.filter(|_| has_tried_all) else {
             return Err(ConnectFailures { failures }.into());
         };
+
         self.switch_cluster(&expected, &response)?;
         Ok(connection)
     }
@@ -281,6 +295,7 @@ impl Cluster {
         if self.reachability().has_reached_broker() {
             return Ok(());
         }
+
         let advertised: Vec<String> = cluster
             .brokers
             .iter()
@@ -291,6 +306,7 @@ impl Cluster {
                 )))
             })
             .collect();
+
         for failure in failures
             .iter()
             .filter(|failure| advertised.contains(&failure.server))
@@ -307,6 +323,7 @@ impl Cluster {
                 return Err(ApiError::new(ErrorCode::InconsistentClusterId, Some(message)).into());
             }
         }
+
         Ok(())
     }
 }
@@ -342,6 +359,7 @@ fn describe(
             }
             _ => Ok(MetadataResponse::default()),
         };
+
         response.map_err(to_connect_error)
     })
 }

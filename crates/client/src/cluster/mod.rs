@@ -138,6 +138,7 @@ impl Cluster {
                     .await
                     .map_err(ClientError::Connect)?;
             }
+
             let pool = Pool::new(config, client_id, Arc::default());
             let map = &config.credentials().address_map;
             let mut bootstrap: Vec<_> = config
@@ -146,11 +147,13 @@ impl Cluster {
                 .map(|it| map.advertised((it.host.clone(), it.port)))
                 .collect();
             let resolve_timeout = config.millis("bootstrap.resolve.timeout.ms");
+
             // A lazily connecting client retries DNS resolution during each call instead.
             if !resolve_timeout.is_zero() && !config.is_lazy_connect() {
                 let actual: Vec<_> = bootstrap.iter().map(|server| map.actual(server)).collect();
                 await_address(&actual, resolve_timeout, config.millis("retry.backoff.ms")).await?;
             }
+
             if config.string("client.dns.lookup")
                 == Some("resolve_canonical_bootstrap_servers_only")
             {
@@ -163,6 +166,7 @@ impl Cluster {
                 ]
                 .concat();
             }
+
             let call_timeout = match config.kind() {
                 ClientKind::Producer => config.millis("max.block.ms"),
                 ClientKind::Admin | ClientKind::Consumer => config.millis("default.api.timeout.ms"),
@@ -170,6 +174,7 @@ impl Cluster {
             let rebootstraps = config
                 .string("metadata.recovery.strategy")
                 .is_none_or(|strategy| !strategy.eq_ignore_ascii_case("none"));
+
             let cluster = Cluster {
                 inner: Arc::new(Inner {
                     pool,
@@ -202,6 +207,7 @@ impl Cluster {
                 preferred_broker: None,
                 pinned: None,
             };
+
             match config.kind() {
                 _ if config.is_lazy_connect() => {}
                 // For an admin client, the initial connection counts towards the call timeout.
@@ -213,6 +219,7 @@ impl Cluster {
                 }
                 ClientKind::Producer | ClientKind::Consumer => cluster.first_connect().await?,
             }
+
             Ok(cluster)
         })
     }
@@ -372,6 +379,7 @@ impl Cluster {
             self.rebootstrap_if_overdue();
             let connection = self.any_connection().await?;
             let sent_at = Instant::now();
+
             let (response, version) = if self.inner.controllers {
                 (controllers(&connection, topics).await?, i16::MAX)
             } else {
@@ -383,11 +391,13 @@ impl Cluster {
                     version,
                 )
             };
+
             self.record_round_trip(sent_at.elapsed());
             let code = ErrorCode::from_code(response.error_code);
             if code == ErrorCode::RebootstrapRequired && self.inner.rebootstrap_after.is_some() {
                 self.rebootstrap();
             }
+
             ApiError::check(response.error_code, None)?;
             if response.brokers.is_empty() {
                 // Keep the cached metadata: stale metadata is better than none.
@@ -397,6 +407,7 @@ impl Cluster {
                     ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into(),
                 );
             }
+
             self.report_cluster_to_guard(&response)?;
             self.replace(|metadata| {
                 Some(metadata.updated(&response, version, matches!(topics, Topics::All)))
@@ -413,6 +424,7 @@ impl Cluster {
         let Some(guard) = &self.inner.guard else {
             return Ok(());
         };
+
         let nodes = response.brokers.iter().flat_map(|node| {
             let actual = self
                 .inner
@@ -420,6 +432,7 @@ impl Cluster {
                 .credentials()
                 .address_map
                 .get(&node.host, node.port);
+
             // A remapped loopback address belongs to another host or container.
             let is_loopback = node.host == "localhost"
                 || node
@@ -432,6 +445,7 @@ impl Cluster {
                 .into_iter()
                 .chain(actual.map(|(host, port)| format!("{host}:{port}")))
         });
+
         guard
             .report_cluster(response.cluster_id.as_deref(), nodes)
             .map_err(|(api, reason)| RequestError::Guarded { api, reason })
@@ -507,6 +521,7 @@ impl Cluster {
                 .is_ok_and(|address: std::net::IpAddr| address == ip)
                 || (host == "localhost" && ip.is_loopback())
         };
+
         // With a mapped address, the name does not say where the socket is connected.
         let has_mappings = !self.inner.pool.credentials().address_map.0.is_empty();
         let same = |host: &str| {
@@ -516,6 +531,7 @@ impl Cluster {
             .brokers
             .iter()
             .filter(|broker| broker.port == i32::from(port) && same(&broker.host));
+
         if let (Some(broker), None) = (matching.next(), matching.next())
             && self
                 .inner
@@ -554,6 +570,7 @@ impl Cluster {
             |topic: &&Arc<TopicMetadata>| topic.partitions.len() >= min_partitions;
         let call = &self.until(Instant::now() + self.inner.call_timeout);
         let mut attempts = call.attempts("metadata");
+
         let mut found = BTreeMap::new();
         let mut wanted: Vec<String> = names.to_vec();
         {
@@ -588,6 +605,7 @@ impl Cluster {
                     continue;
                 }
             };
+
             let metadata = self.metadata();
             let mut error = None;
             for topic in &response.topics {
@@ -608,6 +626,7 @@ impl Cluster {
                     }
                 }
             }
+
             wanted.retain(|name| !found.contains_key(name));
             if !wanted.is_empty() {
                 // Treat a topic missing from the response as not yet created.
@@ -620,6 +639,7 @@ impl Cluster {
                 }
             }
         }
+
         Ok(found)
     }
 
@@ -681,6 +701,7 @@ impl Cluster {
             .collect();
         wanted.shared_sort();
         wanted.dedup();
+
         let mut errors: HashMap<String, ClientError> = HashMap::new();
         if !wanted.is_empty() {
             match self
@@ -699,6 +720,7 @@ impl Cluster {
                 Err(error) => errors.extend(wanted.into_iter().map(|name| (name, error.clone()))),
             }
         }
+
         let metadata = self.metadata();
         let leader = |it: &TopicPartition| match (errors.get(&it.topic), metadata.partition(it)) {
             (Some(error), _) => Err(error.clone()),
@@ -828,6 +850,7 @@ fn metadata_request(topics: Topics<'_>, auto_create: AutoCreate, version: i16) -
         topic_id: *id,
         ..Default::default()
     };
+
     MetadataRequest {
         topics: match topics {
             // In version 0 an empty list requests all topics.
@@ -855,18 +878,21 @@ async fn controllers(
             ApiError::new(ErrorCode::UnsupportedEndpointType, Some(message.to_owned())).into(),
         );
     }
+
     let request = DescribeClusterRequest {
         endpoint_type: CONTROLLER_ENDPOINT_TYPE,
         ..Default::default()
     };
     let response = connection.send(&request).await?;
     ApiError::check(response.error_code, response.error_message)?;
+
     if response.endpoint_type != CONTROLLER_ENDPOINT_TYPE {
         let message = "bootstrap.controllers names a broker: use bootstrap.servers for it";
         return Err(
             ApiError::new(ErrorCode::MismatchedEndpointType, Some(message.to_owned())).into(),
         );
     }
+
     let controllers = response
         .brokers
         .into_iter()
@@ -877,6 +903,7 @@ async fn controllers(
             rack: it.rack,
             ..Default::default()
         });
+
     Ok(MetadataResponse {
         brokers: controllers.collect(),
         cluster_id: Some(response.cluster_id),

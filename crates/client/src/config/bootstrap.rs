@@ -32,6 +32,7 @@ impl BootstrapServer {
         };
         let address = text.split_once("://").map_or(text, |(_, address)| address);
         let (host, port) = split_host_port(address, BracketMode::Paired).ok_or_else(invalid)?;
+
         // Detect an unbracketed IPv6 address whose last group was mistaken for the port.
         if host.contains(':')
             && host.parse::<Ipv6Addr>().is_err()
@@ -45,6 +46,7 @@ impl BootstrapServer {
                 message,
             });
         }
+
         if host.is_empty()
             || !has_host_characters(host)
             || port.is_empty()
@@ -52,6 +54,7 @@ impl BootstrapServer {
         {
             return Err(invalid());
         }
+
         let port = port.parse().map_err(|_| ConfigError::Rule {
             key: key.to_owned(),
             message: format!("Invalid port in {key}: {text}"),
@@ -125,6 +128,7 @@ mod tests {
                 format!("Invalid url in bootstrap.servers: {text}")
             );
         }
+
         for text in ["::1", "fe80::1", "2001:db8:0:0:0:0:0:5"] {
             let error = BootstrapServer::parse("bootstrap.servers", text)
                 .expect_err(text)
@@ -134,6 +138,7 @@ mod tests {
                 "{error}"
             );
         }
+
         let error = BootstrapServer::parse("bootstrap.servers", "h:70000").expect_err("too large");
         assert_eq!(
             error.to_string(),

@@ -20,6 +20,7 @@ impl AddressMap {
                 .map(|it| (it.host.to_ascii_lowercase(), it.port))
         };
         let mut map = BTreeMap::new();
+
         for pair in text.split(',') {
             let (from, to) = pair.split_once('=').unwrap_or_default();
             let (Some(advertised), Some(actual)) = (address(from), address(to)) else {
@@ -28,6 +29,7 @@ impl AddressMap {
                      kafka:9092=localhost:19092, not '{pair}'"
                 ));
             };
+
             if map
                 .insert(advertised, actual.clone())
                 .is_some_and(|earlier| earlier != actual)
@@ -38,6 +40,7 @@ impl AddressMap {
                 ));
             }
         }
+
         Ok(AddressMap(Arc::new(map)))
     }
 

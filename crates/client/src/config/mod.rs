@@ -309,23 +309,27 @@ impl ClientConfigBuilder {
         let Some(choose) = self.chooser.take() else {
             return Ok(());
         };
+
         let named = self.addresses(|source| source < Source::Environment);
         let profile = choose(
             named,
             self.addresses(|source| source == Source::Environment),
         );
         let profile = profile.map_err(|reason| ConfigError::rule("profile", reason))?;
+
         if ADDRESS_KEYS
             .iter()
             .any(|key| profile.properties.contains_key(*key))
         {
             self.given.remove(&Source::Environment);
+
             // A redirected address could reach another cluster, bypassing the profile's guards.
             let is_redirected = self
                 .given
                 .values()
                 .filter_map(|it| it.get(CONNECT_TO))
                 .any(|it| Some(it) != profile.properties.get(CONNECT_TO));
+
             if is_redirected && !profile.name.is_empty() {
                 return Err(ConfigError::rule(
                     CONNECT_TO,
@@ -336,6 +340,7 @@ impl ClientConfigBuilder {
                 ));
             }
         }
+
         self.profile = Some(profile);
         Ok(())
     }
@@ -352,6 +357,7 @@ impl ClientConfigBuilder {
         else {
             return self.merge();
         };
+
         let environment = self.given.entry(Source::Environment).or_default();
         for (key, value) in profile.properties {
             // The profile's addresses would conflict with explicit ones under a different key.
@@ -359,6 +365,7 @@ impl ClientConfigBuilder {
                 environment.entry(key).or_insert(value);
             }
         }
+
         let mut config = self.merge()?;
         if let Some(guard) = profile.guard {
             let change = match config.kind {
@@ -375,6 +382,7 @@ impl ClientConfigBuilder {
                 .map_err(|reason| ConfigError::rule("profile", reason))?;
             config.guard = Some(guard.with_purpose(change));
         }
+
         config.profile = Some(profile.name).filter(|name| !name.is_empty());
         Ok(config)
     }
@@ -398,6 +406,7 @@ impl ClientConfigBuilder {
                 }
             }
         }
+
         let references = providers::resolve(&mut merged, is_known)?;
         ClientConfig::from_merged(
             self.kind,
@@ -454,6 +463,7 @@ impl ClientConfig {
             };
             values.insert(definition.name.to_owned(), (value, source));
         }
+
         let mut config = ClientConfig {
             kind,
             of_share_group,
@@ -465,6 +475,7 @@ impl ClientConfig {
             guard: None,
             is_lazy_connect: false,
         };
+
         config
             .warnings
             .extend(unknown_keys_warning(merged.keys().map(String::as_str)));
@@ -472,6 +483,7 @@ impl ClientConfig {
         config.check_lists()?;
         config.check_rules()?;
         config.servers = config.bootstrap()?;
+
         let address_map =
             AddressMap::from_properties(|key| merged.get(key).map(|(text, _)| text.as_str()))?;
         let settings: Settings = merged
@@ -685,6 +697,7 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
         Some(near) => format!("{key} (did you mean {near}?)"),
         None => key.to_owned(),
     };
+
     // Accept Schema Registry keys: a client and its serializers usually share one file.
     let is_of_registry = |key: &str| {
         [
@@ -696,6 +709,7 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
         .iter()
         .any(|prefix| key.starts_with(prefix))
     };
+
     // Brokers and their tools often share a file of security settings.
     const BROKER_KEYS: [&str; 5] = [
         "sasl.enabled.mechanisms",
@@ -704,8 +718,10 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
         "security.inter.broker.protocol",
         "ssl.client.auth",
     ];
+
     // `is_known` excludes these keys, so that services do not accept them in user requests.
     let keys = keys.filter(|key| ![CONNECT_TO, CONNECT_TO_OVERRIDES].contains(key));
+
     // Profiles read the URLs of services from the same file.
     let keys = keys.filter(|key| {
         ![
@@ -716,6 +732,7 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
         ]
         .contains(key)
     });
+
     let unknown: Vec<String> = keys
         .filter(|key| !is_known(key) && !is_of_registry(key) && !BROKER_KEYS.contains(key))
         .map(with_hint)
@@ -815,17 +832,20 @@ mod tests {
                 config.client_id("none"),
             )
         };
+
         let builder = ClientConfig::builder(ClientKind::Admin);
         let with = |host: &str, id: &str| (host.to_owned(), id.to_owned());
         assert_eq!(
             built(builder.clone().profile(profile.clone())),
             with("profile", "p")
         );
+
         let addressed = builder.environment(Some("env:1".to_owned()));
         assert_eq!(
             built(addressed.clone().profile(profile.clone())),
             with("env", "p")
         );
+
         // A fallback profile must not send its credentials to another cluster.
         assert_eq!(
             built(addressed.profile(Profile {
@@ -843,6 +863,7 @@ mod tests {
             guard: Some(guard),
             ..Profile::default()
         };
+
         let build = |kind: ClientKind, group: &str| {
             let builder = ClientConfig::builder(kind)
                 .flag("bootstrap.servers", "h:1")
@@ -927,6 +948,7 @@ mod tests {
                 }
             }
         }
+
         let mut text = String::new();
         for folder in [
             "src",
@@ -939,6 +961,7 @@ mod tests {
                 &mut text,
             );
         }
+
         let applied = definitions::DEFINITIONS
             .iter()
             .filter(|definition| definition.effect == PropertyHandling::Applied);
@@ -961,6 +984,7 @@ mod tests {
                 &mut clients,
             );
         }
+
         let ignored = definitions::DEFINITIONS
             .iter()
             .filter(|definition| matches!(definition.effect, PropertyHandling::Ignored { .. }));
@@ -988,6 +1012,7 @@ mod tests {
             producer(&harmless).expect("valid").warnings(),
             &[] as &[String]
         );
+
         let config = producer(&[
             ("metrics.num.samples", "3"),
             ("metric.reporters", "a.B"),
@@ -1095,6 +1120,7 @@ mod tests {
                 .int("default.api.timeout.ms"),
             90_000
         );
+
         let error = admin(&[("default.api.timeout.ms", "5000")])
             .expect_err("less than 30 s")
             .to_string();

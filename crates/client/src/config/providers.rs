@@ -17,6 +17,7 @@ pub(super) fn resolve(
     if !values.contains_key("config.providers") {
         return Ok(BTreeMap::new());
     }
+
     let mut texts = values
         .iter()
         .map(|(key, (value, _))| (key.clone(), value.clone()))
@@ -31,10 +32,12 @@ pub(super) fn resolve(
         }
         ProviderError::Failed { ref key, .. } => ConfigError::rule(key, error.to_string()),
     })?;
+
     texts.extend(commands);
     for (key, (value, _)) in values.iter_mut() {
         *value = texts.remove(key).unwrap_or_default();
     }
+
     Ok(references)
 }
 

@@ -58,6 +58,7 @@ impl ClientConfig {
             let Some(definition) = definitions::find(key, self.kind.bit()) else {
                 continue;
             };
+
             let text = value.to_string();
             match definition.effect {
                 PropertyHandling::Refused(reason) if !text.is_empty() => {
@@ -74,6 +75,7 @@ impl ClientConfig {
                 | PropertyHandling::Refused(_) => {}
             }
         }
+
         let ignored: Vec<String> = ignored
             .into_iter()
             .map(|(reason, keys)| format!("{} ({reason})", keys.join(", ")))
@@ -166,6 +168,7 @@ impl ClientConfig {
                 "partitioner has no effect with partitioner.class or partitioner.ignore.keys";
             self.warnings.push(warning.to_owned());
         }
+
         // Differs: Kafka 4.4 requires `client.rack` here, but older clients did not.
         if self.boolean("partitioner.rack.aware")
             && self.string("client.rack").is_none_or(str::is_empty)
@@ -173,9 +176,11 @@ impl ClientConfig {
             self.warnings
                 .push("partitioner.rack.aware has no effect without client.rack".to_owned());
         }
+
         if self.boolean("enable.idempotence") {
             let explicit = self.is_set("enable.idempotence");
             let in_flight = self.int("max.in.flight.requests.per.connection");
+
             let conflict = if self.int("retries") == 0 {
                 Some((
                     "retries",
@@ -188,11 +193,13 @@ impl ClientConfig {
             } else {
                 None
             };
+
             match conflict {
                 Some((key, message)) if explicit => return Err(ConfigError::rule(key, message)),
                 Some(_) => self.put("enable.idempotence", Value::Boolean(false)),
                 None => {}
             }
+
             if in_flight > 5 {
                 let key = "max.in.flight.requests.per.connection";
                 let message = format!(
@@ -202,10 +209,12 @@ impl ClientConfig {
                 return Err(ConfigError::rule(key, message));
             }
         }
+
         if self.is_set("transactional.id") && !self.boolean("enable.idempotence") {
             let message = "Cannot set a transactional.id without also enabling idempotence.";
             return Err(ConfigError::rule("transactional.id", message));
         }
+
         if self.boolean("transaction.two.phase.commit.enable")
             && self.is_set("transaction.timeout.ms")
         {
@@ -214,6 +223,7 @@ impl ClientConfig {
                            not expire with two-phase commit enabled.";
             return Err(ConfigError::rule("transaction.timeout.ms", message));
         }
+
         let least = self
             .long("linger.ms")
             .saturating_add(self.long("request.timeout.ms"))
@@ -226,6 +236,7 @@ impl ClientConfig {
             }
             self.put("delivery.timeout.ms", Value::Integer(least));
         }
+
         self.apply_message_timeout();
         match self.string("partitioner.class").map(str::to_owned) {
             None => Ok(()),
@@ -276,6 +287,7 @@ impl ClientConfig {
             }
             _ => ("group.protocol=CLASSIC", CLASSIC_UNSUPPORTED),
         };
+
         let unsupported: Vec<&str> = others
             .iter()
             .copied()
@@ -288,6 +300,7 @@ impl ClientConfig {
             }
             false => "",
         };
+
         match unsupported.first() {
             Some(key) => Err(ConfigError::rule(
                 key,
@@ -306,6 +319,7 @@ impl ClientConfig {
         } else {
             &[]
         };
+
         let (key, servers) = match (self.list("bootstrap.servers"), controllers) {
             ([], []) => {
                 return Err(ConfigError::Missing {
@@ -319,6 +333,7 @@ impl ClientConfig {
                 return Err(ConfigError::rule("bootstrap.controllers", message));
             }
         };
+
         servers
             .iter()
             .map(|text| BootstrapServer::parse(key, text))

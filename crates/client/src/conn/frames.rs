@@ -73,15 +73,18 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
         if buffer.is_empty() && (MIN_READ_BYTES / 2..LARGE_FRAME_BYTES).contains(&last_size) {
             buffer.reserve(last_size + 2 * MIN_READ_BYTES);
         }
+
         if let Err(end) = await_frame(socket, &mut buffer, &mut pool).await {
             return closed_by_peer(shared, &buffer, end);
         }
+
         let responses = shared.state().responses;
         if responses == 0
             && let Some(stranger) = detect_protocol(&buffer)
         {
             return stranger;
         }
+
         let size = match usize::try_from(buffer.get_i32()) {
             Ok(size) if size >= 4 => size,
             _ => return Disconnect::NotKafka,
@@ -93,12 +96,14 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
                 Disconnect::ResponseTooLarge { size, max }
             };
         }
+
         let mut frame = match read_frame(socket, &mut buffer, size, &mut pool).await {
             Ok(frame) => frame,
             Err(end) => return closed_by_peer(shared, &buffer, end),
         };
         let correlation_id = frame.get_i32();
         last_size = size;
+
         let sender = {
             let mut state = shared.state();
             state.responses += 1;
@@ -106,6 +111,7 @@ async fn read_until_closed(socket: &mut ReadHalf, shared: &Shared) -> Disconnect
             state.answered_at = state.last_used;
             state.pending.remove(&correlation_id)
         };
+
         match sender {
             Some(sender) => {
                 let _ = sender.send(Ok(frame));

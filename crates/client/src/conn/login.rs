@@ -53,6 +53,7 @@ impl Session {
                 .into());
             }
         };
+
         let version = served.highest_common(
             ApiKey::SaslAuthenticate,
             ApiKey::SaslAuthenticate.versions(),
@@ -89,6 +90,7 @@ impl Session {
             begin_login(&self.client, &self.host, SystemClock::new().now_ms())
                 .await
                 .map_err(to_disconnect)?;
+
         let name = self.client.mechanism();
         let Handshake {
             is_enabled,
@@ -101,6 +103,7 @@ impl Session {
             );
             return Err(AuthenticationError::Mechanism(text).into());
         }
+
         loop {
             let sent_at = Instant::now();
             let response = call(
@@ -112,6 +115,7 @@ impl Session {
                 self.version,
             )
             .await?;
+
             let code = ErrorCode::from_code(response.error_code);
             if code.is_error() {
                 let told = response
@@ -123,6 +127,7 @@ impl Session {
                     AuthenticationError::Login(told).into()
                 });
             }
+
             match exchange
                 .step(&response.auth_bytes)
                 .map_err(AuthenticationError::Login)?

@@ -232,6 +232,7 @@ impl Shared {
                 version,
                 error,
             })?;
+
         let (sender, receiver) = oneshot::channel();
         let mut state = self.state();
         if let Some(reason) = &state.closed {
@@ -240,12 +241,14 @@ impl Shared {
                 reason: reason.clone(),
             });
         }
+
         let correlation_id = state.next_correlation_id;
         state.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
         state.last_used = Instant::now();
         if let Some(first) = chunks.first_mut() {
             set_correlation_id(first, correlation_id);
         }
+
         let written = if has_answer {
             state.pending.insert(correlation_id, sender);
             None
@@ -387,8 +390,10 @@ impl PendingCall {
                 reason: Disconnect::ClosedHere,
             });
         };
+
         let outcome = timeout_at(self.deadline, receiver).await;
         self.receiver = None;
+
         let answer = match outcome {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(self.connection.closed().unwrap_or(Disconnect::ClosedHere)),
@@ -404,10 +409,12 @@ impl PendingCall {
                 });
             }
         };
+
         let bytes = answer.map_err(|reason| RequestError::Disconnected { peer, reason })?;
         if !self.has_answer {
             return Ok(None);
         }
+
         response_body(bytes, self.api, self.version)
             .map(Some)
             .map_err(|error| self.reject(error))
@@ -590,6 +597,7 @@ impl Connection {
         let (read_half, write_half) = tls::handshake(credentials, stream, host)
             .await?
             .into_split();
+
         let state = State {
             next_correlation_id: FIRST_CORRELATION_ID,
             pending: HashMap::new(),
@@ -600,6 +608,7 @@ impl Connection {
             throttled_until: None,
             closed: None,
         };
+
         let options = options.clone();
         let shutdown = watch::Sender::new(false);
         let shared = Arc::new(Shared {
@@ -610,12 +619,14 @@ impl Connection {
             state: Mutex::new(state),
             shutdown,
         });
+
         let (outgoing, queue) = mpsc::unbounded_channel();
         tokio::spawn(read_frames(read_half, Arc::clone(&shared)));
         let mut writer = Writer {
             socket: write_half,
             shared: Arc::clone(&shared),
         };
+
         // If the set-up fails from here on, dropping the handle ends the reader.
         let mut handle = Handle {
             shared,
@@ -623,6 +634,7 @@ impl Connection {
             served: ServedApis::default(),
         };
         handle.served = negotiate(&mut writer).await?;
+
         let session = match &credentials.mechanism {
             Some(mechanism) => {
                 Some(Session::begin(&mut writer, mechanism, host, &handle.served).await?)
@@ -670,6 +682,7 @@ impl Connection {
                         None => std::future::pending().await,
                     }
                 };
+
                 tokio::select! {
                     _ = stopped.wait_for(|stopped| *stopped) => {
                         return shared.upgrade().is_some_and(|shared| shared.state().closed != Some(Disconnect::ClosedHere));
@@ -931,6 +944,7 @@ async fn negotiate(writer: &mut Writer) -> Result<ServedApis, ConnectError> {
         let response = decode_response::<ApiVersionsRequest>(bytes, read_as)
             .map_err(ConnectError::Malformed)?;
         let served = ServedApis::from_response(&response);
+
         match ErrorCode::from_code(code) {
             ErrorCode::None => return Ok(served),
             ErrorCode::UnsupportedVersion if version > 0 => {

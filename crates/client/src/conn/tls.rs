@@ -19,11 +19,13 @@ pub(super) async fn handshake(
     let Some(tls) = credentials.tls() else {
         return Ok(Transport::Plain(stream));
     };
+
     let without_tls = if credentials.mechanism.is_some() {
         SecurityProtocol::SaslPlaintext
     } else {
         SecurityProtocol::Plaintext
     };
+
     Box::pin(TlsStream::connect(stream, host, tls))
         .await
         .map(Transport::Tls)

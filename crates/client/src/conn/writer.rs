@@ -63,6 +63,7 @@ async fn write_all(socket: &mut WriteHalf, chunks: &mut [Bytes]) -> io::Result<(
             rest = &mut rest[1..];
             continue;
         }
+
         let slices: Vec<IoSlice<'_>> = rest
             .iter()
             .take(64)
@@ -72,6 +73,7 @@ async fn write_all(socket: &mut WriteHalf, chunks: &mut [Bytes]) -> io::Result<(
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
+
         for chunk in rest.iter_mut() {
             let part = written.min(chunk.len());
             chunk.advance(part);
@@ -81,5 +83,6 @@ async fn write_all(socket: &mut WriteHalf, chunks: &mut [Bytes]) -> io::Result<(
             }
         }
     }
+
     socket.flush().await
 }

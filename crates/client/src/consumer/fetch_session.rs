@@ -392,6 +392,7 @@ mod tests {
             plan(&mut session, &[(0, 5), (1, 6)]),
             ((0, 0), vec![(0, 5), (1, 6)], vec![])
         );
+
         let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
         assert_eq!(
@@ -403,6 +404,7 @@ mod tests {
             ((9, 0), vec![(0, 5)], vec![]),
             "the old one is ended by the way"
         );
+
         let mut session = established_session();
         plan(&mut session, &[(0, 5), (1, 6)]);
         assert_eq!(

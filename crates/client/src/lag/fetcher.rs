@@ -79,6 +79,7 @@ impl Fetcher for Cluster {
                 by_leader.entry(leader).or_default().push((topic, fetch));
             }
         }
+
         let mut fetches = Fetches::new();
         for (leader, wanted) in by_leader {
             let cluster = self.clone();
@@ -93,6 +94,7 @@ impl Fetcher for Cluster {
                 )
             });
         }
+
         Box::pin(join_until(fetches, deadline))
     }
 }

@@ -66,6 +66,7 @@ impl<'a> Scanner<'a> {
             .map(|(partition, range)| (partition, (range, FIRST_FETCH_BYTES)))
             .collect_map();
         let mut complete = BTreeSet::new();
+
         while !pending.is_empty() && self.bytes_left > 0 && Instant::now() < self.deadline {
             let mut wanted = Vec::new();
             for (partition, (range, max_bytes)) in &pending {
@@ -79,6 +80,7 @@ impl<'a> Scanner<'a> {
                 };
                 wanted.push((partition.topic.clone(), fetch));
             }
+
             // A partition without a response, or with an error, is not requested again.
             let mut requested = std::mem::take(&mut pending);
             let mut has_progress = false;
@@ -92,12 +94,14 @@ impl<'a> Scanner<'a> {
                     if data.error_code == ErrorCode::TopicAuthorizationFailed.code() {
                         self.denied.insert(topic.topic.clone());
                     }
+
                     let Some((range, max_bytes)) = requested
                         .remove(&partition)
                         .filter(|_| data.error_code == 0)
                     else {
                         continue;
                     };
+
                     let bytes = data
                         .records
                         .as_ref()
@@ -105,11 +109,13 @@ impl<'a> Scanner<'a> {
                         .cloned()
                         .unwrap_or_default();
                     self.bytes_left = self.bytes_left.saturating_sub(bytes.len());
+
                     let aborted = data.aborted_transactions.unwrap_or_default();
                     let reading = ReadOptions {
                         isolation_level,
                         check_crcs: true,
                     };
+
                     let mut fetched = CompletedFetch::new(
                         partition.clone(),
                         0,
@@ -121,6 +127,7 @@ impl<'a> Scanner<'a> {
                     let Some(next) = visit_records(&partition, &mut fetched, &range, visit) else {
                         continue;
                     };
+
                     has_progress |= next > range.start;
                     if next >= range.end {
                         complete.insert(partition);
@@ -140,10 +147,12 @@ impl<'a> Scanner<'a> {
                     }
                 }
             }
+
             if !has_progress {
                 break;
             }
         }
+
         complete
     }
 
@@ -171,11 +180,13 @@ impl<'a> Scanner<'a> {
                 let whole = ranges.entry((*partition).clone()).or_insert(range.clone());
                 whole.start = whole.start.min(range.start);
             }
+
             let mut visit =
                 |partition: &TopicPartition, record: &ConsumerRecord, producer_id: Option<i64>| {
                     let Some(searches) = searches.get_mut(partition) else {
                         return i64::MAX;
                     };
+
                     let found = UnreadRecord::new(record, producer_id);
                     while let Some(search) = searches
                         .first_entry()
@@ -190,10 +201,12 @@ impl<'a> Scanner<'a> {
                             };
                         }
                     }
+
                     searches
                         .first_key_value()
                         .map_or(i64::MAX, |(offset, _)| *offset)
                 };
+
             for partition in self.scan(ranges, isolation, &mut visit).await {
                 for index in searches
                     .remove(&partition)

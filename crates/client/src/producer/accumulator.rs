@@ -915,12 +915,14 @@ mod tests {
             (t(), vec![]),
             "a batch waits"
         );
+
         accumulator.take_all();
         assert_eq!(
             accumulator.topics_in_use(Instant::now(), IDLE),
             (t(), vec![])
         );
         assert_eq!(accumulator.topics_in_use(later, IDLE), (vec![], t()));
+
         accumulator.update_topics(&metadata());
         assert_eq!(
             accumulator.topics_in_use(later, IDLE),

@@ -314,6 +314,7 @@ mod tests {
             ("é中😀", 0x6cb9_b9c7, 2, 3),
             ("00000000000000000", 0xbea8_637e, 2, 3),
         ];
+
         for (key, hash, of_3, of_7) in golden {
             let key = key.as_bytes();
             assert_eq!(
@@ -326,6 +327,7 @@ mod tests {
                 "{key:?}"
             );
         }
+
         let all: Vec<u8> = (0..=255).collect();
         let sum = (0..=256).fold(0u32, |sum, len| {
             sum.wrapping_mul(31).wrapping_add(murmur2(&all[..len]))
@@ -441,11 +443,13 @@ mod tests {
         );
         assert_eq!(PartitionWeights::from_queues(&[(7, 2), (8, 2)], 2), None);
         assert_eq!(PartitionWeights::from_queues(&[(7, 2)], 1), None);
+
         let only =
             PartitionWeights::from_queues(&[(7, 2)], 2).expect("the other is not to be drawn");
         assert_eq!(only.partitions, [7]);
         let mut sticky = StickyPartitioner::default();
         sticky.set_load(Some(&[(0, 0), (1, 1000)]), 2);
+
         let mut random = Random::new(1);
         let topic = topic(&[Some(1); 2]);
         let drawn = (0..1000)

@@ -395,6 +395,7 @@ mod tests {
             sequences.verdict(1, ErrorCode::OutOfOrderSequenceNumber, -1, false, false),
             ErrorAction::RetryWithNewEpoch
         );
+
         sequences.start_at_zero(SECOND);
         assert_eq!(
             sequences.stamp(2),

@@ -59,6 +59,7 @@ impl Acknowledgements {
         let overlapping: Vec<(i64, i64, i8)> = overlapping
             .map(|(start, (end, it))| (*start, *end, *it))
             .collect();
+
         for (start, end, it) in overlapping {
             self.ranges.remove(&start);
             if start < first {
@@ -68,6 +69,7 @@ impl Acknowledgements {
                 self.ranges.insert(last + 1, (end, it));
             }
         }
+
         match self.ranges.range_mut(..first).next_back() {
             Some((_, (end, it))) if *end + 1 == first && *it == acknowledge_type => *end = last,
             _ => {
@@ -114,6 +116,7 @@ impl Acknowledgements {
                     1
                 }
             ];
+
             let lists_all = |batch: &Batch| {
                 batch.types.len() as i64 == batch.last_offset - batch.first_offset + 1
             };
@@ -133,11 +136,13 @@ impl Acknowledgements {
                 }),
             }
         }
+
         for batch in &mut batches {
             if batch.types.iter().all(|it| *it == batch.types[0]) {
                 batch.types.truncate(1);
             }
         }
+
         batches
     }
 }

@@ -93,12 +93,14 @@ impl AcquiredRecordIter {
         if let Some(item) = self.again.take() {
             return Some(item);
         }
+
         loop {
             let (first, _, _) = *self.ranges.front()?;
             let record = match self.next.take() {
                 Some(record) => Ok(Some(record)),
                 None => self.fetched.next(),
             };
+
             match record {
                 Ok(Some(record)) if record.offset < first => {}
                 Ok(Some(record)) if record.offset == first => {

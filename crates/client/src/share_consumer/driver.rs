@@ -81,6 +81,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         leader_timer: RetryTimer::default(),
         fetch_timers: BTreeMap::new(),
     };
+
     loop {
         let next = driver.start_jobs();
         tokio::select! {
@@ -95,6 +96,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             () = tokio::time::sleep_until(next) => {}
         }
     }
+
     driver.end_sessions().await;
 }
 
@@ -121,6 +123,7 @@ fn by_leader(
             complete = false;
             continue;
         };
+
         for &partition in partitions {
             let topic_partition = TopicPartition::new(topic.name.clone(), partition);
             match metadata.leader(&topic_partition) {
@@ -137,6 +140,7 @@ fn by_leader(
             }
         }
     }
+
     (by_leader, complete)
 }
 
@@ -153,6 +157,7 @@ impl Driver {
         if !state.wants_records || !state.acquired.is_empty() {
             readable.clear();
         }
+
         if shared.settings.has_record_limit {
             let others = readable
                 .keys()
@@ -161,11 +166,13 @@ impl Driver {
             let turn = others.min().or_else(|| readable.keys().next().copied());
             readable.retain(|node, _| Some(*node) == turn && self.busy.is_empty());
         }
+
         let nodes: BTreeSet<i32> = readable
             .keys()
             .chain(state.outgoing.keys())
             .copied()
             .collect_set();
+
         for node in nodes
             .into_iter()
             .filter(|node| !self.busy.contains(node))
@@ -175,6 +182,7 @@ impl Driver {
                 next = next.min(*at);
                 continue;
             }
+
             let mut session = self.sessions.remove(&node).unwrap_or_default();
             let mut sent = Vec::new();
             for outgoing in state.outgoing.remove(&node).unwrap_or_default() {
@@ -187,7 +195,9 @@ impl Driver {
                     sent.push(outgoing);
                 }
             }
+
             let acknowledgements = merge_acks(&sent);
+
             // A lock renewal cannot be piggybacked on a fetch that waits for records.
             let renews = acknowledgements
                 .values()
@@ -197,6 +207,7 @@ impl Driver {
                 self.sessions.insert(node, session);
                 continue;
             }
+
             self.busy.insert(node);
             let shared = Arc::clone(&shared);
             match partitions {
@@ -229,11 +240,13 @@ impl Driver {
                 }
             }
         }
+
         let next = next.min(self.request_metadata(&state.subscription, &metadata, complete, now));
         drop(state);
         for (outgoing, code) in refused {
             shared.settle(outgoing, Err(code.into()));
         }
+
         next
     }
 
@@ -261,12 +274,14 @@ impl Driver {
             now
         };
         let due = due.max(self.shared.cluster.next_refresh());
+
         if subscription.is_empty() || self.metadata_in_flight {
             return now + max_age;
         }
         if due > now {
             return due;
         }
+
         self.metadata_in_flight = true;
         let shared = Arc::clone(&self.shared);
         let names: Vec<String> = subscription.iter().cloned().collect();
@@ -278,6 +293,7 @@ impl Driver {
                     .await,
             )
         });
+
         now + max_age
     }
 
@@ -326,6 +342,7 @@ impl Driver {
                 });
                 self.leader_timer
                     .set_leaderless(leaderless.and_then(|topic| topic.name.as_ref()));
+
                 for topic in &response.topics {
                     let code = ErrorCode::from_code(topic.error_code);
                     failed |= code.is_error()
@@ -336,6 +353,7 @@ impl Driver {
                     if let (true, Some(name)) = (code.is_error(), &topic.name) {
                         tracing::warn!("Error while fetching metadata: {{{name}={}}}", code.name());
                     }
+
                     if matches!(
                         code,
                         ErrorCode::InvalidTopicException | ErrorCode::TopicAuthorizationFailed
@@ -345,6 +363,7 @@ impl Driver {
                 }
             }
         }
+
         self.shared.cluster.back_off_refresh(failed);
     }
 
@@ -381,14 +400,17 @@ impl Driver {
             }
         };
         tracing::info!(node, %error, "a share session request failed");
+
         self.fetch_timers.entry(node).or_default().failed(&error);
         self.back_off(node);
         if error.recovery() == Recovery::RefreshMetadata {
             self.expire_metadata();
         }
+
         if error.is_unsupported_version() {
             self.shared.fail(error.clone().into());
         }
+
         Err(error)
     }
 
@@ -412,6 +434,7 @@ impl Driver {
         if let Err(error) = self.answered(node, session, whole) {
             return self.fail_all_acks(sent, &error);
         }
+
         let Ok(response) = result else { return };
         for it in response.node_endpoints {
             let broker = Broker {
@@ -422,10 +445,12 @@ impl Driver {
             };
             self.shared.cluster.update_broker(broker);
         }
+
         let lock = u64::try_from(response.acquisition_lock_timeout_ms)
             .ok()
             .filter(|millis| *millis > 0)
             .map(Duration::from_millis);
+
         let mut outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>> = BTreeMap::new();
         let mut all_acquired = Vec::new();
         for topic in response.responses {
@@ -438,6 +463,7 @@ impl Driver {
                         data.acknowledge_error_message.clone(),
                     ),
                 );
+
                 if let Some(partition) = session.partition(key.0, key.1).cloned() {
                     match self.finish_partition(node, partition, data) {
                         Ok(acquired) => all_acquired.extend(acquired),
@@ -449,9 +475,11 @@ impl Driver {
                 }
             }
         }
+
         if !self.failures.contains_key(&node) {
             self.fetch_timers.remove(&node);
         }
+
         {
             let mut state = self.shared.state();
             state.acquisition_lock_timeout = lock.or(state.acquisition_lock_timeout);
@@ -460,6 +488,7 @@ impl Driver {
                 state.acquired.extend(all_acquired);
             }
         }
+
         self.complete_acks(sent, outcomes);
         self.shared.ready.notify_waiters();
     }
@@ -480,6 +509,7 @@ impl Driver {
                 .failed(&code.into());
             self.moved(&partition, code, &data.current_leader.into());
             self.back_off(node);
+
             return match recovery(code) {
                 Recovery::Fatal if code != ErrorCode::UnknownServerError => {
                     Err(ClientError::from(code).into())
@@ -489,9 +519,11 @@ impl Driver {
                 _ => Ok(None),
             };
         }
+
         let Some(first) = data.acquired_records.iter().map(|it| it.first_offset).min() else {
             return Ok(None);
         };
+
         let bytes = data
             .records
             .as_ref()
@@ -502,6 +534,7 @@ impl Driver {
             isolation_level: IsolationLevel::ReadUncommitted,
             check_crcs: self.shared.settings.check_crcs,
         };
+
         let fetched = CompletedFetch::new(
             partition.topic_partition.clone(),
             0,
@@ -510,6 +543,7 @@ impl Driver {
             Vec::new(),
             reading,
         );
+
         Ok(Some(AcquiredRecordIter::new(
             (partition, node),
             fetched,
@@ -556,6 +590,7 @@ impl Driver {
             }
             return;
         }
+
         let Ok(response) = result else { return };
         let mut outcomes: BTreeMap<(Uuid, i32), Result<(), ClientError>> = BTreeMap::new();
         let mut again = HashSet::new();
@@ -572,6 +607,7 @@ impl Driver {
                 outcomes.insert(key, ApiError::check(data.error_code, data.error_message));
             }
         }
+
         let (again, sent): (Vec<PendingAcks>, Vec<PendingAcks>) = sent
             .into_iter()
             .partition(|it| again.contains(&it.origin.0.key()));
@@ -619,12 +655,14 @@ impl Driver {
                 self.finish(outcome);
             }
         }
+
         let mut outgoing = std::mem::take(&mut self.shared.state().outgoing);
         let open = self
             .sessions
             .drain()
             .filter(|(_, session)| !session.is_new());
         let open: Vec<(i32, Session)> = open.collect();
+
         for (node, session) in open {
             let sent = outgoing.remove(&node).unwrap_or_default();
             let shared = Arc::clone(&self.shared);
@@ -639,14 +677,17 @@ impl Driver {
                 }
             });
         }
+
         for lost in outgoing.into_values() {
             self.fail_all_acks(lost, &ErrorCode::NotLeaderOrFollower.into());
         }
+
         while let Some(done) = self.jobs.join_next().await {
             if let Ok(outcome) = done {
                 self.finish(outcome);
             }
         }
+
         // The remaining acknowledgements will not be retried.
         let outgoing = std::mem::take(&mut self.shared.state().outgoing);
         for lost in outgoing.into_values() {

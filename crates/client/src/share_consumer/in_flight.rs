@@ -134,11 +134,14 @@ impl InFlight {
                 !delivered.is_acknowledged
             });
             batch.broken.clear();
+
             if !acknowledgements.is_empty() {
                 taken.push((origin.clone(), acknowledgements));
             }
+
             !batch.records.is_empty() || !batch.renewing.is_empty() || !batch.renewed.is_empty()
         });
+
         taken
     }
 

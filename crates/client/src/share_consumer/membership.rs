@@ -58,6 +58,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         seen_poll: None,
         idle_at: None,
     };
+
     let mut heartbeats = Heartbeats::new(
         shared.cluster.clone(),
         shared.settings.group_id.clone(),
@@ -107,6 +108,7 @@ impl HeartbeatProtocol for Membership {
         if subscription.is_empty() {
             return MemberAction::Leave;
         }
+
         if self.idle_at.is_some_and(|at| at <= Instant::now()) {
             tracing::warn!(
                 "the time between polls was longer than max.poll.interval.ms, which often means \
@@ -114,6 +116,7 @@ impl HeartbeatProtocol for Membership {
             );
             return MemberAction::Leave;
         }
+
         MemberAction::Stay {
             has_changes: self.sent_topics.as_ref() != Some(&subscription),
             subscription,
@@ -160,10 +163,12 @@ impl HeartbeatProtocol for Membership {
                 NOT_SUPPORTED,
             );
         }
+
         let now = Instant::now();
         if self.epoch == JOIN_EPOCH {
             self.joined_at = now;
         }
+
         self.epoch = response.member_epoch.max(JOIN_EPOCH);
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
@@ -173,6 +178,7 @@ impl HeartbeatProtocol for Membership {
                     .collect(),
             );
         }
+
         let interval =
             Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
         let is_settling = self.assigned.as_ref().is_none_or(Assignment::is_empty)
@@ -182,6 +188,7 @@ impl HeartbeatProtocol for Membership {
         } else {
             interval
         };
+
         // A broker may answer with an interval of 0; that must not cause a busy loop.
         HeartbeatOutcome::Fine(interval.max(self.shared.cluster.backoff().pause(0)))
     }

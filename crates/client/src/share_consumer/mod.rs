@@ -256,11 +256,13 @@ impl ShareConsumer {
         let deadline = Instant::now().checked_add(timeout);
         let settings = &self.shared.settings;
         let max = usize::try_from(settings.max_poll_records).unwrap_or(1);
+
         {
             let mut state = self.shared.state();
             if let Some(error) = state.errors.pop_front() {
                 return Err(error);
             }
+
             if !settings.is_explicit {
                 state.in_flight.accept_all();
             } else if !state.in_flight.is_all_acknowledged() {
@@ -268,23 +270,28 @@ impl ShareConsumer {
                     "All records must be acknowledged in explicit acknowledgement mode.",
                 ));
             }
+
             if state.subscription.is_empty() {
                 return Err(ShareConsumerError::InvalidState(
                     "Consumer is not subscribed to any topics.",
                 ));
             }
         }
+
         let _polling = PollGuard::start(&self.shared);
         loop {
             let mut ready = std::pin::pin!(self.shared.ready.notified());
             ready.as_mut().enable();
+
             {
                 let mut state = self.shared.state();
                 if let Some(error) = state.errors.pop_front() {
                     return Err(error);
                 }
+
                 // Queue the previous poll's acknowledgements first, to keep them separate.
                 state.send_acknowledged(self.deadline(), None);
+
                 let has_renewals = state.in_flight.has_renewals();
                 let records = if has_renewals {
                     state.in_flight.take_renewed()
@@ -296,10 +303,12 @@ impl ShareConsumer {
                     self.shared.wake.notify_one();
                     return Ok(records);
                 }
+
                 // The fetch may have contained only gaps, which are acknowledged too.
                 state.send_acknowledged(self.deadline(), None);
                 state.wants_records = !has_renewals;
             }
+
             self.shared.wake.notify_one();
             match deadline {
                 Some(deadline) => tokio::select! {

@@ -37,6 +37,7 @@ pub(super) fn fetch(
 ) -> ShareFetchRequest {
     let settings = &shared.settings;
     let share_session_epoch = session.epoch();
+
     let changes = session.read(partitions);
     let named: BTreeSet<&TopicIdPartition> = changes.added.iter().chain(sent.keys()).collect_set();
     let topics = by_topic(named.into_iter().map(|it| {
@@ -53,6 +54,7 @@ pub(super) fn fetch(
                     acknowledge_types: batch.types,
                     ..Default::default()
                 });
+
         let partition = FetchPartition {
             partition_index: it.topic_partition.partition,
             acknowledgement_batches: acknowledgement_batches.collect(),
@@ -60,12 +62,14 @@ pub(super) fn fetch(
         };
         (it.topic_id, partition)
     }));
+
     let removed = by_topic(
         changes
             .removed
             .iter()
             .map(|it| (it.topic_id, it.topic_partition.partition)),
     );
+
     ShareFetchRequest {
         group_id: Some(settings.group_id.clone()),
         member_id: Some(shared.member_id.clone()),
@@ -136,6 +140,7 @@ pub(super) fn acknowledge(
                 ..Default::default()
             }
         });
+
         let partition = share_acknowledge_request::AcknowledgePartition {
             partition_index: it.topic_partition.partition,
             acknowledgement_batches: acknowledgement_batches.collect(),
@@ -143,6 +148,7 @@ pub(super) fn acknowledge(
         };
         (it.topic_id, partition)
     }));
+
     let topics = topics.into_iter().map(|(topic_id, partitions)| {
         share_acknowledge_request::AcknowledgeTopic {
             topic_id,
@@ -150,6 +156,7 @@ pub(super) fn acknowledge(
             ..Default::default()
         }
     });
+
     ShareAcknowledgeRequest {
         group_id: Some(shared.settings.group_id.clone()),
         member_id: Some(shared.member_id.clone()),

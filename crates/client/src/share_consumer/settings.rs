@@ -34,6 +34,7 @@ impl Settings {
                 .filter(|value| !value.is_empty())
                 .map(str::to_owned)
         };
+
         let Some(group_id) = given("group.id") else {
             return Err(ConfigError::rule(
                 "group.id",
@@ -41,6 +42,7 @@ impl Settings {
             )
             .into());
         };
+
         Ok(Settings {
             group_id,
             client_rack: given("client.rack"),

@@ -81,13 +81,16 @@ impl State {
                     None => break,
                 }
             }
+
             if acquired.is_done() {
                 self.acquired.pop_front();
             }
+
             if records.len() >= max {
                 break;
             }
         }
+
         Ok(records)
     }
 

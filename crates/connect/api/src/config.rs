@@ -121,6 +121,7 @@ impl ConfigKey {
                 Ok(Value::Null)
             };
         };
+
         let shown = if key.ty == ConfigType::Password {
             "[hidden]"
         } else {
@@ -133,14 +134,17 @@ impl ConfigKey {
             )
         };
         let mut value = Value::parse(key.ty, trim(text)).map_err(|reason| invalid(&reason))?;
+
         if let (Validator::OneOf(words), Value::Text(text)) = (key.validator, &mut value)
             && let Some(word) = words.iter().find(|word| word.eq_ignore_ascii_case(text))
         {
             *text = (*word).to_owned();
         }
+
         key.validator
             .check(value.as_scalar())
             .map_err(|reason| invalid(&reason))?;
+
         match key.fixed {
             Some(reason)
                 if given.is_some()

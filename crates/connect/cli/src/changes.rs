@@ -31,6 +31,7 @@ pub fn read_connector_files(
         warnings
             .iter()
             .for_each(|warning| session.warn(format_args!("{path}: {warning}")));
+
         if let Some(first) = connectors
             .iter()
             .position(|other| other.name == connector.name)
@@ -43,6 +44,7 @@ pub fn read_connector_files(
         }
         connectors.push(connector);
     }
+
     Ok(connectors)
 }
 
@@ -74,6 +76,7 @@ pub(crate) async fn store_connectors(
     for (path, connector) in paths.iter().zip(&connectors) {
         let name = &connector.name;
         let config = json!(connector.config);
+
         let stored = client.find(&connector_path(name, "/config")).await?;
         if stored.is_some() && !may_replace {
             let path = ottla_wire::common::escape::shell_word(path);
@@ -81,6 +84,7 @@ pub(crate) async fn store_connectors(
                 .advise(format!("'ottla connect apply {path}' replaces its config"))
                 .into());
         }
+
         validate(session, client, path, &config).await?;
         if let Some(class) = stored
             .as_ref()
@@ -94,15 +98,18 @@ pub(crate) async fn store_connectors(
         {
             return Ok(Exit::FAILURE);
         }
+
         plan.push((
             connector,
             stored.map(|stored| changed_keys(&stored, &config)),
             config,
         ));
     }
+
     if !is_dry {
         check_profiles(session, client).await?;
     }
+
     let mut results = Vec::new();
     for (connector, keys, config) in plan {
         let name = &connector.name;
@@ -125,6 +132,7 @@ pub(crate) async fn store_connectors(
                 ),
             ),
         };
+
         match result {
             "created" if !is_dry => {
                 _ = client
@@ -138,9 +146,11 @@ pub(crate) async fn store_connectors(
             }
             _ => {}
         }
+
         print_message(session, &sentence)?;
         results.push(json!({"name": name, "result": result, "keys": keys, "dry_run": is_dry}));
     }
+
     print_results(session, &results)
 }
 
@@ -190,6 +200,7 @@ async fn validate(
         Failure::new(format!("{path} lacks connector.class"))
             .advise("'ottla connect plugins' lists them")
     })?;
+
     let infos = client
         .ask(
             Method::PUT,
@@ -200,6 +211,7 @@ async fn validate(
             Some(config),
         )
         .await;
+
     let infos = infos.with_context(|| path.to_owned())?;
     for warning in json_array(&infos["configs"])
         .iter()
@@ -208,6 +220,7 @@ async fn validate(
     {
         session.warn(format_args!("{path}: {warning}"));
     }
+
     let mut problems: Vec<&str> = Vec::new();
     for error in json_array(&infos["configs"])
         .iter()
@@ -218,6 +231,7 @@ async fn validate(
             problems.push(error);
         }
     }
+
     let Some((last, others)) = problems.split_last() else {
         return Ok(());
     };
@@ -250,9 +264,11 @@ pub(crate) async fn run_lifecycle_action(
             "Restarting".to_owned(),
         ),
     };
+
     for name in names {
         client.connector_summary(name).await?;
     }
+
     let (method, below, verb) = match action {
         "pause" => (Method::PUT, "/pause", "Pausing"),
         "stop" => (Method::PUT, "/stop", "Stopping"),
@@ -260,6 +276,7 @@ pub(crate) async fn run_lifecycle_action(
         "restart" => (Method::POST, restart.as_str(), restarting.as_str()),
         _ => (Method::DELETE, "", "Deleted"),
     };
+
     let question = format!(
         "Delete {}? The config is lost; the offsets stay.",
         join_names(names, "and")
@@ -267,6 +284,7 @@ pub(crate) async fn run_lifecycle_action(
     if method == Method::DELETE && !session.confirm(&question, true)? {
         return Ok(Exit::FAILURE);
     }
+
     check_profiles(session, client).await?;
     let mut results = Vec::new();
     for name in names {
@@ -279,6 +297,7 @@ pub(crate) async fn run_lifecycle_action(
             None => json!({"name": name, "action": action}),
         });
     }
+
     print_results(session, &results)
 }
 

@@ -84,6 +84,7 @@ pub(crate) async fn run(
     for ((name, config), fit) in names.iter().zip(&configs).zip(judge(&configs)?) {
         verdicts.push(build_report(client, name, config, fit).await?);
     }
+
     if session.format() == Format::Json {
         print_json(
             session,
@@ -97,6 +98,7 @@ pub(crate) async fn run(
     } else {
         report_table(session, &verdicts).print(session)?;
     }
+
     Ok(if verdicts.iter().any(|it| it.runs == RunMode::Not) {
         Exit::FAILURE
     } else {
@@ -107,6 +109,7 @@ pub(crate) async fn run(
 async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
     // A starting worker may list only some connectors. This request waits until it has all.
     client.find(&connector_path("any", "")).await?;
+
     let listed = client.get("/connectors").await?;
     if !listed.is_array() {
         return Err(
@@ -115,11 +118,13 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
                 .into(),
         );
     }
+
     let mut names: Vec<String> = json_array(&listed)
         .iter()
         .map(|name| json_str(name).to_owned())
         .collect();
     names.shared_sort();
+
     let expanded = client.get("/connectors?expand=info").await?;
     let mut configs = Vec::new();
     for name in &names {
@@ -134,6 +139,7 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
                 .collect(),
         );
     }
+
     Ok((names, configs))
 }
 
@@ -151,6 +157,7 @@ async fn build_report<'a>(
         errors: mut reasons,
         differences,
     } = fit;
+
     // ottla has a different default, so validation does not catch this.
     if class.ends_with("PostgresConnector") && !config.contains_key("plugin.name") {
         reasons.push(
@@ -158,6 +165,7 @@ async fn build_report<'a>(
                 .to_owned(),
         );
     }
+
     if lacking.is_empty() && reasons.is_empty() {
         return Ok(CompatReport {
             name,
@@ -168,16 +176,19 @@ async fn build_report<'a>(
             page: doc_page_for_class(class),
         });
     }
+
     reasons.extend(
         (!lacking.is_empty()).then(|| format!("ottla lacks {}.", join_names(&lacking, "and"))),
     );
     lacking.retain(|other| other != class);
+
     let mut missing = Vec::new();
     for needed in std::iter::once(class).chain(lacking.iter().map(String::as_str)) {
         if !has_plugin(client, needed).await? {
             missing.push(needed);
         }
     }
+
     let runs = if missing.is_empty() {
         RunMode::AsJar
     } else {
@@ -187,6 +198,7 @@ async fn build_report<'a>(
         (runs == RunMode::Not)
             .then(|| format!("The cluster has no jar with {}.", join_names(missing, "or"))),
     );
+
     Ok(CompatReport {
         name,
         class,
@@ -231,6 +243,7 @@ fn report_table(session: &Session, verdicts: &[CompatReport<'_>]) -> DetailTable
         output::text("RUNS"),
     ];
     let mut table = DetailTable::new(session, &columns, "NOTES");
+
     for it in verdicts {
         let page = it
             .page
@@ -243,6 +256,7 @@ fn report_table(session: &Session, verdicts: &[CompatReport<'_>]) -> DetailTable
             .chain(&page)
             .map(String::as_str)
             .collect();
+
         let cells = vec![
             it.name.into(),
             it.class.into(),
@@ -250,6 +264,7 @@ fn report_table(session: &Session, verdicts: &[CompatReport<'_>]) -> DetailTable
         ];
         table.row(cells, (!notes.is_empty()).then(|| notes.join(" ")));
     }
+
     table
 }
 

@@ -58,6 +58,7 @@ impl Client {
         if operand.is_some() && options.has("url") {
             return Err(Usage::new("give the URL once, with or without --url").into());
         }
+
         let given = operand
             .map(String::as_str)
             .or(options.value("url")?)
@@ -70,6 +71,7 @@ impl Client {
                 .filter(|service| service.is_at(url)),
             None => profile::service(session, options, "connect")?,
         };
+
         let given = given
             .map(str::to_owned)
             .or_else(|| Some(of_profile.as_ref()?.url.clone()));
@@ -81,6 +83,7 @@ impl Client {
         if let Some(path) = options.value("tls-config")? {
             tls = properties_file(session, path)?;
         }
+
         if let Some(path) = options.value("ca")? {
             tls.retain(|key, _| !key.starts_with("ssl.truststore."));
             tls.extend(
@@ -88,6 +91,7 @@ impl Client {
                     .map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())),
             );
         }
+
         let scheme = if tls.is_empty() { "http" } else { "https" };
         let local = format!("localhost:{DEFAULT_PORT}");
         let url = profile::service_urls(
@@ -96,6 +100,7 @@ impl Client {
             "worker",
             "--password-file",
         )?;
+
         if !tls.is_empty() && !split_urls(&url).iter().all(|it| it.starts_with("https://")) {
             return Err(
                 Usage::new("--ca and --tls-config need a URL that begins with https://").into(),
@@ -106,6 +111,7 @@ impl Client {
         if of_profile.as_ref().is_some_and(|it| it.profile.is_none()) {
             address += &ottla_cli::suggestion::repeat(options, &["command-config"]);
         }
+
         let credentials = ["user", "password-file", "ca", "tls-config"];
         session.suggestions.lock().connect =
             address + &ottla_cli::suggestion::repeat(options, &credentials);
@@ -122,6 +128,7 @@ impl Client {
                 );
             }
         };
+
         let authorization = login.map(|(user, password)| {
             format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
         });
@@ -137,6 +144,7 @@ impl Client {
             ..usual
         };
         session.set_cluster(Some(&url));
+
         let max_wait = limit.unwrap_or(REBALANCE_TIMEOUT);
         Ok(Client {
             workers: Instances::new(HttpClient::new(tls, limits), &url),
@@ -246,12 +254,14 @@ impl Client {
             if let Some(login) = &self.authorization {
                 request = request.header(AUTHORIZATION, login);
             }
+
             let request = request.body(
                 body.map(|body| Bytes::from(body.to_string()))
                     .unwrap_or_default(),
             );
             let request =
                 request.map_err(|_| Failure::new(format!("{path} is not a valid path")))?;
+
             let response = self.workers.send(request).await.map_err(|error| {
                 let failure = Failure::new(error.message);
                 match error.kind {
@@ -264,6 +274,7 @@ impl Client {
                     _ => failure,
                 }
             })?;
+
             let (status, body) = (
                 response.status(),
                 serde_json::from_slice::<Value>(response.body()),
@@ -271,7 +282,9 @@ impl Client {
             if status.is_success() && body.is_err() && !response.body().is_empty() {
                 return Err(self.not_connect_error(status));
             }
+
             let body = body.unwrap_or_default();
+
             // Kafka 4 answers some reads during a rebalance with 500.
             let is_conflict = status == StatusCode::CONFLICT
                 || json_str(&body["message"]).ends_with("a rebalance is expected");

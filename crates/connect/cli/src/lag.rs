@@ -40,6 +40,7 @@ pub(crate) async fn measure_sink_lags(
     client
         .check_cluster(admin.cluster().metadata().cluster_id.as_deref())
         .await?;
+
     let topics = tokio::time::timeout(limit, admin.list_topics())
         .await
         .map_err(late)??;
@@ -48,6 +49,7 @@ pub(crate) async fn measure_sink_lags(
         if subscription.has_own_brokers || subscription.has_references {
             continue;
         }
+
         let topics: Vec<&str> = topics
             .iter()
             .map(|topic| topic.name.as_str())
@@ -59,6 +61,7 @@ pub(crate) async fn measure_sink_lags(
                 .map_err(late)??;
         lags.insert(json_str(&info["name"]).to_owned(), lag);
     }
+
     Ok(())
 }
 

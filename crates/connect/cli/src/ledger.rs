@@ -37,6 +37,7 @@ pub(crate) fn table<'a>(
         output::text("LAST").optional(),
     ];
     let mut table = DetailTable::new(session, &[names, cases].concat(), "PROBLEM");
+
     for (connector, it) in entries {
         let column = or_dash(&it["column"].as_str());
         let count = or_dash(&it["count"].as_u64());
@@ -47,6 +48,7 @@ pub(crate) fn table<'a>(
             count.into(),
         ];
         cells.extend(["first", "last"].map(|end| format_occurrence(&it[end]).into()));
+
         table.row(
             cells,
             Some(format!(
@@ -56,6 +58,7 @@ pub(crate) fn table<'a>(
             )),
         );
     }
+
     table
 }
 
@@ -71,25 +74,30 @@ pub(crate) async fn run(
     let is_meant =
         |entry: &&Value| tables.is_empty() || tables.iter().any(|table| entry["table"] == **table);
     let entries: Vec<&Value> = ledger_entries(&status).iter().filter(is_meant).collect();
+
     // Apache's worker keeps no ledger, so an empty result would mislead.
     if status["connector"]["runtime"] == "java" {
         return Err(Failure::new(format!("'{name}' runs in Java, which keeps no ledger")).into());
     }
+
     if entries.is_empty() && !client.supports_ledgers(name).await? {
         return Err(Failure::new(format!("{} keeps no ledger", client.url()))
             .advise("ledgers require an ottla worker, 0.2.0 or later")
             .into());
     }
+
     let about = if tables.is_empty() {
         String::new()
     } else {
         format!(" for {}", join_names(tables, "or"))
     };
+
     if options.has("clear") {
         let question = format!("Clear the ledger of {name}{about}? That repairs no data.");
         if !session.confirm(&question, true)? {
             return Ok(Exit::FAILURE);
         }
+
         check_profiles(session, client).await?;
         let query: Vec<String> = tables
             .iter()
@@ -102,6 +110,7 @@ pub(crate) async fn run(
                 None,
             )
             .await?;
+
         match session.format() {
             Format::Json => print_json(
                 session,
@@ -122,5 +131,6 @@ pub(crate) async fn run(
     } else {
         table(session, entries.into_iter().map(|entry| (name, entry))).print(session)?;
     }
+
     Ok(Exit::SUCCESS)
 }

@@ -82,15 +82,19 @@ fn run(
     if options.has("help") {
         return help(session, command(), options.typed());
     }
+
     if options.has("version") {
         return version(session);
     }
+
     for notice in options.notices() {
         session.warn(notice);
     }
+
     let Some((action, operands)) = options::parse_action(&options)? else {
         return worker(session, &options, like_kafka);
     };
+
     ottla_security::allow_commands();
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();

@@ -18,6 +18,7 @@ pub(crate) async fn run(
     for name in names {
         client.connector(name).await?;
     }
+
     check_profiles(session, client).await?;
     if !client
         .has_route(&connector_path(&names[0], "/move"))
@@ -30,12 +31,14 @@ pub(crate) async fn run(
                 .into(),
         );
     }
+
     let (runtime, place) = if options.has("java") {
         ("java", "Java's workers")
     } else {
         ("native", "ottla's workers")
     };
     let mut results = Vec::new();
+
     for name in names {
         let result = client
             .ask(
@@ -44,6 +47,7 @@ pub(crate) async fn run(
                 Some(&json!({"to": runtime})),
             )
             .await?;
+
         let done = match result["moved"] == true {
             true => format!("Moved connector {name} to {place}."),
             false => format!("Connector {name} is on {place} already."),
@@ -60,5 +64,6 @@ pub(crate) async fn run(
         }
         results.push(result);
     }
+
     print_results(session, &results)
 }

@@ -154,6 +154,7 @@ pub fn command() -> Command {
         .iter()
         .map(|action| format!("\n  {} {}  {}", action.name, action.operands, action.about))
         .collect();
+
     let command = args::command(
         "connect",
         "Run a Kafka Connect worker, or manage connectors",
@@ -261,6 +262,7 @@ pub fn command() -> Command {
              ottla connect dead-letters orders\n  \
              ottla connect resend orders --dry-run"
     ));
+
     args::with_general_args(command)
 }
 
@@ -287,8 +289,10 @@ pub(crate) fn parse_action(options: &Options) -> Result<Option<(&'static str, &[
                 "'{word}' is neither an action nor a file; {hint}"
             )));
         }
+
         return reject_other_flags(options, "a worker", &WORKER_FLAGS).map(|()| None);
     };
+
     let operands = &words[1..];
     let usage = format!("ottla connect {} {}", action.name, action.operands);
     let names: Vec<&str> = action.operands.split(' ').collect();
@@ -299,15 +303,18 @@ pub(crate) fn parse_action(options: &Options) -> Result<Option<(&'static str, &[
         .iter()
         .position(String::is_empty)
         .and_then(|place| names.get(place).or(names.last()));
+
     if let Some(missing) = empty.or(absent) {
         return Err(Usage(format!(
             "{} is missing: {usage}",
             missing.trim_matches(['[', ']', '.'])
         )));
     }
+
     if let Some(extra) = operands.get(1).filter(|_| !action.operands.contains("...")) {
         return Err(Usage(format!("unexpected argument '{extra}': {usage}")));
     }
+
     reject_other_flags(
         options,
         action.name,

@@ -33,11 +33,13 @@ pub(crate) async fn run(
                 .ok_or_else(unknown)?
         }
     };
+
     match class {
         _ if session.format() == Format::Json => print_json(session, &answer)?,
         None => class_table(json_array(&answer)).print(session)?,
         Some(_) => config_key_table(json_array(&answer)).print(session)?,
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -61,6 +63,7 @@ fn config_key_table(keys: &[Value]) -> Table {
         output::text("TYPE").optional(),
         output::text("DEFAULT"),
     ]);
+
     for key in keys {
         let default = match key["default_value"].as_str() {
             _ if key["required"] == true => TableCell::with_tone("required", Tone::Warning),
@@ -76,5 +79,6 @@ fn config_key_table(keys: &[Value]) -> Table {
         ]);
         table.note(json_str(&key["documentation"]));
     }
+
     table
 }

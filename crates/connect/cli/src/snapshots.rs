@@ -39,6 +39,7 @@ pub(crate) fn table<'a>(
         ],
         "ERROR",
     );
+
     for (connector, it) in snapshots {
         let cells = vec![
             connector.into(),
@@ -48,6 +49,7 @@ pub(crate) fn table<'a>(
         ];
         table.row(cells, it["error"].as_str().map(str::to_owned));
     }
+
     table
 }
 
@@ -90,12 +92,14 @@ pub(crate) async fn cancel(
             None,
         )
         .await?;
+
     let cancelled = snapshots_of(&answer);
     if session.format() == Format::Json {
         print_json(session, &cancelled)?;
     } else if cancelled.is_empty() {
         session.warn(format_args!("'{name}' has no pending or running snapshot"));
     }
+
     for snapshot in cancelled {
         print_message(
             session,
@@ -105,6 +109,7 @@ pub(crate) async fn cancel(
             ),
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -122,6 +127,7 @@ pub(crate) async fn run(
             Some(&json!({"tables": tables})),
         )
         .await?;
+
     let mut requests = snapshots_of(&answer).to_vec();
     let began = Instant::now();
     let is_running = loop {
@@ -132,6 +138,7 @@ pub(crate) async fn run(
                 request.clone_from(latest);
             }
         }
+
         let is_running = json_array(&status["tasks"])
             .iter()
             .any(|task| task["state"] == "RUNNING");
@@ -142,6 +149,7 @@ pub(crate) async fn run(
         }
         sleep(POLL_INTERVAL).await;
     };
+
     report(session, name, &requests, is_running)
 }
 
@@ -154,6 +162,7 @@ fn report(
     if session.format() == Format::Json {
         print_json(session, &requests)?;
     }
+
     let mut failures = Vec::new();
     for request in requests {
         let table = json_str(&request["table"]);
@@ -181,14 +190,17 @@ fn report(
             )?,
         }
     }
+
     if !failures.is_empty() {
         return Err(Failure::new(failures.join("; ")).into());
     }
+
     if !session.quiet() && requests.iter().any(|it| it["state"] != "DONE") {
         session.warn(format_args!(
             "to follow it: 'ottla connect status {}'",
             escape::shell_word(name)
         ));
     }
+
     Ok(Exit::SUCCESS)
 }

@@ -141,6 +141,7 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
             .get("/connectors?expand=info&expand=status&optional=info")
             .await?;
     }
+
     let all_progress = client.get("/progress").await.unwrap_or_default();
     let mut connectors = Vec::new();
     for name in &names {
@@ -164,6 +165,7 @@ async fn fetch(client: &Client, names: &[String]) -> anyhow::Result<Vec<Connecto
             }
         });
     }
+
     Ok(connectors)
 }
 
@@ -180,6 +182,7 @@ pub(crate) async fn run(
         .filter(|info| info["type"] == "sink" && info["config"].is_object())
         .collect();
     let mut lags = BTreeMap::new();
+
     if !sinks.is_empty()
         && let Err(error) =
             lag::measure_sink_lags(session, options, client, &sinks, &mut lags).await
@@ -187,6 +190,7 @@ pub(crate) async fn run(
     {
         session.warn(format_args!("the lag is unknown: {}", one_line(&error)));
     }
+
     if session.format() == Format::Json {
         let row = |it: &Connector| {
             json!({"name": it.name(), "type": it.info["type"], "state": it.state(), "lag": lags.get(it.name()),
@@ -206,6 +210,7 @@ pub(crate) async fn run(
             writeln!(session.out)?;
             details_table(session, &connectors).print(session)?;
         }
+
         if !names.is_empty()
             && session.width().is_some()
             && connectors.iter().any(|it| it.progress.is_object())
@@ -213,6 +218,7 @@ pub(crate) async fn run(
             writeln!(session.out)?;
             progress_table(&connectors).print(session)?;
         }
+
         show_ledgers(session, &connectors, !names.is_empty())?;
         for it in &connectors {
             if let Some(time) = it.next_attempt() {
@@ -221,6 +227,7 @@ pub(crate) async fn run(
             }
         }
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -235,6 +242,7 @@ fn show_ledgers(
             .iter()
             .flat_map(move |it| part(&it.status).iter().map(|item| (it.name(), item)))
     };
+
     if are_named && session.width().is_some() {
         if of_all(ledger::ledger_entries).next().is_some() {
             writeln!(session.out)?;
@@ -246,6 +254,7 @@ fn show_ledgers(
         }
         return Ok(());
     }
+
     for it in connectors
         .iter()
         .filter(|it| !ledger::ledger_entries(&it.status).is_empty())
@@ -259,17 +268,20 @@ fn show_ledgers(
                 .collect::<Vec<_>>()
                 .join(".")
         };
+
         let mut places: Vec<String> = entries.iter().take(MAX_LISTED_ENTRIES).map(place).collect();
         places.extend(
             (entries.len() > MAX_LISTED_ENTRIES)
                 .then(|| format!("{} more", entries.len() - MAX_LISTED_ENTRIES)),
         );
+
         let places = join_names(&places, "and");
         let word = escape::shell_word(name);
         session.warn(format_args!(
             "'{name}' has changed or missed data in {places}; see 'ottla connect ledger {word}'"
         ));
     }
+
     for (name, snapshot) in
         of_all(snapshots::snapshots_of).filter(|(_, it)| are_named || it["state"] == "RUNNING")
     {
@@ -280,6 +292,7 @@ fn show_ledgers(
             snapshot["rows"]
         ));
     }
+
     Ok(())
 }
 
@@ -296,6 +309,7 @@ fn overview_table(
         output::number("TASKS"),
         output::number("LAG"),
     ];
+
     let mut table = DetailTable::new(session, &columns, "LAST ERROR");
     for it in connectors {
         let running = it
@@ -307,6 +321,7 @@ fn overview_table(
             "{running}/{}",
             it.tasks().len().max(json_array(&it.info["tasks"]).len())
         );
+
         let lag = lags.get(it.name()).map_or_else(
             || {
                 if it.info["type"] == "sink" {
@@ -318,6 +333,7 @@ fn overview_table(
             },
             i64::to_string,
         );
+
         table.row(
             vec![
                 it.name().into(),
@@ -329,6 +345,7 @@ fn overview_table(
             it.last_error(),
         );
     }
+
     table
 }
 
@@ -340,6 +357,7 @@ fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
         output::text("WORKER"),
     ];
     let mut table = DetailTable::new(session, &columns, "LAST ERROR");
+
     for it in connectors {
         for part in it.parts().filter(|part| !part.is_null()) {
             let task = or_dash(&part["id"].as_i64());
@@ -349,6 +367,7 @@ fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
             } else {
                 ""
             };
+
             table.row(
                 vec![
                     it.name().into(),
@@ -360,6 +379,7 @@ fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
             );
         }
     }
+
     table
 }
 
@@ -372,6 +392,7 @@ fn progress_table(connectors: &[Connector]) -> Table {
         output::text("LAST RECORD"),
         output::text("LAST COMMIT"),
     ]);
+
     for it in connectors {
         for task in it.tasks().iter().map(|task| task["id"].to_string()) {
             let number = |name: &str| it.progress[&task][name].as_i64();
@@ -388,6 +409,7 @@ fn progress_table(connectors: &[Connector]) -> Table {
             ));
         }
     }
+
     table
 }
 

@@ -84,6 +84,7 @@ impl JsonConverter {
             Decimals::Base64
         };
         let cache_size = config.count("schemas.cache.size");
+
         let mut converter = JsonConverter {
             has_schemas: config.boolean("schemas.enable"),
             content: None,
@@ -99,6 +100,7 @@ impl JsonConverter {
             last_read: None,
             last_payload_bytes: 0,
         };
+
         if let Some(text) = config.optional("schema.content") {
             let invalid = |error| {
                 ConnectError::config(format!(
@@ -107,6 +109,7 @@ impl JsonConverter {
             };
             converter.content = converter.schema(text).map_err(invalid)?;
         }
+
         Ok(converter)
     }
 
@@ -177,9 +180,11 @@ impl JsonConverter {
             }
             is_closed = parser.closes(b'}').map_err(invalid_json_error)?;
         }
+
         if let (Some(schema), Some(payload)) = (schema, payload) {
             return Ok((schema?, payload));
         }
+
         // The advice about envelopes would mislead if the text is not JSON at all.
         parse_document(text)?;
         Err(ConnectError::data(NO_ENVELOPE_ERROR))

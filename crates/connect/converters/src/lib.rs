@@ -40,6 +40,7 @@ const CONVERTER_TYPE_KEY: ConfigKey = ConfigKey::new(
 /// Returns the converters. One that also converts headers is listed once for each use.
 pub fn plugins() -> Vec<Plugin> {
     let mut plugins = registry::plugins();
+
     macro_rules! add {
         ($class:expr, $keys:expr, $make:expr) => {
             add!($class, $keys, $make, |config, _| Ok(Box::new(
@@ -57,6 +58,7 @@ pub fn plugins() -> Vec<Plugin> {
             }));
         }};
     }
+
     macro_rules! binary {
         ($($name:literal $ty:ident),*) => {$({
             fn make(_: &Config) -> Result<BinaryConverter> {
@@ -65,6 +67,7 @@ pub fn plugins() -> Vec<Plugin> {
             add!(concat!("converters.", $name, "Converter"), &[], make);
         })*};
     }
+
     add!(
         "json.JsonConverter",
         json::KEYS,
@@ -77,6 +80,7 @@ pub fn plugins() -> Vec<Plugin> {
         StringConverter::new
     );
     binary!("ByteArray" Bytes, "Boolean" Boolean, "Short" Int16, "Integer" Int32, "Long" Int64, "Float" Float32, "Double" Float64);
+
     let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
     plugins.push(Plugin::header_converter(class, ConfigDef::default, |_| {
         Ok(Box::new(SimpleHeaderConverter::default()))

@@ -62,6 +62,7 @@ impl Encoding {
                 .map_or(b'?', |index| 0x80 + index as u8),
             _ => b'?',
         };
+
         match self {
             Encoding::Utf8 => text.into_bytes(),
             Encoding::Utf16 if !text.is_empty() => {
@@ -87,6 +88,7 @@ impl Encoding {
                     .collect::<Vec<_>>(),
             )
         };
+
         let character = |byte: &u8| match (self, *byte) {
             (Encoding::Ascii, 0x80..) => char::REPLACEMENT_CHARACTER,
             (Encoding::Windows1252, 0x80..0xa0) => WINDOWS_1252
@@ -95,6 +97,7 @@ impl Encoding {
                 .unwrap_or_default(),
             _ => char::from(*byte),
         };
+
         match (self, bytes) {
             // The strict check is several times as fast as the lossy one.
             (Encoding::Utf8, _) => str::from_utf8(bytes).map_or_else(
@@ -176,6 +179,7 @@ impl HeaderConverter for BinaryConverter {
                 given.ty.name()
             )));
         }
+
         Ok(Some(match (ty, &data.value) {
             (_, Value::Null) => return Ok(None),
             (Type::Bytes, Value::Bytes(bytes)) => bytes.clone(),
@@ -244,6 +248,7 @@ impl HeaderConverter for BinaryConverter {
                 .map(Value::Float64),
             _ => None,
         };
+
         let invalid = || {
             format!(
                 "Failed to deserialize {}: the {} bytes are not one. Check the converter.",
@@ -251,6 +256,7 @@ impl HeaderConverter for BinaryConverter {
                 bytes.len()
             )
         };
+
         Ok(Data::new(
             self.schema.clone(),
             value.ok_or_else(|| ConnectError::data(invalid()))?,

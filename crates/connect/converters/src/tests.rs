@@ -50,6 +50,7 @@ fn converter_output_and_errors_match_java() {
     ))
     .unwrap();
     let mut wrong = Vec::new();
+
     for line in golden.lines() {
         let case: serde_json::Value = serde_json::from_str(line).unwrap();
         let make = |side: &str| converter(case[side][0].as_str().unwrap(), &case[side][1]);
@@ -58,6 +59,7 @@ fn converter_output_and_errors_match_java() {
             .map(|text| text.chars().map(|byte| byte as u8).collect::<Bytes>());
         let ours =
             make("from").and_then(|mut from| make("to")?.encode(&from.decode(input.as_ref())?));
+
         let ours = ours.map(|bytes| {
             bytes.map(|bytes| {
                 bytes
@@ -66,12 +68,14 @@ fn converter_output_and_errors_match_java() {
                     .collect::<String>()
             })
         });
+
         match (&ours, case["error"].as_str()) {
             (Ok(output), None) if output.as_deref() == case["output"].as_str() => {}
             (Err(error), Some(java)) if error.to_string().starts_with(java) => {}
             _ => wrong.push(format!("{line}\n  ours: {ours:?}")),
         }
     }
+
     assert!(
         !golden.is_empty() && wrong.is_empty(),
         "{}",
@@ -124,6 +128,7 @@ fn plain_json_has_the_chosen_style() {
         to_plain_json(&data, Style::default()),
         r#"{"n":"AJY=","d":-719162,"t":3723004,"s":-1}"#
     );
+
     let readable = Style {
         decimals: Decimals::Numeric,
         times: Times::Iso,
@@ -195,6 +200,7 @@ fn nesting_limit_prevents_stack_overflow() {
     };
     let envelope =
         |schema: &str, payload: &str| format!(r#"{{"schema":{schema},"payload":{payload}}}"#);
+
     let test = move || {
         let maps = nested(
             r#"{"type":"map","keys":{"type":"string"},"values":"#,
@@ -202,6 +208,7 @@ fn nesting_limit_prevents_stack_overflow() {
             "}",
             MAX_DEPTH - 1,
         );
+
         for schema in ["null", &maps] {
             let data = decode(
                 &mut *json_converter(),
@@ -215,6 +222,7 @@ fn nesting_limit_prevents_stack_overflow() {
                 Value::Map(_)
             ));
         }
+
         let deep = nested("[", "", "]", 100_000);
         assert!(
             decode(&mut *json_converter(), &envelope("null", &deep))
@@ -224,6 +232,7 @@ fn nesting_limit_prevents_stack_overflow() {
         );
         assert_eq!(values::parse_string(&deep).value.as_str(), Some(&*deep));
     };
+
     std::thread::Builder::new()
         .stack_size(2 << 20)
         .spawn(test)

@@ -112,6 +112,7 @@ fn append(out: &mut String, value: &Value, is_embedded: bool) {
                     true,
                 );
             }
+
             out.push('}');
         }
         // Java uses one class for dates, times and timestamps, and infers the kind from the value.
@@ -175,6 +176,7 @@ impl<'a> Tokens<'a> {
         if depth > 0 && self.eat("\"") {
             return Some(self.parse_quoted());
         }
+
         for word in ["null", "true", "false"] {
             let mut ahead = *self;
             if ahead.eat(word) && (depth > 0 || ahead.rest.is_empty()) {
@@ -186,6 +188,7 @@ impl<'a> Tokens<'a> {
                 });
             }
         }
+
         if depth >= MAX_DEPTH {
             None
         } else if self.eat("[") {
@@ -255,6 +258,7 @@ impl<'a> Tokens<'a> {
             values.push(self.value(depth)?);
             self.eat(",");
         }
+
         let (key_schema, keys) = to_common_schema(keys)?;
         let (value_schema, values) = if key_schema.is_some() {
             to_common_schema(values)?
@@ -304,6 +308,7 @@ fn to_narrowest_number(number: BigDecimal) -> Data {
             .then(|| number.to_i64())
             .flatten()
     };
+
     match whole {
         Some(whole) if i8::try_from(whole).is_ok() => typed_data(Type::Int8, whole as i8),
         Some(whole) if i16::try_from(whole).is_ok() => typed_data(Type::Int16, whole as i16),
@@ -322,6 +327,7 @@ fn strip_schemas(items: Vec<Data>) -> Vec<Value> {
 /// Converts items to their common schema, if any. Returns `None` if a conversion fails.
 fn to_common_schema(items: Vec<Data>) -> Option<(Option<SchemaRef>, Vec<Value>)> {
     const NUMERIC_TYPES: [&str; 6] = ["INT8", "INT16", "INT32", "INT64", "FLOAT32", "FLOAT64"];
+
     let width = |schema: &SchemaRef| {
         NUMERIC_TYPES
             .iter()
@@ -331,6 +337,7 @@ fn to_common_schema(items: Vec<Data>) -> Option<(Option<SchemaRef>, Vec<Value>)>
         .iter()
         .filter(|item| !item.value.is_null())
         .map(|item| item.schema.as_ref());
+
     let common = schemas.reduce(|common, next| match (common?, next?) {
         (common, next) if common.ty.name() == next.ty.name() => Some(next),
         (common, next) => Some(if width(common)? > width(next)? {
@@ -342,6 +349,7 @@ fn to_common_schema(items: Vec<Data>) -> Option<(Option<SchemaRef>, Vec<Value>)>
     let Some(schema) = common.flatten().cloned() else {
         return Some((None, strip_schemas(items)));
     };
+
     let values = items
         .into_iter()
         .map(|item| widen_to_schema(item.value, &schema))

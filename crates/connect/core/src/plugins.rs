@@ -152,6 +152,7 @@ impl Plugins {
         {
             return Ok(plugin);
         }
+
         let found: Vec<&PluginSpec> = candidates()
             .filter(|plugin| has_short_name(plugin, name))
             .collect();
@@ -162,6 +163,7 @@ impl Plugins {
                 .collect::<Vec<_>>()
                 .join(", ")
         };
+
         let advice = match found[..] {
             [plugin] => return Ok(plugin),
             [] => self.not_found_reason(name, accepts).advice(),
@@ -172,6 +174,7 @@ impl Plugins {
                 )));
             }
         };
+
         let all = list(&candidates().collect::<Vec<_>>());
         Err(ConnectError::config(format!(
             "Failed to find any class that implements {interface} and which name matches {name}. \
@@ -188,17 +191,20 @@ impl Plugins {
                     .any(|class| class.starts_with(beginning))
             })
         };
+
         if let Some((_, feature)) = FEATURES
             .iter()
             .find(|(beginning, feature)| name.starts_with(beginning) && !is_built(feature))
         {
             return NotFoundReason::Feature(feature);
         }
+
         let known = Vec::from_iter(
             self.filter_by_type(accepts)
                 .flat_map(classes)
                 .flat_map(|class| [class, without_package(class)]),
         );
+
         // A shell expands `$Value`, and the closest match would then be the `$Key` class.
         if let Some(class) = known
             .iter()
@@ -207,6 +213,7 @@ impl Plugins {
         {
             return NotFoundReason::Suffix(class);
         }
+
         NotFoundReason::Class {
             similar: closest(name, known),
         }

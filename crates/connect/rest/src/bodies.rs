@@ -110,6 +110,7 @@ impl NewConnector {
                 .map_or(Ok(None), |value| parse_scalar(key, value))
         };
         let name = trim(&text("name")?.unwrap_or_default()).to_owned();
+
         let initial_state = match text("initial_state")?
             .map(|state| state.to_ascii_uppercase())
             .as_deref()
@@ -120,14 +121,17 @@ impl NewConnector {
             Some("STOPPED") => Some(TargetState::Stopped),
             Some(_) => return Err("initial_state takes RUNNING, PAUSED or STOPPED".to_owned()),
         };
+
         let given = fields
             .remove("config")
             .ok_or(r#"The key config is missing: send {"name":NAME,"config":{…}}"#)?;
+
         if let Some(key) = fields.keys().find(|key| !others.contains(&key.as_str())) {
             return Err(format!(
                 "Unrecognized field \"{key}\": there are name, config and initial_state"
             ));
         }
+
         Ok(NewConnector {
             config: with_name_key(&name, parse_config(given.get().as_bytes())?)?,
             name,
@@ -158,6 +162,7 @@ impl NewConnector {
                 file.warnings.iter().map(ToString::to_string).collect(),
             )
         };
+
         let name = config
             .get("name")
             .map(|name| trim(name).to_owned())
@@ -214,6 +219,7 @@ pub fn parse_offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, Str
             "Partitions / offsets need to be provided for an alter offsets request".to_owned(),
         );
     };
+
     let entry = |entry: &Value| match (entry.get("partition"), entry.get("offset")) {
         (Some(Value::Object(partition)), Some(Value::Object(offset))) => {
             Ok((partition.clone(), Some(offset.clone())))

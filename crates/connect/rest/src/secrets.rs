@@ -147,6 +147,7 @@ pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
         .take(if is_jdbc { 1 } else { usize::MAX })
         .collect();
     let mut found: Vec<Range<usize>> = Vec::new();
+
     for (index, &start) in starts.iter().enumerate() {
         let url = &text[start..starts.get(index + 1).map_or(text.len(), |next| next - 3)];
         let ranges = password_before_host(url, is_jdbc)
@@ -154,6 +155,7 @@ pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
             .chain(secret_parameters(url));
         found.extend(ranges.map(|range| start + range.start..start + range.end));
     }
+
     found.retain(|range| !range.is_empty() && !is_reference(&text[range.clone()]));
     found.shared_sort_by_key(|range| range.start);
     found.dedup_by(|next, last| {
@@ -163,6 +165,7 @@ pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
         }
         overlaps
     });
+
     found
 }
 
@@ -308,6 +311,7 @@ mod tests {
             login(r#"username="${env:U}" password="${env:P}""#)
                 && login("username='app' password='${file:/a:b}' ")
         );
+
         for options in [
             r#"username="${env:U}" password="x""#,
             r#"username="${env:U}" password="x${env:P}""#,
@@ -317,12 +321,14 @@ mod tests {
         ] {
             assert!(!login(options), "{options}");
         }
+
         let shown = [
             "${env:P}",
             "${env:U}:${env:P}",
             "Bearer ${env:T}",
             "redis://app:${env:P}@cache:6379",
         ];
+
         let hidden = [
             "x",
             "x${env:P}",

@@ -33,7 +33,9 @@ pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     {
         return None;
     }
+
     let outer: Value = serde_json::from_slice(value).unwrap_or_default();
+
     // Old workers wrap a value in an envelope with its schema.
     let stored = outer.get("payload").unwrap_or(&outer);
     if key == b"session-key" {
@@ -43,9 +45,11 @@ pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
                 .into(),
         );
     }
+
     let Some(properties) = stored["properties"].as_object() else {
         return Some(HIDDEN.into());
     };
+
     let mut config = Map::new();
     for (name, stored) in properties {
         let shown = stored
@@ -53,5 +57,6 @@ pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
             .filter(|text| is_non_secret_key(name) || is_reference(text));
         config.insert(name.clone(), shown.unwrap_or(HIDDEN).into());
     }
+
     (config != *properties).then(|| json!({"properties": config}).to_string().into())
 }

@@ -78,6 +78,7 @@ impl Flows {
                 || format!("{}-{}", std::process::id(), SystemClock::new().now_ms()),
                 str::to_owned,
             );
+
             let plugins = Arc::new(Plugins::new(plugins));
             let mut herders = BTreeMap::new();
             let mut prepared = Vec::new();
@@ -93,6 +94,7 @@ impl Flows {
                     .warnings()
                     .iter()
                     .for_each(|warning| warn!("the worker of {}: {warning}", flow.name()));
+
                 let set_log_level: SetLogLevel =
                     Arc::new(|logger, level| _ = rest::set_level(logger, level));
                 let leader_client = ports
@@ -107,6 +109,7 @@ impl Flows {
                     set_log_level,
                     announced,
                 };
+
                 let herder =
                     Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context)
                         .with_context(|| flow.name())?;
@@ -116,6 +119,7 @@ impl Flows {
                 );
                 prepared.push((flow, config, herder));
             }
+
             let (started, starting) = mpsc::channel(1);
             let stop = watch::Sender::new(());
             let mut running = JoinSet::new();
@@ -128,11 +132,13 @@ impl Flows {
                         .with_context(|| flow.name())
                 });
             }
+
             let herders = Arc::new(herders);
             let mut metrics = JoinSet::new();
             if let Some(port) = metrics_port {
                 metrics.spawn(port.serve(Arc::clone(&herders)));
             }
+
             Ok(Flows {
                 running,
                 starting,
@@ -203,9 +209,11 @@ async fn run(
             Err(error.context(format!("cannot connect to the cluster {}", flow.target)))
         }
     };
+
     if let Some(started) = started {
         let _ = started.try_send(());
     }
+
     refusal.map_or(result, Err)
 }
 
@@ -250,6 +258,7 @@ async fn configure(
         {
             continue;
         }
+
         match herder
             .put_connector_config(name, config.clone(), None, true)
             .await
@@ -286,5 +295,6 @@ async fn configure(
             }
         }
     }
+
     Ok(true)
 }

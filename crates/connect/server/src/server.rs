@@ -87,6 +87,7 @@ impl Server {
                 .warnings()
                 .iter()
                 .for_each(|warning| warn!("{warning}"));
+
             let ports =
                 BoundListeners::bind(config.values().originals(), settings.users.as_ref()).await?;
             let plugins = Arc::new(Plugins::new(settings.plugins));
@@ -101,6 +102,7 @@ impl Server {
                 set_log_level,
                 announced,
             };
+
             let herder = match mode {
                 Mode::Standalone => {
                     Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), context)
@@ -109,6 +111,7 @@ impl Server {
                     Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context)?
                 }
             };
+
             let (found, cluster_id) = watch::channel(None);
             let supervisor = java.clone().map(|java| {
                 let (stop, stopped) = oneshot::channel();
@@ -123,6 +126,7 @@ impl Server {
                     stop,
                 )
             });
+
             let backend = Arc::new(Backend {
                 herder,
                 config,
@@ -132,6 +136,7 @@ impl Server {
                 kafka_version: settings.kafka_version,
                 cluster_id,
             });
+
             let (stop, stopped) = oneshot::channel();
             let running = Some(tokio::spawn(run(
                 Arc::clone(&backend),
@@ -139,6 +144,7 @@ impl Server {
                 found,
                 stopped,
             )));
+
             Ok(Server {
                 urls: ports.urls(),
                 serving: ports.serve(RouteScope::All(Arc::clone(&backend))),
@@ -226,6 +232,7 @@ impl Server {
                 if stored.as_ref() == Some(&connector.config) {
                     break;
                 }
+
                 match self.serving.store(connector, stored.is_some()).await {
                     Ok(()) if stored.is_some() => info!(
                         "replaced the config of the connector {} with the one in its file",
@@ -247,8 +254,10 @@ impl Server {
                     }
                     Err((_, message)) => bail!(message),
                 }
+
                 break;
             }
+
             self.backend.herder.withdraw(&connector.name);
             Ok(())
         })
@@ -269,12 +278,14 @@ impl Server {
                 .connectors()
                 .await
                 .map_or(0, |names| names.len());
+
             if let Some(java) = &self.backend.java {
                 count += java
                     .connectors()
                     .await
                     .map_or(0, |connectors| connectors.len());
             }
+
             let plural = if count == 1 { "" } else { "s" };
             let values = self.backend.config.values();
             let place = match self.backend.config.mode() {
@@ -360,6 +371,7 @@ pub(crate) async fn cluster_id(
     )?;
     let began = Instant::now();
     let mut has_warned = false;
+
     loop {
         match Cluster::connect(&client, "connect").await {
             Ok(cluster) => {

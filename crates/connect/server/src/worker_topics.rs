@@ -29,6 +29,7 @@ impl WorkerTopics {
         if has_child {
             topics.extend(topics_of_child(&worker));
         }
+
         let warnings = worker
             .warnings()
             .iter()

@@ -94,6 +94,7 @@ impl Container<'_> {
                  and choose a VALUE_CONVERTER"
             );
         }
+
         for (variable, key, default) in DEBEZIUM_ENV_VARS {
             let Some(value) = self.get(variable).or(default.map(str::to_owned)) else {
                 continue;
@@ -106,6 +107,7 @@ impl Container<'_> {
                                        Debezium's image; set {variable} to change it");
             }
         }
+
         all.entry("status.storage.topic".to_owned())
             .or_insert_with(|| "connect-status".to_owned());
         Ok(())
@@ -140,6 +142,7 @@ impl Container<'_> {
             (true, false) => set("security.protocol", "SASL_PLAINTEXT"),
             (true, true) => set("security.protocol", "SASL_SSL"),
         };
+
         if has_tls
             && let Some(authorities) =
                 self.read_listed_files("KAFKA_CONNECT_TRUSTED_CERTS", STRIMZI_CERT_DIR)?
@@ -147,6 +150,7 @@ impl Container<'_> {
             set("ssl.truststore.type", "PEM");
             set("ssl.truststore.certificates", &authorities);
         }
+
         if has_tls
             && let Some(chain) =
                 self.read_listed_files("KAFKA_CONNECT_TLS_AUTH_CERT", STRIMZI_CERT_DIR)?
@@ -160,6 +164,7 @@ impl Container<'_> {
                     .unwrap_or_default(),
             );
         }
+
         if let Some(mechanism) = mechanism {
             if !["plain", "scram-sha-256", "scram-sha-512"].contains(&mechanism.as_str()) {
                 bail!(
@@ -167,6 +172,7 @@ impl Container<'_> {
                      the login with --command-config"
                 );
             }
+
             set("sasl.mechanism", &mechanism.to_ascii_uppercase());
             set(
                 "sasl.username",
@@ -179,6 +185,7 @@ impl Container<'_> {
                     .unwrap_or_default(),
             );
         }
+
         Ok(client)
     }
 

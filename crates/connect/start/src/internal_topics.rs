@@ -61,6 +61,7 @@ fn read(
     session.log_to_stderr();
     ottla_security::allow_commands();
     options.require("worker-config")?;
+
     let path = options.value("worker-config")?.unwrap_or_default();
     let mut properties = connect::properties_file(session, path)?;
     if let Some(servers) = connect::env_servers_unless_compat(session) {
@@ -68,6 +69,7 @@ fn read(
             .entry("bootstrap.servers".to_owned())
             .or_insert(servers);
     }
+
     ensure!(
         properties.contains_key("bootstrap.servers"),
         "{path} names no brokers; add bootstrap.servers"
@@ -77,6 +79,7 @@ fn read(
         "{path} is the file of a standalone worker, which needs no topics"
     );
     defaults::apply_defaults(&mut properties, false);
+
     let WorkerTopics {
         admin,
         topics,
@@ -85,6 +88,7 @@ fn read(
     for warning in warnings {
         session.warn(warning);
     }
+
     let config = ClientConfig::builder(ClientKind::Admin)
         .profile_from(connect::profile(session)?)
         .file(admin)
@@ -108,6 +112,7 @@ async fn create(
             "Running create command for internal topics\nAdmin properties loaded for topic admin"
         )?;
     }
+
     let mut outcome = Outcome::new(topics.len());
     for topic in topics {
         let name = &topic.name;
@@ -120,14 +125,17 @@ async fn create(
                 "Internal topic already exists"
             }
         );
+
         outcome.done(
             session,
             Some(&text),
             json!({"topic": name, "created": is_new}),
         )?;
     }
+
     if is_plain {
         writeln!(session.out, "Command executed successfully")?;
     }
+
     outcome.finish(session)
 }

@@ -84,6 +84,7 @@ fn start(
         LogFormat::Text
     };
     loggers::start(format, std::io::stderr).map_err(anyhow::Error::msg)?;
+
     let (own_file, files) = match options.stray() {
         [first, others @ ..] if !is_connector_file(first) => (Some(first.as_str()), others),
         files => (None, files),
@@ -95,11 +96,13 @@ fn start(
         |mode| mode == "standalone",
     );
     defaults::apply_defaults(&mut properties, is_standalone);
+
     let broker_timeout = if own_file.is_some() || options.has("from-environment") {
         BROKER_TIMEOUT
     } else {
         Duration::ZERO
     };
+
     let settings = Settings {
         is_standalone,
         properties,
@@ -109,6 +112,7 @@ fn start(
         kafka_version: KAFKA_VERSION,
         like_kafka,
     };
+
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -148,17 +152,20 @@ fn properties(
     if let Some(path) = file {
         all = properties_file(session, path)?;
     }
+
     if options.has("from-environment") {
         securing::overlay(
             &mut all,
             Container::from_process().complete(variables::properties(ENV_PREFIX))?,
         )?;
     }
+
     // Listen on all interfaces like Java, as loopback is unreachable from outside a container.
     if options.has("from-environment") || (like_kafka && file.is_some()) {
         all.entry("listeners".to_owned())
             .or_insert_with(|| format!("http://:{DEFAULT_PORT}"));
     }
+
     securing::overlay(&mut all, securing::java_option_properties(|_| false)?)?;
     if let Some(path) = options.value("command-config")? {
         let mut client = properties_file(session, path)?;
@@ -166,10 +173,12 @@ fn properties(
         client.retain(|key, _| !(key.starts_with("ottla.") && key.ends_with(".url")));
         all.extend(defaults::apply_to_all_clients(&client));
     }
+
     all.extend(defaults::apply_to_all_clients(
         &options.client_properties()?,
     ));
     options.conflict("port", &["listeners"])?;
+
     // Overriding the port must not disable TLS that the properties file enables.
     let scheme = if all
         .get("listeners")
@@ -179,6 +188,7 @@ fn properties(
     } else {
         "http"
     };
+
     let on_port = options
         .parsed::<u16>("port")?
         .map(|port| format!("{scheme}://localhost:{port}"));
@@ -189,6 +199,7 @@ fn properties(
             .or(on_port)
             .map(|urls| ("listeners".to_owned(), urls)),
     );
+
     all.extend(
         options
             .value("bootstrap-server")?
@@ -197,6 +208,7 @@ fn properties(
     if let Some(servers) = env_servers_unless_compat(session) {
         all.entry("bootstrap.servers".to_owned()).or_insert(servers);
     }
+
     for text in options.values("override") {
         let pair = text
             .split_once('=')
@@ -204,12 +216,14 @@ fn properties(
         let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
         securing::overlay(&mut all, [(key.trim().to_owned(), value.to_owned())].into())?;
     }
+
     if !options.has("from-environment") {
         // A monitoring-only REST extension must not count as authentication.
         let mut in_effect = all.clone();
         drop_reporting_classes(&mut in_effect);
         securing::check_unread_variables(ENV_PREFIX, &in_effect, "add --from-environment")?;
     }
+
     Ok(all)
 }
 
@@ -221,25 +235,30 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(until_stdin_ends)?;
     let mut server = Server::start(settings, connectors).await?;
+
     // Startup and shutdown scripts wait for these Kafka log lines.
     info!(target: LOGGER, "Kafka version: {KAFKA_VERSION}");
     info!(target: LOGGER, "Kafka Connect starting");
+
     let work = async {
         server.ready().await?;
         info!(target: LOGGER, "Herder started");
         info!(target: LOGGER, "REST resources initialized; server is started and ready to handle \
                                requests");
+
         for (path, connector) in files.iter().zip(connectors) {
             server
                 .apply(connector)
                 .await
                 .map_err(|error| ConnectorFileError(format!("{path}: {}", one_line(&error))))?;
         }
+
         let ready = server.ready_line().await;
         let _ = writeln!(std::io::stdout(), "{ready}");
         info!(target: LOGGER, "Kafka Connect started");
         Err(server.failed().await)
     };
+
     let result = tokio::select! {
         result = work => result,
         () = stop.received() => Ok(()),
@@ -247,6 +266,7 @@ async fn serve(
     if result.is_ok() {
         info!(target: LOGGER, "Kafka Connect stopping");
     }
+
     tokio::select! {
         () = server.stop() => result.inspect(|()| info!(target: LOGGER, "Kafka Connect stopped")),
         () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
@@ -273,6 +293,7 @@ pub fn start_colocated(
             topics: server.topics(),
             token: None,
         };
+
         let (fail, failure) = oneshot::channel();
         let (stop, stopped) = oneshot::channel::<()>();
         let running = tokio::spawn(async move {
@@ -284,6 +305,7 @@ pub fn start_colocated(
             }
             server.stop().await;
         });
+
         let failed = Box::pin(async {
             failure
                 .await
@@ -312,11 +334,13 @@ fn colocated_settings(context: &ServiceContext, plugins: Vec<Plugin>) -> anyhow:
                 .map(|(key, value)| (format!("listeners.https.{key}"), value.clone())),
         );
     }
+
     properties.insert(
         "bootstrap.servers".to_owned(),
         context.bootstrap_servers.clone(),
     );
     properties.insert("listeners".to_owned(), context.listener());
+
     for above in [
         context.variables("connect", ENV_PREFIX)?,
         securing::java_option_properties(|_| false)?,
@@ -324,9 +348,11 @@ fn colocated_settings(context: &ServiceContext, plugins: Vec<Plugin>) -> anyhow:
     ] {
         securing::overlay(&mut properties, above)?;
     }
+
     let is_standalone = defaults::is_standalone(&properties);
     let users = context.users()?;
     defaults::apply_defaults(&mut properties, is_standalone);
+
     Ok(Settings {
         is_standalone,
         properties,

@@ -54,6 +54,7 @@ impl Cast {
             schemas: SchemaCache::default(),
         };
         let spec = config.list("spec");
+
         for mapping in spec {
             match common::split_pair(mapping)[..] {
                 [name] => cast.whole = Some(parse_target_type(name)?),
@@ -71,6 +72,7 @@ impl Cast {
                 }
             }
         }
+
         match spec.len() {
             0 => Err(ConnectError::config(
                 "Must specify at least one field to cast.",
@@ -186,6 +188,7 @@ fn cast(value: Value, ty: &Type) -> Result<Value> {
              [{TARGET_NAMES}, BYTES]"
         ))
     };
+
     match (&value, ty) {
         (Value::Null, _) | (Value::String(_), Type::String) => Ok(value),
         (Value::Array(_), _) => Err(unsupported("ARRAY")),
@@ -244,6 +247,7 @@ pub(crate) fn cast_number(value: &Value, ty: &Type) -> Option<Value> {
         (Value::Timestamp(ms), _) => *ms,
         _ => value.as_i64()?,
     };
+
     Some(match ty {
         Type::Int8 => Value::Int8(long as i8),
         Type::Int16 => Value::Int16(long as i16),

@@ -49,6 +49,7 @@ impl SideTransform for ExtractField {
             } else {
                 "nested field access"
             };
+
             let Some(outer) = schema.take() else {
                 if !value.is_null() {
                     value = std::mem::take(common::get_or_insert_null(
@@ -58,6 +59,7 @@ impl SideTransform for ExtractField {
                 }
                 continue;
             };
+
             let fields = if value.is_null() {
                 None
             } else {
@@ -67,6 +69,7 @@ impl SideTransform for ExtractField {
                 .index_of(step)
                 .ok_or_else(|| ConnectError::data(format!("Unknown field: {}", self.path)))?;
             let field = &outer.fields()[place];
+
             if let Some(fields) = fields {
                 let nulls = if index + 1 == self.steps.len() {
                     self.nulls
@@ -82,8 +85,10 @@ impl SideTransform for ExtractField {
                         .unwrap_or_default(),
                 );
             }
+
             schema = Some(field.schema.clone());
         }
+
         Ok(Data { schema, value })
     }
 }

@@ -32,6 +32,7 @@ fn split_path(path: &str) -> Result<Vec<String>> {
             rest = text.split_once('.').map(|(_, after)| after);
             continue;
         };
+
         let ends = |at: &usize| {
             !quoted[..*at].ends_with('\\')
                 && matches!(quoted.as_bytes().get(at + 1), None | Some(b'.'))
@@ -50,6 +51,7 @@ fn split_path(path: &str) -> Result<Vec<String>> {
         steps.push(quoted[..end].replace("\\`.", "`."));
         rest = quoted.get(end + 2..);
     }
+
     Ok(steps)
 }
 

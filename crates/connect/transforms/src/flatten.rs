@@ -40,11 +40,13 @@ impl SideTransform for Flatten {
         if data.value.is_null() {
             return Ok(data);
         }
+
         if data.schema.is_none() {
             let mut flat = Vec::new();
             names.entries(common::require_map(data.value, PURPOSE)?, "", &mut flat)?;
             return Ok(Data::schemaless(Value::Map(maps::dedup_keys(flat))));
         }
+
         let fields = common::require_struct(data.value, PURPOSE)?;
         let source = fields.schema().clone();
         let schema = self.schemas.get(&source, || {
@@ -58,6 +60,7 @@ impl SideTransform for Flatten {
             )?;
             Ok(common::copy_schema_basics(&source, common::struct_schema(flat)?).into())
         })?;
+
         let mut values = Vec::with_capacity(schema.fields().len());
         collect_leaf_values(&source, fields.into(), &mut values);
         Ok(Data::new(
@@ -128,6 +131,7 @@ impl FlatNameBuilder<'_> {
                 .as_ref()
                 .or(inherited)
                 .filter(|default| !default.is_null());
+
             match field.schema.ty {
                 Type::Struct(_) => self.fields(&field.schema, &name, optional, default, flat)?,
                 Type::Map(..) => return Err(unsupported("MAP", "with", &name)),
@@ -138,6 +142,7 @@ impl FlatNameBuilder<'_> {
                 }
             }
         }
+
         Ok(())
     }
 }

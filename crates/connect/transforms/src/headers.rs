@@ -102,6 +102,7 @@ impl HeaderFrom {
         {
             return Err(common::invalid_config(config, key, "Empty list"));
         }
+
         let fields = config.list("fields").to_vec();
         let headers = config.list("headers").to_vec();
         if fields.len() != headers.len() {
@@ -109,6 +110,7 @@ impl HeaderFrom {
                 "'fields' config must have the same number of elements as 'headers' config.",
             ));
         }
+
         let moves = config.string("operation") == "move";
         Ok(HeaderFrom {
             fields,
@@ -128,6 +130,7 @@ impl SideTransform for HeaderFrom {
             "header copy"
         };
         let pairs = self.fields.iter().zip(&self.headers);
+
         if data.schema.is_none() {
             let header = |(field, key): (&String, &String)| Header {
                 key: key.clone(),
@@ -142,6 +145,7 @@ impl SideTransform for HeaderFrom {
             maps::sort_as_hash_map(&mut entries, capacity);
             return Ok(Data::schemaless(Value::Map(entries)));
         }
+
         let fields = common::require_struct(data.value, purpose)?;
         let source = fields.schema();
         for (name, key) in pairs {
@@ -155,12 +159,14 @@ impl SideTransform for HeaderFrom {
                 data: Data::new(field.schema.clone(), value),
             });
         }
+
         if !self.moves {
             return Ok(Data {
                 schema: data.schema,
                 value: fields.into(),
             });
         }
+
         let (schema, indexes) = self.schemas.get(source, || {
             let (indexes, kept) = source
                 .fields()
@@ -174,6 +180,7 @@ impl SideTransform for HeaderFrom {
                 indexes,
             ))
         })?;
+
         let mut values = self.nulls.values(fields);
         common::struct_data(
             schema,

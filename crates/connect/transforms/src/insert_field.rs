@@ -97,6 +97,7 @@ impl InsertField {
                 Source::Static(config.string("static.value").to_owned()),
             ),
         ];
+
         let insertion = |(key, schema, source): (&str, Schema, Source)| {
             let spec = common::optional_string(config, key)?;
             Some((
@@ -107,10 +108,12 @@ impl InsertField {
                 source,
             ))
         };
+
         let insertions: Vec<_> = all.into_iter().filter_map(insertion).collect();
         if insertions.is_empty() {
             return Err(ConnectError::config("No field insertion configured"));
         }
+
         if let (Some(field), false) = (
             common::optional_string(config, "static.field"),
             config.is_set("static.value"),
@@ -121,6 +124,7 @@ impl InsertField {
             );
             return Err(ConnectError::config(reason));
         }
+
         Ok(InsertField {
             insertions,
             nulls: NullHandling::from_config(config),
@@ -134,6 +138,7 @@ impl SideTransform for InsertField {
         if data.value.is_null() {
             return Ok(data);
         }
+
         if data.schema.is_none() {
             return common::change_map(data.value, PURPOSE, &mut |entries| {
                 for (field, source) in &self.insertions {
@@ -145,6 +150,7 @@ impl SideTransform for InsertField {
                 Ok(())
             });
         }
+
         let fields = common::require_struct(data.value, PURPOSE)?;
         let schema = self.schemas.get(fields.schema(), || {
             let all = fields
@@ -158,10 +164,12 @@ impl SideTransform for InsertField {
             )
             .into())
         })?;
+
         let mut values = self.nulls.values(fields);
         for (_, source) in &self.insertions {
             values.push(source.value(record, origin, true)?);
         }
+
         Ok(Data::new(
             schema.clone(),
             Struct::new(schema.clone(), values),

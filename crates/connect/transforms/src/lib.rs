@@ -27,6 +27,7 @@ use crate::common::{KeyOrValueTransform, Side};
 /// Returns the transforms and predicates. Instantiating one is cheap, and fully checks its config.
 pub fn plugins() -> Vec<Plugin> {
     let mut plugins = Vec::new();
+
     macro_rules! add {
         ($kind:ident, $name:expr, $keys:expr, |$config:pat_param| $make:expr) => {
             let class = concat!("org.apache.kafka.connect.transforms.", $name);
@@ -37,6 +38,7 @@ pub fn plugins() -> Vec<Plugin> {
             ));
         };
     }
+
     macro_rules! whole {
         ($module:ident::$name:ident, $keys:ident) => {
             add!(
@@ -47,6 +49,7 @@ pub fn plugins() -> Vec<Plugin> {
             );
         };
     }
+
     macro_rules! sided {
         ($module:ident::$name:ident, $keys:ident) => {
             sided!($module::$name, $keys, Key);
@@ -63,6 +66,7 @@ pub fn plugins() -> Vec<Plugin> {
             );
         };
     }
+
     sided!(cast::Cast, KEYS);
     sided!(extract_field::ExtractField, KEYS);
     sided!(flatten::Flatten, KEYS);
@@ -78,6 +82,7 @@ pub fn plugins() -> Vec<Plugin> {
     whole!(reshape::ValueToKey, VALUE_TO_KEY_CONFIG);
     whole!(routers::RegexRouter, REGEX_KEYS);
     whole!(routers::TimestampRouter, TIMESTAMP_KEYS);
+
     add!(transformation, "Filter", &[], |_| routers::Filter);
     add!(
         predicate,

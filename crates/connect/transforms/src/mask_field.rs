@@ -49,6 +49,7 @@ impl MaskField {
                 ))
             }),
         };
+
         let number_of =
             |ty: Type| number().map(|number| cast_number(&number, &ty).unwrap_or_default());
         let class = java_class(value);
@@ -79,6 +80,7 @@ impl MaskField {
                 )));
             }
         };
+
         Ok(())
     }
 }

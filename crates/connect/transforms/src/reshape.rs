@@ -98,6 +98,7 @@ impl ReplaceField {
                 &format!("Invalid rename mapping: {mapping}"),
             )),
         };
+
         let set = |key| common::parse_name_list(config, key, true).map(HashSet::from_iter);
         let renames = config
             .list("renames")
@@ -120,9 +121,11 @@ impl ReplaceField {
 impl SideTransform for ReplaceField {
     fn apply(&mut self, data: Data, _: &mut Record, _: Option<&Origin>) -> Result<Data> {
         const PURPOSE: &str = "field replacement";
+
         if data.value.is_null() {
             return Ok(data);
         }
+
         if data.schema.is_none() {
             let entries = common::require_map(data.value, PURPOSE)?;
             let capacity = entries.len();
@@ -133,6 +136,7 @@ impl SideTransform for ReplaceField {
             maps::sort_as_hash_map(&mut entries, capacity);
             return Ok(Data::schemaless(Value::Map(entries)));
         }
+
         let fields = common::require_struct(data.value, PURPOSE)?;
         let (schema, indexes) = self.schemas.get(fields.schema(), || {
             let kept = |(index, field): (usize, &Field)| {
@@ -148,11 +152,13 @@ impl SideTransform for ReplaceField {
                 .enumerate()
                 .filter_map(kept)
                 .unzip();
+
             Ok((
                 common::copy_schema_basics(fields.schema(), common::struct_schema(kept)?).into(),
                 indexes,
             ))
         })?;
+
         let mut values = self.nulls.values(fields);
         common::struct_data(
             schema,
@@ -269,6 +275,7 @@ impl ValueToKey {
 impl Transformation for ValueToKey {
     fn apply(&mut self, mut record: Record, _: Option<&Origin>) -> Result<Option<Record>> {
         const PURPOSE: &str = "copying fields from value to key";
+
         record.key = match (&record.value.schema, &record.value.value) {
             (None, map @ Value::Map(_)) => {
                 let mut entries = Vec::with_capacity(self.fields.len());
@@ -293,6 +300,7 @@ impl Transformation for ValueToKey {
             }
             (Some(_), other) => return Err(common::not_a_struct(other, PURPOSE)),
         };
+
         Ok(Some(record))
     }
 }
@@ -345,9 +353,11 @@ fn value_in_structs(value: &Value, indexes: &[usize], nulls: NullHandling) -> Va
     else {
         return Value::Null;
     };
+
     if rest.is_empty() {
         return nulls.value(field, inner.clone());
     }
+
     value_in_structs(
         field
             .schema

@@ -52,6 +52,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
         )
         .unwrap()
     };
+
     let mut record = Record::new(
         case["topic"].as_str().unwrap_or("orders"),
         data("key"),
@@ -60,6 +61,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
     let origin = case["source"]
         .is_null()
         .then(|| Origin::new(TopicPartition::new("orders", 3), 42));
+
     if origin.is_some() {
         record.partition = Some(3);
         record.timestamp = Some(1_767_139_200_123);
@@ -70,6 +72,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
             })
             .into();
     }
+
     let record = match configure_plugin(case["class"].as_str().unwrap(), &case["config"])? {
         (Factory::Predicate(make), config) => return Ok(make(&config)?.test(&record)?.into()),
         (Factory::Transformation(make), config) => make(&config)?.apply(record, origin.as_ref())?,
@@ -78,6 +81,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
     let Some(record) = record else {
         return Ok(json!(null));
     };
+
     let mut text = |data: &Data| {
         Ok(json!(
             json.encode(data)?
@@ -89,6 +93,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
         text(&record.key)?,
         text(&record.value)?,
     ];
+
     for header in &record.headers {
         parts.extend([
             json!(header.key),
@@ -99,6 +104,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
             },
         ]);
     }
+
     Ok(parts.into())
 }
 
@@ -111,6 +117,7 @@ fn transform_output_and_errors_match_java() {
     ))
     .unwrap();
     let mut wrong = Vec::new();
+
     for line in golden.lines() {
         let case: serde_json::Value = serde_json::from_str(line).unwrap();
         match (run_case(&case), case["error"].as_str()) {
@@ -122,6 +129,7 @@ fn transform_output_and_errors_match_java() {
             )),
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let is_untested = |class: &&str| {
         !golden.contains(&format!(
@@ -152,6 +160,7 @@ fn records_sharing_a_schema_share_the_output_schema() {
                     .into(),
             ))
             .unwrap();
+
         hoist
             .apply(Record::new("t", Data::default(), value), None)
             .unwrap()
@@ -160,6 +169,7 @@ fn records_sharing_a_schema_share_the_output_schema() {
             .schema
             .unwrap()
     });
+
     assert!(Arc::ptr_eq(&schemas[0], &schemas[2]) && schemas[0] != schemas[1]);
 }
 
@@ -218,6 +228,7 @@ fn date_patterns_are_those_of_java() {
             text.clone().map(Value::from),
             "{line}"
         );
+
         let mut record = Record::new("t", Data::default(), Data::default());
         record.timestamp = Some(ms);
         let router = transform(
@@ -235,6 +246,7 @@ fn date_patterns_are_those_of_java() {
             "{line}"
         );
     }
+
     for line in include_str!("../../../../tests/golden/dates/parse.jsonl").lines() {
         let (pattern, text, ms, _): (String, String, Option<i64>, Option<i64>) =
             serde_json::from_str(line).unwrap();
@@ -254,6 +266,7 @@ fn decimals_are_cast_as_by_java() {
         let Some(number) = java["text"].as_str().and_then(ottla_java::decimal::parse) else {
             continue;
         };
+
         let cast =
             |ty: &str| apply_transform("Cast$Value", json!({"spec": ty}), number.clone()).unwrap();
         let bits = |key: &str| u64::from_str_radix(java[key].as_str().unwrap(), 16).unwrap();

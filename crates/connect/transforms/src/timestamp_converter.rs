@@ -81,6 +81,7 @@ impl Conversion {
                 ))
             })?,
         };
+
         Ok(match (self.target.logical(), &self.target.ty) {
             (Some(Logical::Date), _) => {
                 Value::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| {
@@ -127,6 +128,7 @@ impl Conversion {
         if let Some(field) = fields.iter_mut().find(|field| field.name == name) {
             field.schema = self.schema(&field.schema)?;
         }
+
         let mut schema = common::copy_schema_basics(
             source,
             Schema::structure(fields).with_optional(source.optional),
@@ -142,6 +144,7 @@ impl Conversion {
                 .into(),
             );
         }
+
         Ok(schema.into())
     }
 }
@@ -169,6 +172,7 @@ impl TimestampConverter {
             "Time" => Schema::time(),
             _ => Schema::timestamp(),
         };
+
         let format = SimpleDateFormat::new(&pattern).map_err(|reason| {
             ConnectError::config(format!(
                 "TimestampConverter requires a SimpleDateFormat-compatible pattern for string \

@@ -58,6 +58,7 @@ pub(super) async fn check_permissions(producer: &Producer, topics: &[String]) ->
     if topics.is_empty() {
         return Ok(());
     }
+
     for (topic, described) in Admin::new(producer.cluster().clone())
         .describe_topics(topics)
         .await
@@ -75,6 +76,7 @@ pub(super) async fn check_permissions(producer: &Producer, topics: &[String]) ->
             )));
         }
     }
+
     Ok(())
 }
 

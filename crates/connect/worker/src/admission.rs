@@ -24,6 +24,7 @@ pub(super) async fn admit(run: &JobContext) -> Option<Slot> {
         other_order.await;
         return None;
     }
+
     match run.shared.slots.try_take(subject) {
         Ok(slot) => Some(slot),
         Err(reason) => {

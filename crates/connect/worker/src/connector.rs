@@ -43,6 +43,7 @@ async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Re
         .iter()
         .map(|(key, value)| key.len() + value.len())
         .sum();
+
     loop {
         // Many connectors generate as many configs as allowed, while others need only a few.
         match connector
@@ -90,6 +91,7 @@ async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Re
             )),
             Err(error) => return Err(error),
         }
+
         let Some(interval) = connector.refresh_interval(&own) else {
             return Err(connector.raised_error(&own).await);
         };

@@ -111,6 +111,7 @@ impl DeadLetters {
         let Some(topic) = config.values.optional("errors.deadletterqueue.topic.name") else {
             return Ok(None);
         };
+
         let admin = connect_admin(config, &run.client_id("dlq-adminclient")).await?;
         let mut is_compacted = false;
         if is_missing(&admin, topic).await? {
@@ -125,6 +126,7 @@ impl DeadLetters {
         } else {
             is_compacted = is_topic_compacted(&admin, topic).await;
         }
+
         admin.close();
         let mut properties = config
             .clients()
@@ -134,6 +136,7 @@ impl DeadLetters {
                 .entry(key.to_owned())
                 .or_insert_with(|| MAX_LETTER_BYTES.to_owned());
         }
+
         let client = config
             .clients()
             .config_with(ClientKind::Producer, &properties)?;
@@ -159,6 +162,7 @@ impl DeadLetters {
         if self.unconfirmed.len() >= MAX_UNCONFIRMED {
             self.confirm().await?;
         }
+
         let key = raw.key.as_deref();
         let value = raw.value.as_deref();
         let facts = ErrorContext {
@@ -170,16 +174,19 @@ impl DeadLetters {
             exception: failure.error.class(),
             message: self.reporter.shown(&failure.error.to_string()),
         };
+
         let mut headers = raw.headers.clone();
         if self.has_context_headers {
             headers.extend(facts.headers(&self.task));
         }
+
         let mut timestamp = Some(raw.timestamp).filter(|timestamp| *timestamp >= 0);
         if !self.like_kafka
             && let Some(own) = timestamp.take_if(|own| !can_keep_timestamp(*own, raw))
         {
             headers.push(header("timestamp", own.to_string()));
         }
+
         if self.is_compacted {
             let problem = format!(
                 "{} is compacted, so a dead letter erases the earlier one of its key",
@@ -196,6 +203,7 @@ impl DeadLetters {
                 ),
             );
         }
+
         let sent = self
             .producer
             .send(ProducerRecord {
@@ -207,10 +215,12 @@ impl DeadLetters {
                 headers: &headers,
             })
             .await;
+
         match sent {
             Ok(delivery) => self.unconfirmed.push((delivery, facts)),
             Err(error) => self.replace_oversized(facts, &error).await?,
         }
+
         self.reporter.counts.add(Count::DeadLetters, 1);
         Ok(())
     }
@@ -259,16 +269,19 @@ impl DeadLetters {
         if !is_too_large(error) {
             return Err(self.write_error(error));
         }
+
         facts
             .message
             .truncate(facts.message.floor_char_boundary(MAX_SHORT_MESSAGE_LEN));
         let mut headers = Vec::from(facts.headers(&self.task));
         let place = headers[..POSITION_HEADER_COUNT].to_vec();
         headers.push(header("timestamp", facts.timestamp.to_string()));
+
         let mut written = self.write_headers_only(&facts, headers).await;
         if written.as_ref().is_err_and(is_too_large) {
             written = self.write_headers_only(&facts, place).await;
         }
+
         written.map_err(|error| self.write_error(&error))?;
         let problem = format!(
             "a bad record is too large for {}, so its letter only says where it is",
@@ -354,6 +367,7 @@ async fn create_queue(admin: &Admin, topic: &str, wanted_replicas: usize) -> Res
              because there are no more brokers"
         );
     }
+
     let replication_factor = Some(replicas).filter(|replicas| *replicas > 0);
     let plain = || NewTopic {
         name: topic.to_owned(),
@@ -366,6 +380,7 @@ async fn create_queue(admin: &Admin, topic: &str, wanted_replicas: usize) -> Res
         ("max.message.bytes", MAX_LETTER_BYTES),
     ];
     let configs = BTreeMap::from(configs.map(|(key, value)| (key.to_owned(), value.to_owned())));
+
     match create(admin, NewTopic { configs, ..plain() }).await {
         // Retry without the size limit, because a managed cluster may forbid such a large value.
         Err(error) if error.kind() != ErrorKind::Retriable => create(admin, plain()).await,

@@ -91,6 +91,7 @@ impl ErrorHandler {
         if error.kind() != ErrorKind::Retriable || left.is_zero() {
             return Err(error);
         }
+
         let delay = Backoff::new(INITIAL_BACKOFF, self.max_delay)
             .exact(tries.failures)
             .min(left);
@@ -116,6 +117,7 @@ impl ErrorHandler {
             class,
             error,
         } = failure;
+
         if self.logs_each {
             let details = if self.logs_records {
                 details()
@@ -127,6 +129,7 @@ impl ErrorHandler {
             ));
             tracing::error!("Error encountered in {}. {line}", self.reporter.subject);
         }
+
         let cause = format!(
             "{which} fails at the stage {stage}: {}",
             error.to_string().trim_end_matches('.')
@@ -136,8 +139,10 @@ impl ErrorHandler {
                 "Tolerance exceeded in error handler: {cause}. errors.tolerance=all would skip it"
             )));
         }
+
         self.reporter.counts.add(Count::Skipped, 1);
         self.unlogged += 1;
+
         if self.logs_each
             || self
                 .last_summary
@@ -154,6 +159,7 @@ impl ErrorHandler {
             self.unlogged = 0;
             self.last_summary = Some(Instant::now());
         }
+
         Ok(())
     }
 }

@@ -49,6 +49,7 @@ impl SentBatch {
             ..
         } = self;
         let mut written = Vec::with_capacity(deliveries.len());
+
         for (index, delivery) in deliveries.into_iter().enumerate() {
             let mut place = None;
             if let Some(delivery) = delivery {
@@ -64,6 +65,7 @@ impl SentBatch {
             }
             written.push(place);
         }
+
         refusals.shared_sort_by_key(|refusal| refusal.index);
         BatchOutcome {
             records,

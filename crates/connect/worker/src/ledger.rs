@@ -86,6 +86,7 @@ impl TaskLedger {
                 .map(|key| (key.clone(), false))
                 .collect();
         }
+
         let runtime = Handle::current();
         let state = Mutex::new(state);
         let (urgent, written) = Default::default();
@@ -139,6 +140,7 @@ impl TaskLedger {
             problem,
             suggested_fix,
         } = discrepancy;
+
         let mut key = EntryKey {
             table: truncate(table),
             column: column.as_deref().map(truncate),
@@ -149,11 +151,13 @@ impl TaskLedger {
             offset: offset.map(ToString::to_string),
             timestamp: SystemClock::new().now_ms(),
         };
+
         let mut state = self.state.lock();
         if state.known.len() >= MAX_ENTRIES && !state.known.contains_key(&key) {
             key.table = OTHER_TABLES.to_owned();
             key.column = None;
         }
+
         if let Some(entry) = state
             .unstored
             .entries
@@ -166,6 +170,7 @@ impl TaskLedger {
             }
             return false;
         }
+
         let is_first = state.known.insert(key.clone(), true) != Some(true);
         if let Some(statuses) = &self.statuses {
             let is_stored = statuses
@@ -173,6 +178,7 @@ impl TaskLedger {
                 .ledgers
                 .get(self.connector())
                 .is_some_and(|ledger| ledger.contains_key(&key));
+
             let (problem, suggested_fix) = (
                 self.reporter.shown(problem),
                 self.reporter.shown(suggested_fix),
@@ -189,6 +195,7 @@ impl TaskLedger {
             );
             self.schedule_write(&mut state, !is_stored);
         }
+
         is_first
     }
 
@@ -248,9 +255,11 @@ impl TaskLedger {
                     state.writes,
                 )
             };
+
             if let Some(unstored) = unstored.as_ref() {
                 self.write(statuses, self.records(statuses, unstored)).await;
             }
+
             self.written
                 .send_modify(|written| *written = number.max(*written));
             if unstored.is_none() {
@@ -286,6 +295,7 @@ impl TaskLedger {
             if old.is_some() {
                 sum.add(entry.clone());
             }
+
             if old != Some(&sum) {
                 records.push(StatusRecord::Entry(
                     connector.to_owned(),
@@ -294,6 +304,7 @@ impl TaskLedger {
                 ));
             }
         }
+
         let of_snapshot = |id: &String, snapshot| {
             StatusRecord::Snapshot(connector.to_owned(), id.clone(), snapshot)
         };
@@ -313,6 +324,7 @@ impl TaskLedger {
             };
             records.push(of_snapshot(id, Some(next)));
         }
+
         let is_over = |(id, snapshot): &(&String, &Snapshot)| {
             snapshot.state.has_ended() && !unstored.snapshots.contains_key(*id)
         };
@@ -377,6 +389,7 @@ impl Snapshots for TaskLedger {
     fn report(&self, request: &SnapshotRequest, progress: SnapshotProgress) {
         let table = request.table.clone();
         let timestamp = SystemClock::new().now_ms();
+
         let is_cancelled = self
             .statuses
             .as_ref()
@@ -393,9 +406,11 @@ impl Snapshots for TaskLedger {
                 (SnapshotState::Failed, 0, Some(self.reporter.shown(&error)))
             }
         };
+
         let Some(statuses) = &self.statuses else {
             return;
         };
+
         let mut state = self.state.lock();
         let stored = statuses
             .read()
@@ -405,6 +420,7 @@ impl Snapshots for TaskLedger {
         if next.has_ended() {
             state.ended.insert(request.id.clone());
         }
+
         state.unstored.snapshots.insert(
             request.id.clone(),
             Snapshot {

@@ -52,7 +52,9 @@ async fn refresh_end_offsets(consumer: &Consumer, counts: &Counts) -> bool {
     if specs.is_empty() {
         return false;
     }
+
     let admin = Admin::new(consumer.cluster().until(Instant::now() + INTERVAL));
+
     // Use `read_uncommitted`, so that records blocked by an open transaction count as lag.
     let ends = admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
@@ -63,5 +65,6 @@ async fn refresh_end_offsets(consumer: &Consumer, counts: &Counts) -> bool {
             .and_then(|end| end.as_ref().ok())
             .map(|end| end.offset);
     }
+
     ends.values().any(Result::is_ok)
 }

@@ -158,6 +158,7 @@ mod tests {
     fn a_partition_whose_end_is_unknown_has_no_lag_and_leaves_the_sum_unknown() {
         let mut snapshot = ProgressSnapshot::default();
         assert_eq!(snapshot.lag(), None);
+
         for (index, committed, end, sum) in [
             (0, 2, Some(5), Some(3)),
             (1, 9, Some(8), Some(3)),
@@ -172,6 +173,7 @@ mod tests {
             );
             assert_eq!(snapshot.lag(), sum);
         }
+
         assert_eq!(
             snapshot.lags().map(|(_, lag)| lag).collect::<Vec<_>>(),
             [3, 0]

@@ -62,6 +62,7 @@ impl<'a> RejectionHandler<'a> {
             {
                 return false;
             }
+
             cause = cause.or_else(|| {
                 outcome
                     .refusals
@@ -71,20 +72,24 @@ impl<'a> RejectionHandler<'a> {
             places.extend(outcome.refusals.iter().map(|refusal| start + refusal.index));
             start += outcome.records.len();
         }
+
         if self.held.is_empty() {
             self.pauses.reset();
         }
+
         let pause = self.pauses.pause().min(MAX_BACKOFF);
         let partitions = task.hold_back(&places, pause);
         let Some(cause) = cause.filter(|_| !partitions.is_empty()) else {
             return false;
         };
+
         for partition in partitions {
             batches
                 .iter_mut()
                 .for_each(|batch| batch.offsets.remove(&partition));
             self.held.insert(partition, JsonMap::new());
         }
+
         self.report_held_partitions();
         self.run.reporter.counts.add(Count::Retries, 1);
         self.run.reporter.warn(&format!(
@@ -123,7 +128,9 @@ impl<'a> RejectionHandler<'a> {
                     .map(|index| (number, index)),
             );
         }
+
         self.pauses.reset();
+
         // Slow start limits reordering: send only as many as succeeded since the last rejection.
         let mut window = 1_usize;
         while !queue.is_empty() {
@@ -133,6 +140,7 @@ impl<'a> RejectionHandler<'a> {
                 .map(|&(number, index)| batches[number].outcome.records[index].clone())
                 .collect();
             let attempt = async { Result::<_>::Ok(writer.send(records).await?.outcome().await) };
+
             let Some(mut outcome) = self
                 .run
                 .control
@@ -142,10 +150,12 @@ impl<'a> RejectionHandler<'a> {
             else {
                 return Ok(false);
             };
+
             writer.retain_retriable(&mut outcome)?;
             for (&(number, index), written) in places.iter().zip(&outcome.written) {
                 batches[number].outcome.written[index] = *written;
             }
+
             for index in RejectedPartitions::default()
                 .indexes_to_resend(&outcome)
                 .into_iter()
@@ -153,6 +163,7 @@ impl<'a> RejectionHandler<'a> {
             {
                 queue.push_front(places[index]);
             }
+
             match outcome.refusals.first() {
                 None => {
                     window = window.saturating_mul(2);
@@ -170,6 +181,7 @@ impl<'a> RejectionHandler<'a> {
                 }
             }
         }
+
         Ok(true)
     }
 
@@ -253,6 +265,7 @@ mod tests {
             written: Vec::new(),
             refusals: Vec::new(),
         };
+
         for (index, &(topic, partition, has_arrived)) in records.iter().enumerate() {
             let record = EncodedRecord {
                 topic: topic.into(),
@@ -262,6 +275,7 @@ mod tests {
                 value: None,
                 headers: Vec::new(),
             };
+
             let refusal = RejectedRecord {
                 index,
                 partition: Some(partition),
@@ -274,6 +288,7 @@ mod tests {
             }));
             outcome.refusals.extend((!has_arrived).then_some(refusal));
         }
+
         outcome
     }
 

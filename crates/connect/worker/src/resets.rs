@@ -135,6 +135,7 @@ impl OffsetResets {
             }
             error => return Err(error),
         }
+
         Ok(())
     }
 
@@ -169,6 +170,7 @@ impl OffsetResets {
                  gone{skipped}"
             ));
         }
+
         let mut moved = Vec::new();
         for (partition, OutOfRange { offset, common_end }) in std::mem::take(&mut self.strays) {
             if self.position(consumer, &partition) != Ok(Some(offset)) {
@@ -182,6 +184,7 @@ impl OffsetResets {
                 moved.push((partition, next));
             }
         }
+
         moved
     }
 
@@ -241,6 +244,7 @@ fn report_skipped_offsets(
             );
         }
     };
+
     enter(
         "deleted-before-read",
         offset..start,
@@ -254,6 +258,7 @@ fn report_skipped_offsets(
         "stop the sink and set its offset back to them; \
          consumer.override.auto.offset.reset=earliest skips none",
     );
+
     let cause = match offset < start {
         true => format!(
             "the offsets {offset} to {} of {partition} were deleted before it read them",

@@ -37,6 +37,7 @@ impl ResponseTopics {
             let Some(name) = own.optional(&key("name")) else {
                 continue;
             };
+
             let name = name.replace("${connector}", run.reporter.subject.connector());
             let admin = connect_admin(config, &run.client_id("reporter-adminclient")).await?;
             if is_missing(&admin, &name).await? {
@@ -53,9 +54,11 @@ impl ResponseTopics {
                 )
                 .await?;
             }
+
             admin.close();
             *topic = Some((name, own.string(&key("value.format")) == "json"));
         }
+
         let properties = config
             .clients()
             .properties(ClientKind::Producer, &run.client_id("reporter-producer"))?;
@@ -68,6 +71,7 @@ impl ResponseTopics {
                  reporter.bootstrap.servers"
             ));
         }
+
         let client = config
             .clients()
             .config_with(ClientKind::Producer, &properties)?;
@@ -81,6 +85,7 @@ impl ResponseTopics {
     pub(super) async fn write(&self, responses: Vec<SinkResponse>, run: &JobContext) {
         let deadline = Instant::now() + WRITE_TIMEOUT;
         let mut deliveries = Vec::new();
+
         let record_loss = |topic: &str, origin: &Origin, error: Option<ClientError>| {
             let problem = format!(
                 "a response was not written: {}",
@@ -96,6 +101,7 @@ impl ResponseTopics {
                 Some(origin),
             );
         };
+
         for SinkResponse {
             origin,
             timestamp,
@@ -105,6 +111,7 @@ impl ResponseTopics {
             let Some((topic, is_json)) = &self.topics[usize::from(result.is_err())] else {
                 continue;
             };
+
             let body = result.unwrap_or_else(|error| run.reporter.shown(&error.to_string()).into());
             let value = if *is_json {
                 serde_json::Value::from(String::from_utf8_lossy(&body))
@@ -113,6 +120,7 @@ impl ResponseTopics {
             } else {
                 body
             };
+
             let headers = [
                 ("input_record_offset", Some(origin.offset.to_string())),
                 ("input_record_timestamp", timestamp.map(|ms| ms.to_string())),
@@ -126,17 +134,20 @@ impl ResponseTopics {
                 key: key.into(),
                 value: value.map(Into::into),
             });
+
             let record = ProducerRecord {
                 topic,
                 value: Some(&value[..]),
                 headers: &headers,
                 ..ProducerRecord::default()
             };
+
             match timeout_at(deadline, self.producer.send(record)).await {
                 Ok(Ok(delivery)) => deliveries.push((topic, origin, delivery)),
                 failed => record_loss(topic, &origin, failed.ok().and_then(Result::err)),
             }
         }
+
         for (topic, origin, delivery) in deliveries {
             match timeout_at(deadline, delivery.wait()).await {
                 Ok(Ok(_)) => {}

@@ -71,12 +71,14 @@ impl Worker {
         for warning in Clients::check_worker(&config)? {
             tracing::warn!("{warning}");
         }
+
         let offsets = OffsetStore::open(&config).await?;
         let jobs = Jobs::new(
             config.values().optional("state.dir").map(Path::new),
             config.identity(),
         );
         let slots = Slots::new(&config, config.identity());
+
         let shared = Arc::new(WorkerShared {
             config,
             plugins,
@@ -86,6 +88,7 @@ impl Worker {
             slots,
             jobs,
         });
+
         Ok(Arc::new(Worker {
             shared,
             running: Mutex::default(),
@@ -175,6 +178,7 @@ impl Worker {
                     reporter.clone(),
                     (!shared.config.like_kafka()).then(|| shared.statuses.clone()),
                 );
+
                 let run = JobContext {
                     shared,
                     reporter: reporter.clone(),
@@ -185,6 +189,7 @@ impl Worker {
                     task_config,
                     gate,
                 };
+
                 RunningJob {
                     commands,
                     supervisor: threads::spawn(job.clone(), reporter.clone(), supervise(run)),
@@ -243,6 +248,7 @@ impl Worker {
         for running in &stopping {
             running.commands.send_replace(Command::End(now + grace / 2));
         }
+
         for mut running in stopping {
             if timeout_at(now + grace, &mut running.supervisor)
                 .await
@@ -257,6 +263,7 @@ impl Worker {
                     "it was given up, because it has not stopped within {limit}"
                 ));
             }
+
             let _ = timeout_at(now + grace, running.ledger.flush()).await;
             running.job.stopped();
             running.reporter.enter(RunState::Unassigned);
@@ -293,6 +300,7 @@ impl Worker {
                 )
                 .await;
             }
+
             let offsets = self
                 .shared
                 .offsets
@@ -300,11 +308,13 @@ impl Worker {
                 .await?
                 .read()
                 .await?;
+
             Ok(offsets
                 .iter()
                 .map(|(partition, offset)| (partition.clone(), offset.clone()))
                 .collect())
         };
+
         read.await
             .map_err(|error| config.redactor.redact_error(&error))
     }
@@ -401,6 +411,7 @@ impl Worker {
                 .try_for_each(|result| result.map(drop))
                 .map_err(unfenced)
         };
+
         fence
             .await
             .map_err(|error| config.redactor.redact_error(&error))

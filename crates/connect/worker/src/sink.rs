@@ -64,20 +64,24 @@ pub(super) async fn run(
             .string(OFFSET_RESET_KEY)
             .unwrap_or_default(),
     );
+
     properties.insert(OFFSET_RESET_KEY.to_owned(), "none".to_owned());
     let client = config
         .clients()
         .config_with(ClientKind::Consumer, &properties)?;
     let poll_interval = client.millis("max.poll.interval.ms");
+
     let start = async {
         let unreadable =
             |error: ConsumerError| ConnectError::failed(format!("cannot read the topics: {error}"));
         let dead_letters = DeadLetters::open(run, id, config).await?;
+
         let consumer = Consumer::new(&client).await.map_err(unreadable)?;
         match config.subscription(own.originals()) {
             (_, Some(regex)) => consumer.subscribe_pattern(regex).map_err(unreadable)?,
             (topics, None) => consumer.subscribe(topics).map_err(unreadable)?,
         }
+
         let mut task = connector
             .start_task(own, run.context(config, false)?)
             .await?;
@@ -86,6 +90,7 @@ pub(super) async fn run(
         } else {
             None
         };
+
         Result::<_>::Ok((
             Arc::new(consumer),
             Member::new(
@@ -101,6 +106,7 @@ pub(super) async fn run(
     let Some((consumer, member)) = run.control.run_until_shutdown(start).await.transpose()? else {
         return Ok(());
     };
+
     let log_ends = LogEndPoller::watch(consumer.clone(), run.reporter.counts.clone());
     let mut sink = Sink {
         run,
@@ -116,6 +122,7 @@ pub(super) async fn run(
         redelivery_tries: RetryState::unlimited(),
         history,
     };
+
     let result = match catch_panic(sink.work().map(Ok))
         .await
         .unwrap_or_else(StopReason::Failed)
@@ -136,6 +143,7 @@ pub(super) async fn run(
                 .await
         }
     };
+
     drop(log_ends);
     run.reporter.counts.progress.end_run();
     sink.history.is_zombie = sink.member.is_fenced;
@@ -145,6 +153,7 @@ pub(super) async fn run(
         .as_ref()
         .is_some_and(|dead_letters| dead_letters.has_failed);
     sink.member.task.stop().await;
+
     // Closing commits nothing, so its result can be ignored.
     let _ = consumer.close(LEAVE_TIMEOUT).await;
     result
@@ -213,19 +222,23 @@ impl Sink<'_> {
             .values()
             .millis("offset.flush.interval.ms");
         let mut last_commit = Instant::now();
+
         loop {
             self.member.taken.clear();
+
             // After a failure, commit every batch, so a repeat failure duplicates at most one.
             let is_careful = self.history.has_failed
                 && self
                     .first_records
                     .is_none_or(|moment| moment.elapsed() < interval);
             self.is_stepping = is_careful && self.history.lacks_dead_letter;
+
             let until_commit = if is_careful {
                 Duration::ZERO
             } else {
                 interval.saturating_sub(last_commit.elapsed())
             };
+
             let step = match self.run.control.order() {
                 Command::End(_) => {
                     // Skip transaction markers, whose deletion would look like data loss.
@@ -237,6 +250,7 @@ impl Sink<'_> {
                 }
                 order => self.pause(order).await,
             };
+
             match step {
                 Ok(()) | Err(StopReason::Interrupted) => tokio::task::yield_now().await,
                 Err(halt) => return halt,
@@ -253,6 +267,7 @@ impl Sink<'_> {
         self.run.reporter.enter(RunState::Running);
         self.member.reset_out_of_range(self.consumer).await;
         let began = Instant::now();
+
         let limit = if self.member.has_uncommitted() && !until_commit.is_zero() {
             until_commit
         } else {
@@ -266,11 +281,13 @@ impl Sink<'_> {
                 order,
             )
             .await?;
+
         self.member.taken.clear();
         self.record_start_offsets(&raw).await?;
         if raw.len() > self.pace.max_records {
             self.rewind(&raw.split_off(self.pace.max_records))?;
         }
+
         let mut batch = Batch {
             raw,
             done: 0,
@@ -281,14 +298,17 @@ impl Sink<'_> {
         if matches!(written, Err(StopReason::Interrupted)) {
             self.rewind(&batch.raw[batch.done..])?;
         }
+
         written?;
         self.pace
             .note(batch.raw.len(), self.member.time_since_poll());
+
         if began.elapsed() >= until_commit || self.member.task.awaits_commit() {
             self.member.catch_up(self.consumer);
             self.commit().await?;
             *last_commit = Instant::now();
         }
+
         Ok(())
     }
 
@@ -338,6 +358,7 @@ impl Sink<'_> {
                 Command::SetState(TargetState::Started) if began.elapsed() >= delay => break,
                 Command::SetState(TargetState::Started) => {}
             }
+
             self.member
                 .hold(
                     self.consumer,
@@ -346,6 +367,7 @@ impl Sink<'_> {
                 )
                 .await?;
         }
+
         if self.member.taken.is_empty() {
             Ok(())
         } else {
@@ -384,6 +406,7 @@ impl Sink<'_> {
             }
             return Ok(());
         }
+
         self.run
             .reporter
             .counts
@@ -391,12 +414,14 @@ impl Sink<'_> {
         self.first_records.get_or_insert_with(Instant::now);
         self.run
             .report_active_topics(&mut batch.raw.iter().map(|raw| &raw.topic));
+
         for records in batch.raw.chunk_by(is_same_partition) {
             self.member
                 .confirmed
                 .entry(partition_of(&records[0]))
                 .or_insert(records[0].offset);
         }
+
         let mut records = Vec::with_capacity(batch.raw.len());
         let mut indexes = Vec::with_capacity(batch.raw.len());
         let mut partition = Arc::new(partition_of(&batch.raw[0]));
@@ -405,6 +430,7 @@ impl Sink<'_> {
             if partition.partition != raw.partition || *partition.topic != *raw.topic {
                 partition = Arc::new(partition_of(raw));
             }
+
             let mut tries = RetryState::default();
             loop {
                 match self.stages.decode(raw, &partition).await {
@@ -425,8 +451,10 @@ impl Sink<'_> {
                         continue;
                     }
                 }
+
                 break;
             }
+
             for discrepancy in self.stages.take_discrepancies() {
                 self.run.ledger.record(
                     &discrepancy,
@@ -434,6 +462,7 @@ impl Sink<'_> {
                 );
             }
         }
+
         self.stages
             .take_warnings()
             .for_each(|warning| self.run.reporter.warn(&warning));
@@ -465,6 +494,7 @@ impl Sink<'_> {
             if self.is_stepping {
                 self.advance(batch, indexes[range.start]).await?;
             }
+
             let class = self.class;
             let all_done = |rejections| PutProgress::new(vec![true; range.len()], rejections);
             let (progress, error) = match self
@@ -490,6 +520,7 @@ impl Sink<'_> {
                     (progress, Some(error))
                 }
             };
+
             tries = RetryState::unlimited();
             let is_pending = |at: &usize| progress.done.get(at - range.start) != Some(&true);
             let first_pending = range.clone().find(is_pending).unwrap_or(range.end);
@@ -510,6 +541,7 @@ impl Sink<'_> {
                         .or_insert(raw.offset);
                 }
             }
+
             for Rejection { index, error } in progress.rejections {
                 let place = indexes[range.clone()].get(index).ok_or_else(|| {
                     ConnectError::failed("the task rejected a record outside its batch")
@@ -523,6 +555,7 @@ impl Sink<'_> {
                     },
                 )));
             }
+
             self.record_accepted(
                 batch,
                 &records[range.start..first_pending],
@@ -531,11 +564,13 @@ impl Sink<'_> {
             if end > range.start {
                 self.advance(batch, indexes[end - 1] + 1).await?;
             }
+
             if let Some(error) = error {
                 self.wait_to_resume(error, progress.resume_after).await?;
                 ranges.extend((end < range.end).then_some(end..range.end));
             }
         }
+
         Ok(())
     }
 
@@ -606,9 +641,11 @@ impl Sink<'_> {
             .last()
             .map(|last| last.timestamp)
             .filter(|timestamp| *timestamp >= 0);
+
         for records in batch.raw[batch.done..end].chunk_by(is_same_partition) {
             let partition = partition_of(&records[0]);
             batch.done += records.len();
+
             while let Some(entry) = batch
                 .bad
                 .first_entry()
@@ -623,6 +660,7 @@ impl Sink<'_> {
                 {
                     continue;
                 }
+
                 if let Some(error) = self.reject(&batch.raw[place], &failure).await? {
                     stops
                         .entry(partition.clone())
@@ -631,15 +669,18 @@ impl Sink<'_> {
                     refusal.get_or_insert(error);
                 }
             }
+
             let next = stops
                 .get(&partition)
                 .copied()
                 .unwrap_or(records[records.len() - 1].offset + 1);
             self.member.current.insert(partition, next);
         }
+
         if last_ms.is_some() && stops.is_empty() {
             self.run.reporter.counts.progress.lock().last_record_ms = last_ms;
         }
+
         refusal.map_or(Ok(()), |error| Err(StopReason::BadRecord(error)))
     }
 
@@ -664,6 +705,7 @@ impl Sink<'_> {
         let mut origin = Origin::new(partition_of(raw), raw.offset);
         origin.timestamp_type = raw.timestamp_type;
         let is_new = !self.history.bad_records.contains(&origin);
+
         if failure.stage == TASK_PUT
             && self.drops_records()
             && !self.proven_topics.contains(&*raw.topic)
@@ -673,10 +715,12 @@ impl Sink<'_> {
                 .entry(partition_of(raw))
                 .or_insert(raw.offset);
         }
+
         if self.is_stepping {
             self.member.current.insert(partition_of(raw), raw.offset);
             self.member.commit(self.consumer).await?;
         }
+
         if let Some(dead_letters) = self.member.dead_letters.as_mut().filter(|_| is_new) {
             dead_letters.send(raw, failure).await?;
             // Wait for the ack now: a fatal record is dead-lettered only once, and no commit may
@@ -685,6 +729,7 @@ impl Sink<'_> {
                 dead_letters.confirm().await?;
             }
         }
+
         let ConsumerRecord {
             topic,
             partition,
@@ -693,6 +738,7 @@ impl Sink<'_> {
             timestamp_type,
             ..
         } = raw;
+
         let details = || {
             let times = format!("timestamp={timestamp}, timestampType={timestamp_type:?}");
             format!(
@@ -700,6 +746,7 @@ impl Sink<'_> {
                  offset={offset}, {times}}}"
             )
         };
+
         let refusal = self
             .errors
             .reject(
@@ -708,6 +755,7 @@ impl Sink<'_> {
                 failure,
             )
             .err();
+
         if refusal.is_none() {
             self.run
                 .ledger
@@ -715,6 +763,7 @@ impl Sink<'_> {
         } else if is_new {
             self.history.bad_records.push(origin);
         }
+
         // A converter or transform rarely accepts the record later, unlike the destination.
         Ok(refusal.map(|error| {
             if failure.error.is_permanent() {

@@ -85,6 +85,7 @@ impl KeepAlive {
         if self.shown.elapsed() < self.period() || self.error.is_some() {
             return;
         }
+
         pause(consumer, &consumer.assignment());
         self.error = match consumer
             .poll_with_hook(Duration::ZERO, &mut DeferRebalance)
@@ -99,8 +100,10 @@ impl KeepAlive {
                 .map(PollError::Consumer),
             Some(Ok(_)) | None => None,
         };
+
         resume(consumer);
         self.shown = Instant::now();
+
         if self.polled.elapsed() >= self.interval {
             run.reporter.warn(
                 "the records of one poll take longer than max.poll.interval.ms, so a rebalance \
@@ -171,6 +174,7 @@ impl<'a> Member<'a> {
             shown: Instant::now(),
             error: None,
         };
+
         Member {
             run,
             task,
@@ -201,6 +205,7 @@ impl<'a> Member<'a> {
     ) -> Result<Vec<Rejection>> {
         // Remains false if the task panics.
         self.is_healthy = false;
+
         let result = {
             let mut put = self.task.put(records);
             loop {
@@ -210,9 +215,11 @@ impl<'a> Member<'a> {
                 }
             }
         };
+
         let has_failed = result
             .as_ref()
             .is_err_and(|error| !matches!(error.kind(), ErrorKind::Data | ErrorKind::Retriable));
+
         self.progress = if result
             .as_ref()
             .is_err_and(|error| error.kind() != ErrorKind::Data)
@@ -221,6 +228,7 @@ impl<'a> Member<'a> {
         } else {
             None
         };
+
         self.is_healthy = !has_failed || self.progress.is_some() || self.task.keeps_earlier_puts();
         if let Some((topics, responses)) = self
             .response_topics
@@ -229,6 +237,7 @@ impl<'a> Member<'a> {
         {
             topics.write(responses, self.run).await;
         }
+
         result
     }
 
@@ -251,8 +260,10 @@ impl<'a> Member<'a> {
                 _ = run.control.wait_for_change(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
             }
         };
+
         self.keep_alive.polled = Instant::now();
         self.keep_alive.shown = Instant::now();
+
         match result {
             Ok(records) => Ok(records),
             Err(PollError::Task(error)) => Err(error),
@@ -318,6 +329,7 @@ impl<'a> Member<'a> {
                 Some(first) => Some(Ok(first.offset)),
                 None => self.resets.position(consumer, &partition).transpose(),
             };
+
             match beginning {
                 Some(Ok(offset)) => _ = found.insert(partition, offset),
                 Some(Err(error)) if is_partition_gone(consumer, &error) => {}
@@ -329,6 +341,7 @@ impl<'a> Member<'a> {
                 None => _ = self.unplaced.insert(partition),
             }
         }
+
         self.run.reporter.counts.progress.place(&found);
         self.resets.placed.extend(found.keys().cloned());
         Ok(found)
@@ -362,6 +375,7 @@ impl<'a> Member<'a> {
         if !is_awaited && !self.has_uncommitted() {
             return Ok(());
         }
+
         self.is_healthy = false;
         let mut offsets = match self.task.pre_commit(self.current.clone()).await {
             Err(error) if error.kind() == ErrorKind::Retriable => {
@@ -373,6 +387,7 @@ impl<'a> Member<'a> {
         if let Some(dead_letters) = &mut self.dead_letters {
             dead_letters.confirm().await?;
         }
+
         for (partition, ceiling) in &self.ceilings {
             let Some(offset) = offsets
                 .get_mut(partition)
@@ -380,6 +395,7 @@ impl<'a> Member<'a> {
             else {
                 continue;
             };
+
             *offset = *ceiling;
             if self.committed.get(partition) != Some(ceiling) {
                 self.run.reporter.warn(&format!(
@@ -390,6 +406,7 @@ impl<'a> Member<'a> {
                 ));
             }
         }
+
         offsets.retain(|partition, offset| {
             self.current
                 .get(partition)
@@ -399,15 +416,18 @@ impl<'a> Member<'a> {
         if offsets.is_empty() {
             return Ok(());
         }
+
         self.confirmed.extend(offsets.clone());
         let mut all = self.earlier_offsets(consumer);
         all.extend(offsets.clone());
+
         if self.store(consumer, &all).await? {
             self.run.reporter.counts.progress.sink_committed(&offsets);
             self.resets.stored.extend(offsets.keys().cloned());
             self.committed.extend(offsets);
             self.task.committed();
         }
+
         Ok(())
     }
 
@@ -452,6 +472,7 @@ impl<'a> Member<'a> {
         if offsets.is_empty() {
             return Ok(true);
         }
+
         self.run.ledger.settle().await;
         let request = offsets
             .iter()
@@ -463,6 +484,7 @@ impl<'a> Member<'a> {
             .config
             .values()
             .millis("offset.flush.timeout.ms");
+
         let reason = match timeout(limit, consumer.commit_sync_offsets(&request)).await {
             Ok(Ok(())) => return Ok(true),
             Ok(Err(error))
@@ -481,6 +503,7 @@ impl<'a> Member<'a> {
                 limit.as_millis()
             ),
         };
+
         self.run
             .reporter
             .warn(&format!("cannot commit offsets for now: {reason}"));

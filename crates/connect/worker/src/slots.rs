@@ -71,6 +71,7 @@ impl Slots {
             taken.connectors += 1;
             return Ok(Slot(None));
         };
+
         let connector = (self.worker.clone(), id.connector.clone());
         let own = taken.by_connector.get(&connector).copied().unwrap_or(0);
         let free = limit.saturating_sub(taken.tasks);
@@ -81,6 +82,7 @@ impl Slots {
                  or {advice}"
             ));
         }
+
         taken.tasks += 1;
         taken.by_connector.insert(connector.clone(), own + 1);
         Ok(Slot(Some(connector)))

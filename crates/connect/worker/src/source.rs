@@ -89,10 +89,12 @@ pub(super) async fn run(
             .offsets
             .of(config, &run.client_id("offsets"))
             .await?;
+
         if exactly_once {
             fence_earlier_tasks(run, &writer.producer, history).await?;
             aborts::check_permissions(&writer.producer, &history.suspect_topics).await?;
         }
+
         // Read offsets only after fencing, which completes the previous task's last transaction.
         let offsets = store.read().await?;
         store.check_writable().await?;
@@ -105,6 +107,7 @@ pub(super) async fn run(
     else {
         return Ok(());
     };
+
     let boundary = match config.values.string("transaction.boundary") {
         "interval" => TransactionBoundary::Interval,
         "connector" => TransactionBoundary::Connector,
@@ -118,6 +121,7 @@ pub(super) async fn run(
         true => config.values.millis(own_interval),
         false => config.worker.values().millis("offset.flush.interval.ms"),
     };
+
     let mut source = Source {
         run,
         task,
@@ -143,6 +147,7 @@ pub(super) async fn run(
         interval,
         last_commit: Instant::now(),
     };
+
     let result = catch_panic(source.work()).await;
     if result.is_err() {
         history.is_renewal = source
@@ -157,8 +162,10 @@ pub(super) async fn run(
             .map(|transaction| transaction.suspect_topics)
             .unwrap_or_default();
     }
+
     run.reporter.counts.progress.end_run();
     source.task.stop().await;
+
     // This aborts an open transaction, so that readers need not wait for its timeout.
     source.writer.producer.close(ABORT_TIMEOUT).await;
 
@@ -169,6 +176,7 @@ pub(super) async fn run(
         history.has_failed = true;
         return Ok(());
     }
+
     result
 }
 
@@ -244,6 +252,7 @@ impl Source<'_> {
                 }
                 Command::SetState(_) => run.reporter.enter(RunState::Running),
             }
+
             if must_store {
                 self.settle().await?;
                 must_store = !self.unstored.is_empty() && self.may_commit();
@@ -253,6 +262,7 @@ impl Source<'_> {
                 }
                 continue;
             }
+
             let began = Instant::now();
             match self.task.poll().await {
                 Ok(batch) => {
@@ -274,6 +284,7 @@ impl Source<'_> {
                     let _ = timeout(delay, run.control.wait_for_change(order)).await;
                 }
             }
+
             self.collect(InFlight::is_full).await?;
             if self.is_commit_due() {
                 self.commit().await?;
@@ -294,6 +305,7 @@ impl Source<'_> {
         let has_offsets = !offsets.is_empty();
         let control = &self.run.control;
         self.run.reporter.counts.add(Count::Records, count);
+
         let record_ms = records.last().map(|last| {
             self.run
                 .reporter
@@ -301,6 +313,7 @@ impl Source<'_> {
                 .progress
                 .polled(count, source_timestamp_ms(last))
         });
+
         let Some(encoded) = control
             .run_until_deadline(self.writer.encode(records, &offsets))
             .await
@@ -308,6 +321,7 @@ impl Source<'_> {
         else {
             return Ok(false);
         };
+
         if control
             .run_until_deadline(self.writer.prepare(&encoded))
             .await
@@ -316,6 +330,7 @@ impl Source<'_> {
         {
             return Ok(false);
         }
+
         if let Some(transaction) = &mut self.transaction {
             if let Some(record) = encoded.iter().flatten().find(|record| {
                 self.store
@@ -327,8 +342,10 @@ impl Source<'_> {
                     record.topic
                 )));
             }
+
             transaction.is_complete = ends_transaction || (transaction.is_complete && count == 0);
             transaction.records += count;
+
             if count > 0 && !std::mem::replace(&mut transaction.is_open, true) {
                 self.writer
                     .producer
@@ -336,6 +353,7 @@ impl Source<'_> {
                     .map_err(|error| transaction_error("cannot begin a transaction", &error))?;
             }
         }
+
         self.is_covered &= count == 0;
         let Some(sent) = control
             .run_until_deadline(self.writer.send(encoded))
@@ -344,19 +362,24 @@ impl Source<'_> {
         else {
             return Ok(false);
         };
+
         let has_refusals = !sent.refusals.is_empty();
         self.is_covered |= has_offsets;
+
         if self.transaction.is_some() {
             self.is_covered &= !has_refusals;
             self.unstored.extend(std::mem::take(&mut offsets));
         }
+
         if count > 0 || !offsets.is_empty() {
             self.in_flight.push(sent, offsets, record_ms);
         }
+
         if has_refusals {
             // Drain first, so that later records cannot overtake the ones the producer rejected.
             self.collect(|in_flight| !in_flight.is_empty()).await?;
         }
+
         Ok(true)
     }
 
@@ -373,6 +396,7 @@ impl Source<'_> {
                 }
                 false => self.in_flight.next().now_or_never().map(Ok),
             };
+
             let acknowledged = match next {
                 Some(Ok(Some(acknowledged))) => acknowledged,
                 Some(Err(_)) => {
@@ -387,6 +411,7 @@ impl Source<'_> {
                     return Ok(());
                 }
             };
+
             if acknowledged.outcome.refusals.is_empty() {
                 self.accept(acknowledged).await?;
             } else {
@@ -436,9 +461,11 @@ impl Source<'_> {
                 .await
                 .map_or(Ok(()), Err);
         }
+
         let mut later = std::mem::take(&mut self.in_flight);
         let was_covered = std::mem::replace(&mut self.is_covered, false);
         self.writer.retain_retriable(&mut first.outcome)?;
+
         let mut batches = vec![first];
         if !batches[0].outcome.refusals.is_empty() {
             while !later.is_empty() {
@@ -454,6 +481,7 @@ impl Source<'_> {
                 self.writer.retain_retriable(&mut next.outcome)?;
                 batches.push(next);
             }
+
             if !self.refusals.hold_back(&mut *self.task, &mut batches) {
                 if !self.unstored.is_empty() {
                     self.store_offsets().await?;
@@ -463,11 +491,13 @@ impl Source<'_> {
                 }
             }
         }
+
         self.in_flight = later;
         self.is_covered = was_covered;
         for batch in batches {
             self.accept(batch).await?;
         }
+
         Ok(())
     }
 
@@ -489,6 +519,7 @@ impl Source<'_> {
             .control
             .run_until_shutdown(timeout(limit, later))
             .await;
+
         let transaction = self.transaction.as_mut()?;
         transaction.suspect_topics = aborts::maybe_denied_topics(&outcomes);
         transaction.has_expired |= outcomes
@@ -536,8 +567,10 @@ impl Source<'_> {
         if self.transaction.is_none() {
             return self.store_offsets().await;
         }
+
         self.last_commit = Instant::now();
         self.run.ledger.settle().await;
+
         if let Err(error) = self.commit_transaction().await {
             if let Some(transaction) = &mut self.transaction {
                 transaction.has_expired = is_expiry(&error);
@@ -545,6 +578,7 @@ impl Source<'_> {
             let error = transaction_error("cannot commit a transaction", &error);
             return Err(self.find_rejection(Vec::new()).await.unwrap_or(error));
         }
+
         self.collect(|in_flight| !in_flight.is_empty()).await?;
         for runs in self
             .transaction
@@ -554,6 +588,7 @@ impl Source<'_> {
         {
             self.task.written(&runs.written()).await?;
         }
+
         self.confirm_stored().await
     }
 
@@ -601,16 +636,19 @@ impl Source<'_> {
         else {
             return Ok(());
         };
+
         let producer = &self.writer.producer;
         if !std::mem::replace(&mut transaction.is_open, true) {
             producer.begin_transaction()?;
         }
+
         for record in self.store.records(&self.unstored) {
             // No need to await the ack: the commit fails if this record was not written.
             producer
                 .send(partitioned_record(topic, partitions, &record))
                 .await?;
         }
+
         producer.commit_transaction().await?;
         transaction.is_open = false;
         transaction.is_complete = false;
@@ -628,6 +666,7 @@ impl Source<'_> {
             .values()
             .millis("offset.flush.timeout.ms");
         self.run.ledger.settle().await;
+
         if let Some(transaction) = &self.transaction {
             // Offsets without records open no transaction, but may record why the task failed.
             let has_records = transaction.is_open;
@@ -641,15 +680,18 @@ impl Source<'_> {
             }
             return is_committed || !has_records;
         }
+
         let has_arrived = timeout(limit, Box::pin(self.drain()))
             .await
             .unwrap_or(false);
         self.run.ledger.settle().await;
+
         let is_stored = self.unstored.is_empty() || self.store.write(&self.unstored).await.is_ok();
         if is_stored && !self.unstored.is_empty() {
             self.run.reporter.counts.progress.committed();
             self.copy_to_worker().await;
         }
+
         has_arrived && is_stored && self.is_covered
     }
 
@@ -659,6 +701,7 @@ impl Source<'_> {
         let mut waiting = Vec::new();
         while let Some(mut batch) = self.in_flight.next().await {
             let is_tolerated = self.writer.retain_retriable(&mut batch.outcome).is_ok();
+
             // Only records rejected for sharing a batch with a bad one would succeed on retry.
             if !is_tolerated
                 || batch
@@ -669,6 +712,7 @@ impl Source<'_> {
             {
                 return false;
             }
+
             if waiting.is_empty() && batch.outcome.refusals.is_empty() {
                 self.count_written(&batch);
                 self.unstored.extend(batch.offsets);
@@ -676,6 +720,7 @@ impl Source<'_> {
                 waiting.push(batch);
             }
         }
+
         if !self
             .refusals
             .resend(&mut self.writer, &mut waiting)
@@ -684,10 +729,12 @@ impl Source<'_> {
         {
             return false;
         }
+
         for batch in waiting {
             self.count_written(&batch);
             self.unstored.extend(batch.offsets);
         }
+
         true
     }
 }

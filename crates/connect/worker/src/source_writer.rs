@@ -50,12 +50,14 @@ impl<'a> Writer<'a> {
             .clients()
             .properties(ClientKind::Producer, &run.client_id("producer"))?;
         let is_transactional = transactional_id.is_some();
+
         if let Some(id) = transactional_id {
             properties.extend([
                 ("transactional.id".to_owned(), id),
                 ("enable.idempotence".to_owned(), "true".to_owned()),
             ]);
         }
+
         let client = config
             .clients()
             .config_with(ClientKind::Producer, &properties)?;
@@ -99,6 +101,7 @@ impl<'a> Writer<'a> {
     ) -> Result<Vec<Option<EncodedRecord>>> {
         let mut batch = Vec::with_capacity(records.len());
         let is_transformed = self.stages.has_transforms();
+
         // A source reports offsets per batch, not per record.
         let end = LazyLock::new(|| {
             offsets
@@ -106,6 +109,7 @@ impl<'a> Writer<'a> {
                 .next()
                 .map(|(_, offset)| serde_json::Value::Object(offset.clone()).to_string())
         });
+
         for record in records {
             let record = if is_transformed {
                 self.transform(record).await?
@@ -114,6 +118,7 @@ impl<'a> Writer<'a> {
             };
             let mut encoded = None;
             let mut tries = RetryState::default();
+
             while let Some(record) = &record {
                 match self
                     .stages
@@ -130,8 +135,10 @@ impl<'a> Writer<'a> {
                         false => break,
                     },
                 }
+
                 break;
             }
+
             batch.push(encoded);
             for discrepancy in self.stages.take_discrepancies() {
                 self.run
@@ -139,6 +146,7 @@ impl<'a> Writer<'a> {
                     .record(&discrepancy, end.as_ref().map(|end| end as _));
             }
         }
+
         self.stages
             .take_warnings()
             .for_each(|warning| self.run.reporter.warn(&warning));
@@ -174,6 +182,7 @@ impl<'a> Writer<'a> {
                 error: ConnectError::data(reason),
             })
         };
+
         if self.valid_topic.as_ref() != Some(&encoded.topic) {
             // The name comes from the config, so tolerating it would skip a whole file or table.
             topic_name::validate(&encoded.topic).map_err(|reason| StageError {
@@ -186,6 +195,7 @@ impl<'a> Writer<'a> {
             })?;
             self.valid_topic = Some(encoded.topic.clone());
         }
+
         encoded.timestamp = encoded.timestamp.filter(|timestamp| *timestamp != -1);
         match (encoded.size(), encoded.timestamp, encoded.partition) {
             (size, ..) if size > self.max_request_size => refuse(format!(
@@ -267,6 +277,7 @@ impl<'a> Writer<'a> {
             deliveries.push(None);
             let Some(record) = record else { continue };
             bytes += record.size();
+
             let EncodedRecord {
                 topic,
                 partition,
@@ -275,6 +286,7 @@ impl<'a> Writer<'a> {
                 value,
                 headers,
             } = record;
+
             if !closed.is_empty()
                 && let Some(error) = closed.get(topic)
             {
@@ -285,6 +297,7 @@ impl<'a> Writer<'a> {
                 });
                 continue;
             }
+
             let partition = *partition;
             let timestamp = *timestamp;
             let key = key.as_deref();
@@ -322,6 +335,7 @@ impl<'a> Writer<'a> {
                 }
             }
         }
+
         Ok(SentBatch {
             records,
             deliveries,

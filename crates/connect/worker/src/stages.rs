@@ -92,6 +92,7 @@ impl Stages {
             {
                 continue;
             }
+
             let nulls: Vec<Field> = nulls_with_defaults(&record.value.value).cloned().collect();
             let table = if nulls.is_empty() {
                 String::new()
@@ -104,10 +105,12 @@ impl Stages {
                 .map_err(stage_error("TRANSFORMATION", transform.class));
             self.discrepancies
                 .append(&mut transform.plugin.take_discrepancies());
+
             let Some(changed) = applied? else {
                 return Ok(None);
             };
             record = changed;
+
             let is_replaced = |field: &&Field| {
                 extract_row(&record.value.value).and_then(|row| row.get(&field.name))
                     == field.schema.default.as_ref()
@@ -123,6 +126,7 @@ impl Stages {
                 ));
             }
         }
+
         Ok(Some(record))
     }
 
@@ -139,6 +143,7 @@ impl Stages {
                 value,
             });
         }
+
         let topic = &record.topic;
         let key = self
             .key
@@ -152,6 +157,7 @@ impl Stages {
             .encode(topic, &record.value, &mut headers)
             .await
             .map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
+
         Ok(EncodedRecord {
             topic: topic.clone(),
             partition: record.partition,
@@ -199,6 +205,7 @@ impl Stages {
             .map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
         let mut record = Record::new(topic.clone(), key, value);
         record.partition = Some(raw.partition);
+
         record.timestamp = Some(raw.timestamp).filter(|timestamp| *timestamp >= 0);
         for header in headers {
             let data = self
@@ -211,6 +218,7 @@ impl Stages {
                 data,
             });
         }
+
         let mut origin = Origin::new(partition.clone(), raw.offset);
         origin.timestamp_type = raw.timestamp_type;
         Ok(self

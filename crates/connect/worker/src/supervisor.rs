@@ -25,21 +25,25 @@ pub(super) async fn supervise(run: JobContext) {
     let mut restarts: Option<RestartPolicy> = None;
     let mut history = RunHistory::default();
     run.reporter.watch_start();
+
     while run.rest().await {
         let Some(slot) = admit(&run).await else {
             continue;
         };
+
         let began = Instant::now();
         history.repeats_records = false;
         let secrets = secrets_fingerprint(&run).await;
         let outcome = catch_panic(run_once(&run, &mut history)).await;
         drop(slot);
+
         let Err(error) = outcome else { continue };
         if run.control.is_shutting_down() {
             return run
                 .reporter
                 .warn(&format!("failed during shutdown: {error}"));
         }
+
         history.has_failed = true;
         let restarts = match &mut restarts {
             Some(restarts) => restarts,
@@ -65,6 +69,7 @@ pub(super) async fn supervise(run: JobContext) {
                 }
             }
         };
+
         tokio::select! {
             () = new_secret => {}
             () = wait_for_restart(&run, next.ok()) => {}
@@ -113,12 +118,14 @@ async fn run_once(run: &JobContext, history: &mut RunHistory) -> Result<()> {
     let JobId::Task(id) = &run.reporter.subject else {
         return connector::run(run, &config).await;
     };
+
     let mut resolved = ResolvedConfig::new(&config.worker, &run.task_config)
         .await?
         .complete()?;
     resolved.redactor.extend(&config.redactor);
     run.reporter.set_redactor(resolved.redactor);
     resolved.properties.extend(config.converter_classes());
+
     // A slow sink needs to know `max.poll.interval.ms`, even if it is set on the worker.
     if let (Factory::Sink(_), Some(ms)) = (
         &config.plugin.factory,
@@ -133,6 +140,7 @@ async fn run_once(run: &JobContext, history: &mut RunHistory) -> Result<()> {
             .entry("consumer.override.max.poll.interval.ms".to_owned())
             .or_insert_with(|| ms.clone());
     }
+
     let own = config.of_task(&resolved.properties)?;
     match &config.plugin.factory {
         Factory::Source(make) => {

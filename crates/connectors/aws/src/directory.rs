@@ -79,6 +79,7 @@ fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result
             "the object name points outside the directory",
         ));
     };
+
     // Sync existing directories too: another task, or a killed one, may just have created them.
     for parent in parents {
         if let Err(error) = fs::create_dir(folder.join(parent))
@@ -89,6 +90,7 @@ fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result
         File::open(&folder)?.sync_all()?;
         folder.push(parent);
     }
+
     // A replay reuses this name, and so overwrites any temporary file left by a killed task.
     let unfinished = folder.join(format!(".{}.tmp", file_name.display()));
     let _ = fs::remove_file(&unfinished);
@@ -98,5 +100,6 @@ fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result
         let _ = fs::remove_file(&unfinished);
         return Err(error);
     }
+
     File::open(&folder)?.sync_all()
 }

@@ -142,6 +142,7 @@ impl SinkConnector for LambdaSink {
         );
         let on_error = OnBadRecord::new(config, config.string("behavior.on.error"));
         let reports = reports_responses(config);
+
         let settings = BatchSettings {
             records: config.count("aws.lambda.batch.size"),
             bytes,
@@ -150,6 +151,7 @@ impl SinkConnector for LambdaSink {
             has_dead_letter_queue: has_dead_letter_queue(config),
             reports,
         };
+
         Ok(Box::new(BatchTask::new(
             Box::new(function),
             settings,
@@ -167,6 +169,7 @@ struct Function {
 impl Function {
     fn new(config: &Config) -> ConfigResult<Function> {
         const REGION: &str = "aws.lambda.region";
+
         let name = config
             .optional("aws.lambda.function.arn")
             .or(config.optional("aws.lambda.function.name"));
@@ -176,6 +179,7 @@ impl Function {
                 "expected the name or the ARN of a function",
             )
         })?;
+
         let region = match config
             .optional(REGION)
             .or_else(|| name.strip_prefix("arn:")?.split(':').nth(2))
@@ -185,8 +189,10 @@ impl Function {
                 .region()
                 .map_err(|reason| problem(REGION, &reason))?,
         };
+
         let region = region.unwrap_or_default();
         service::check_region(&region).map_err(|reason| problem(REGION, &reason))?;
+
         let endpoint = config
             .optional("aws.lambda.endpoint.url")
             .map_or_else(|| service::endpoint("lambda", &region), str::to_owned);
@@ -212,6 +218,7 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
     if reply.header("x-amz-function-error").is_some() {
         let kind = text(&json()["errorType"]);
         let message = text(&json()["errorMessage"]);
+
         // Older runtimes report a timeout without a type, and a lack of memory as an exit.
         let is_at_limit = matches!(
             kind.as_str(),
@@ -221,12 +228,14 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
             "the function failed: {}",
             excerpt(&format!("{kind}: {message}"))
         );
+
         if is_at_limit {
             return Err(SendError {
                 cause: Cause::Limit,
                 ..ConnectError::failed(message).into()
             });
         }
+
         // A startup failure of the function is not caused by a record.
         let is_of_function = kind.is_empty()
             || ["Runtime.", "Sandbox.", "Extension."]
@@ -235,19 +244,23 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
         if is_of_function {
             return Err(ConnectError::failed(message).into());
         }
+
         // A function also throws while its own backend is down.
         return Err(SendError {
             is_retried: true,
             ..ConnectError::data(message).into()
         });
     }
+
     if reply.status.is_success() {
         return Ok(());
     }
+
     let kind = reply
         .header("x-amzn-errortype")
         .and_then(|kind| kind.split(':').next())
         .unwrap_or_default();
+
     // Keep only the first line, because the rest echoes the request, including its session token.
     let message = text(&json()["message"]) + &text(&json()["Message"]);
     let detail = format!("{kind}: {}", message.lines().next().unwrap_or_default());
@@ -266,6 +279,7 @@ fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
         409 => ConnectError::retriable(reply.describe(&detail)),
         _ => reply.error(&detail, CREDENTIALS_HINT),
     };
+
     Err(SendError {
         retry_after: reply.retry_after(),
         ..error.into()
@@ -281,6 +295,7 @@ impl BatchDestination for Function {
         let offset = origin.offset;
         let mut body =
             format!(r#"{{"payload":{{"timestamp":{timestamp},"topic":{topic},"partition":{partition},"offset":{offset}"#).into_bytes();
+
         for (name, data) in [(r#","key":"#, &record.key), (r#","value":"#, &record.value)] {
             body.extend_from_slice(name.as_bytes());
             if data.value.is_null() {
@@ -289,6 +304,7 @@ impl BatchDestination for Function {
                 json::write(data, true, &mut body)?
             }
         }
+
         body.extend_from_slice(b"}}");
         Ok(Some(BatchItem {
             url: String::new(),

@@ -122,6 +122,7 @@ struct S3 {
 pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn Store>> {
     let name = config.string("s3.bucket.name");
     let region = config.string("s3.region");
+
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
     if !name.starts_with(|first: char| first.is_ascii_alphanumeric()) || !name.chars().all(is_plain)
     {
@@ -130,6 +131,7 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
             "expected only the name of a bucket; a prefix belongs in topics.dir",
         ));
     }
+
     let key = config.optional("s3.sse.kms.key.id");
     let mut encryption = config.optional("s3.ssea.name");
     if key.is_some() && encryption.replace("aws:kms") == Some("AES256") {
@@ -138,12 +140,14 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
             "it needs s3.ssea.name=aws:kms",
         ));
     }
+
     let headers = [
         ("x-amz-acl", config.optional("s3.acl.canned")),
         ("x-amz-server-side-encryption", encryption),
         ("x-amz-server-side-encryption-aws-kms-key-id", key),
     ];
     let of_retries = context.clone();
+
     let options = S3Options {
         bucket: name.to_owned(),
         region: region.to_owned(),
@@ -175,6 +179,7 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
         login_name: CREDENTIALS_HINT.to_owned(),
         region_name: "s3.region".to_owned(),
     };
+
     let bucket = Bucket::s3(options).map_err(|error| problem("store.url", error.reason()))?;
     Ok(Box::new(S3 {
         bucket,

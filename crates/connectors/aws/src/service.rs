@@ -63,6 +63,7 @@ impl ProviderKeys {
             duration_seconds: None,
         });
         let class = config.string(self.class);
+
         let of_worker = match class.rsplit('.').next().unwrap_or_default() {
             "" | "DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider" => {
                 AwsLogin::from_environment()
@@ -84,6 +85,7 @@ impl ProviderKeys {
                 ));
             }
         };
+
         Ok(access_key(config)?
             .map_or(of_worker, |keys| AwsLogin::new(Some(keys)))
             .with_role(role))
@@ -220,6 +222,7 @@ impl SigningScope {
         } = call;
         let path = format!("{}{path}", self.prefix);
         let url = format!("{}{path}", self.server);
+
         headers.push((
             "host",
             self.server
@@ -228,6 +231,7 @@ impl SigningScope {
                 .unwrap_or_default()
                 .to_owned(),
         ));
+
         // SigV4 double-encodes the path for all services except S3.
         let canonical = path.replace('%', "%25");
         let request = SignedRequest {
@@ -237,6 +241,7 @@ impl SigningScope {
             headers: headers.clone(),
             body: &body,
         };
+
         headers.extend(
             Signer {
                 credentials,
@@ -246,6 +251,7 @@ impl SigningScope {
             }
             .sign(request),
         );
+
         let mut map = HeaderMap::new();
         for (name, value) in headers {
             let invalid = |_| {
@@ -255,6 +261,7 @@ impl SigningScope {
             };
             map.insert(name, HeaderValue::from_str(&value).map_err(invalid)?);
         }
+
         Ok((url, map))
     }
 }

@@ -290,12 +290,14 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
             .get(key)
             .is_some_and(|value| !value.trim().is_empty())
     };
+
     for key in ["topic.prefix", "database.hostname", "database.user"]
         .into_iter()
         .filter(|key| !is_given(key))
     {
         problems.push(ConfigProblem::new(key, format!("{key} must not be empty.")));
     }
+
     for what in ["database", "schema", "table", "column", "message.prefix"] {
         let include = format!("{what}.include.list");
         let exclude = format!("{what}.exclude.list");
@@ -306,6 +308,7 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
             ));
         }
     }
+
     if let Some(other) = config
         .list("skipped.operations")
         .iter()
@@ -316,6 +319,7 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
             format!("{other} is not an operation: use c, u, d, t or none."),
         ));
     }
+
     let tables = config.list("snapshot.select.statement.overrides");
     let queries = config.with_prefix("snapshot.select.statement.overrides.");
     for table in tables.iter().filter(|table| {
@@ -330,6 +334,7 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
             message,
         ));
     }
+
     for table in queries.keys().filter(|table| !tables.contains(table)) {
         let message = format!(
             "List {table} in snapshot.select.statement.overrides, or its query has no effect."
@@ -339,6 +344,7 @@ pub fn problems(config: &Config) -> Vec<ConfigProblem> {
             message,
         ));
     }
+
     problems.extend(mask_rules(config).err());
     problems.extend(Reselectors::from_config(config).err());
     problems

@@ -137,6 +137,7 @@ impl Events {
             long("ts_ms", false),
             Field::new("snapshot", snapshot),
         ];
+
         fields.extend([
             text("db"),
             field("sequence", Type::String, true),
@@ -144,6 +145,7 @@ impl Events {
             long("ts_ns", true),
         ]);
         fields.extend(flavor.source_fields);
+
         let source: SchemaRef = named_struct_schema(
             &format!("io.debezium.connector.{}.Source", flavor.connector),
             fields,
@@ -169,6 +171,7 @@ impl Events {
             key: format!("__debezium.context.{key}"),
             data: Data::new(Schema::shared(Type::String, false), value),
         });
+
         let heartbeat_topic = [config.string("topic.heartbeat.prefix"), prefix].join(delimiter);
         Ok(Events {
             place: ChangePosition::Snapshot,
@@ -239,11 +242,13 @@ impl Events {
                 .in_column(name),
             );
         }
+
         let table = self.rules.table(id, columns, primary_key, &self.envelope)?;
         let first = self
             .topics
             .entry(table.topic.clone())
             .or_insert_with(|| table.id.clone());
+
         if *first != table.id {
             let problem = format!(
                 "it shares the topic {} with {first}, so their keys may collide",
@@ -256,6 +261,7 @@ impl Events {
                 "capture one of them with another connector and topic.prefix",
             ));
         }
+
         Ok(table)
     }
 
@@ -323,6 +329,7 @@ impl Events {
                 table.id, column.name
             ))));
         }
+
         let (flaw, remedy) = match reason.split_once(", which needs ") {
             Some((flaw, setting)) => (flaw, format!("set {setting}")),
             None => (
@@ -332,6 +339,7 @@ impl Events {
                     .to_owned(),
             ),
         };
+
         let problem = format!("a value {flaw}, so events have null in its place");
         let suggested_fix = format!("{remedy}; then {}", self.read_again(&table.id));
         self.record(
@@ -369,6 +377,7 @@ impl Events {
             self.prefix.as_str().into(),
             micros.div_euclid(1000).into(),
         ]);
+
         let snapshot = if snapshot == Snapshot::False {
             Value::Null
         } else {
@@ -381,6 +390,7 @@ impl Events {
             micros.into(),
             micros.saturating_mul(1000).into(),
         ]);
+
         values.extend(own);
         Struct::new(self.source.clone(), values).into()
     }
@@ -401,6 +411,7 @@ impl Events {
             source,
             header: None,
         };
+
         match change {
             Change::Read(row) => self.emit(
                 table,
@@ -457,8 +468,10 @@ impl Events {
                             },
                         })
                     };
+
                     let to = header("__debezium.newkey", &key);
                     let from = header("__debezium.oldkey", &old_key);
+
                     self.emit(
                         table,
                         Event {
@@ -467,6 +480,7 @@ impl Events {
                         },
                         out,
                     );
+
                     self.emit(
                         table,
                         Event {
@@ -502,6 +516,7 @@ impl Events {
             source,
             header,
         } = event;
+
         if self.skipped.iter().any(|skipped| skipped == op) {
             if op == "t" {
                 let problem = "it was truncated, and skipped.operations leaves that out, so a copy \
@@ -517,8 +532,10 @@ impl Events {
                     suggested_fix,
                 ));
             }
+
             return;
         }
+
         let now = now_nanos();
         let block = self.transactions.count(&table.name);
         let value = data(
@@ -534,6 +551,7 @@ impl Events {
                 now.into(),
             ],
         );
+
         let lacks_key = key.is_null() && table.key_schema.is_some();
         let key = Data {
             schema: table.key_schema.clone().filter(|_| !lacks_key),
@@ -544,6 +562,7 @@ impl Events {
             .into_iter()
             .chain(self.headers.iter().cloned())
             .collect();
+
         let tombstone = (op == "d" && self.has_tombstones && !lacks_key).then(|| {
             let mut tombstone =
                 Record::new(table.topic.clone(), record.key.clone(), Data::default());

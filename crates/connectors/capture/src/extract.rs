@@ -114,6 +114,7 @@ impl DeleteMode {
             "delete-to-tombstone" => DeleteMode::Tombstone,
             _ => DeleteMode::Rewrite,
         };
+
         (
             deletes,
             if is_old {
@@ -141,6 +142,7 @@ impl FieldReference {
                 .map_or((entry.as_str(), entry.replace('.', "_")), |(path, name)| {
                     (path, name.to_owned())
                 });
+
             let (block, field) = match path.split_once('.') {
                 Some((block, field)) => (Some(block), field),
                 None if ["op", "ts_ms", "ts_us", "ts_ns"].contains(&path) => (None, path),
@@ -149,12 +151,14 @@ impl FieldReference {
                 }
                 None => (Some("source"), path),
             };
+
             FieldReference {
                 block: block.map(str::to_owned),
                 field: field.to_owned(),
                 name: format!("{prefix}{name}"),
             }
         };
+
         config
             .list(key)
             .iter()
@@ -260,6 +264,7 @@ fn layout(
     let before = place("before")?;
     let after = place("after")?;
     let fields = find(fields);
+
     let mut row = Schema::clone(&envelope.fields()[after].schema).with_optional(false);
     let mut all = row.fields().to_vec();
     if all != envelope.fields()[before].schema.fields() {
@@ -267,6 +272,7 @@ fn layout(
             "before and after of the change event have different fields",
         ));
     }
+
     let deleted = (deletes == DeleteMode::Rewrite)
         .then(|| Field::new("__deleted", Schema::shared(Type::String, true)));
     for added in deleted
@@ -281,6 +287,7 @@ fn layout(
         }
         all.push(added);
     }
+
     row.ty = Type::Struct(all);
     Ok(EnvelopeLayout {
         before,
@@ -315,6 +322,7 @@ impl Transformation for ExtractNewRecordState {
                 return Ok(Some(record));
             }
         };
+
         let layout = self.layouts.get(&schema, || {
             layout(&schema, self.deletes, &self.fields, &self.headers)
         })?;
@@ -323,11 +331,13 @@ impl Transformation for ExtractNewRecordState {
             data: Data::new(it.field.schema.clone(), it.value(&envelope)),
         };
         record.headers.extend(layout.headers.iter().map(header));
+
         let added: Vec<Value> = layout
             .fields
             .iter()
             .map(|found| found.value(&envelope))
             .collect();
+
         let is_delete = envelope[layout.after].is_null();
         let Value::Struct(row) = std::mem::take(
             &mut envelope[if is_delete {
@@ -366,8 +376,10 @@ impl Transformation for ExtractNewRecordState {
                 }
                 DeleteMode::Tombstone | DeleteMode::Rewrite => Data::default(),
             };
+
             return Ok(Some(record));
         };
+
         if let Some(column) = &self.route {
             match row.get(column) {
                 Some(Value::String(topic)) if !topic.trim().is_empty() => {
@@ -382,6 +394,7 @@ impl Transformation for ExtractNewRecordState {
                 }
             }
         }
+
         record.value = match self.deletes {
             DeleteMode::Drop if is_delete => return Ok(None),
             DeleteMode::Tombstone if is_delete => Data::default(),
@@ -395,6 +408,7 @@ impl Transformation for ExtractNewRecordState {
                 {
                     *value = field.schema.default.clone().unwrap_or_default();
                 }
+
                 values.extend(
                     (deletes == DeleteMode::Rewrite)
                         .then(|| is_delete.to_string().into())
@@ -404,6 +418,7 @@ impl Transformation for ExtractNewRecordState {
                 Data::new(layout.row.clone(), Struct::new(layout.row.clone(), values))
             }
         };
+
         Ok(Some(record))
     }
 

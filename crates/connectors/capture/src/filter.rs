@@ -175,6 +175,7 @@ impl Filter {
                 lower == table.name.to_lowercase()
                     || format!(".{lower}").ends_with(&format!(".{table}").to_lowercase())
             };
+
             match captured
                 .iter()
                 .find(|table| is_near(table) && self.query_override(table).is_none())
@@ -189,6 +190,7 @@ impl Filter {
                 ))),
             }
         }
+
         Ok(())
     }
 
@@ -289,6 +291,7 @@ pub(crate) fn key_columns(text: &str) -> Result<Vec<KeyColumn>, String> {
             });
         }
     }
+
     Ok(all)
 }
 

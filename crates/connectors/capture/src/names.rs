@@ -54,6 +54,7 @@ impl NameAdjustment {
         if self == NameAdjustment::None {
             return name.to_owned();
         }
+
         let mut adjusted = String::new();
         for (index, unit) in name.encode_utf16().enumerate() {
             let character = char::from_u32(unit.into()).unwrap_or('?');
@@ -72,6 +73,7 @@ impl NameAdjustment {
                 );
             }
         }
+
         adjusted
     }
 }

@@ -93,6 +93,7 @@ impl Reselectors {
             (key.starts_with(PREFIX) || key.starts_with(OLD_PREFIX))
                 && !prefixes.iter().any(|prefix| key.starts_with(prefix))
         };
+
         if let Some(key) = config.originals().keys().find(is_stray) {
             let advice = format!(
                 "List its alias in post.processors, and begin all keys of that alias with \
@@ -103,6 +104,7 @@ impl Reselectors {
                 format!("{key} has no effect. {advice}"),
             ));
         }
+
         prefixes
             .iter()
             .map(|prefix| Processor::new(prefix, &config.with_prefix(prefix)))
@@ -178,6 +180,7 @@ impl Processor {
             .keys()
             .filter(|key| !definition.has(key))
             .map(|key| definition.unknown(key));
+
         if let Some(ConfigProblem { key, message }) = definition
             .problems(settings)
             .into_iter()
@@ -186,6 +189,7 @@ impl Processor {
         {
             return Err(problem(&key, message));
         }
+
         let config = definition
             .parse(settings)
             .map_err(|error| problem("type", error.to_string()))?;
@@ -193,12 +197,14 @@ impl Processor {
             |key| Patterns::parse(config.string(key)).map_err(|message| problem(key, message));
         let include = list(INCLUDE)?;
         let exclude = list(EXCLUDE)?;
+
         if !include.is_empty() && !exclude.is_empty() {
             return Err(problem(
                 EXCLUDE,
                 format!("Set either {INCLUDE} or {EXCLUDE}, not both."),
             ));
         }
+
         let reselect = Reselect {
             if_unavailable: config.boolean("reselect.unavailable.values"),
             if_null: config.boolean(RESELECT_NULLS_KEY),
@@ -283,12 +289,14 @@ mod tests {
                 "post.processors.r.reselect.columns.exclude.list",
             ),
         ];
+
         for (keys, key) in cases {
             assert_eq!(
                 Reselectors::from_config(&config(&keys)).unwrap_err().key,
                 key
             );
         }
+
         assert_eq!(Reselectors::problems_without_lookups(&config(listed)), []);
         assert_eq!(
             Reselectors::problems_without_lookups(&config(&format!(

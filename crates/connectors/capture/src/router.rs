@@ -153,6 +153,7 @@ impl Transformation for ByLogicalTableRouter {
             self.routes
                 .insert(record.topic.clone(), self.route(&record.topic)?);
         }
+
         let Some(Some(route)) = self.routes.get_mut(&record.topic) else {
             return Ok(Some(record));
         };
@@ -164,6 +165,7 @@ impl Transformation for ByLogicalTableRouter {
             schema.ty = Type::Struct(fields);
             SchemaRef::new(schema)
         };
+
         record.key = match record.key.value {
             Value::Null => Data::default(),
             Value::Struct(key) => {
@@ -178,6 +180,7 @@ impl Transformation for ByLogicalTableRouter {
                         ))
                     })?
                     .clone();
+
                 let mut values = key.into_values();
                 values.extend(
                     self.key_field
@@ -192,6 +195,7 @@ impl Transformation for ByLogicalTableRouter {
                 ));
             }
         };
+
         record.value = match record.value.value {
             Value::Struct(event) if is_envelope(event.schema()) => {
                 let field = |it: &Field| match is_row(it) {
@@ -201,6 +205,7 @@ impl Transformation for ByLogicalTableRouter {
                     ),
                     false => it.clone(),
                 };
+
                 let old = event.schema();
                 let schema = route
                     .envelopes
@@ -212,6 +217,7 @@ impl Transformation for ByLogicalTableRouter {
                         ))
                     })?
                     .clone();
+
                 let value = |(value, field): (Value, &Field)| match value {
                     Value::Struct(row) if is_row(field) => {
                         Struct::new(field.schema.clone(), row.into_values()).into()
@@ -231,6 +237,7 @@ impl Transformation for ByLogicalTableRouter {
                 value,
             },
         };
+
         Ok(Some(record))
     }
 }

@@ -55,6 +55,7 @@ pub(crate) fn mask_rules(config: &Config) -> Result<Vec<(Patterns, Mask)>, Confi
             rules.push((Patterns::parse(&list).map_err(problem)?, mask(length)));
         }
     }
+
     Ok(rules)
 }
 
@@ -232,6 +233,7 @@ impl TableRules {
             if chosen.is_some() || !patterns.matches(&name)? {
                 continue;
             }
+
             match *mask {
                 Mask::Stars(_) if schema.ty != Type::String => {
                     return Err(ConnectError::config(format!(
@@ -253,8 +255,10 @@ impl TableRules {
                     schema = schema.with_parameter("truncateLength", limit.to_string())
                 }
             }
+
             chosen = Some(*mask);
         }
+
         if self.typed_columns.matches(&name)?
             || self
                 .typed_types
@@ -274,6 +278,7 @@ impl TableRules {
                     Some((format!("__debezium.source.column.{key}"), value?))
                 }));
         }
+
         Ok((
             if schema.parameters == original.parameters {
                 original.clone()

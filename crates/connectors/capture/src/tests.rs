@@ -34,6 +34,7 @@ fn records(keys: &str, changes: Vec<Change>) -> ottla_connect_api::Result<Vec<Re
         length: None,
         scale: None,
     };
+
     let table = events.table(
         TableId::new("s", "t"),
         &[
@@ -42,6 +43,7 @@ fn records(keys: &str, changes: Vec<Change>) -> ottla_connect_api::Result<Vec<Re
         ],
         &[0],
     )?;
+
     let mut out = Vec::new();
     for change in changes {
         let source = events.source(
@@ -55,6 +57,7 @@ fn records(keys: &str, changes: Vec<Change>) -> ottla_connect_api::Result<Vec<Re
         );
         events.change(&table, change, source, &mut out);
     }
+
     Ok(out)
 }
 
@@ -184,6 +187,7 @@ fn each_unwrap_mode_handles_deletes_and_tombstones() {
             "typed null null",
         ),
     ];
+
     for (keys, wanted) in cases {
         let mut transform = ExtractNewRecordState::new(
             &ConfigDef::new(extract::KEYS)
@@ -216,10 +220,12 @@ fn a_delete_without_its_old_row_is_not_treated_as_a_truncate() {
     let Value::Struct(event) = delete.value.value else {
         panic!("an event is a struct")
     };
+
     let schema = event.schema().clone();
     let mut values = event.into_values();
     values[schema.index_of("before").unwrap()] = Value::Null;
     delete.value.value = ottla_connect_api::Struct::new(schema, values).into();
+
     for (mode, wanted) in [
         ("tombstone", true),
         ("delete-to-tombstone", true),

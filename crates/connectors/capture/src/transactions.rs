@@ -45,6 +45,7 @@ impl Transactions {
             ],
         )
         .with_optional(true);
+
         let collection: SchemaRef = named_struct_schema(
             "event.collection",
             vec![text("data_collection"), long("event_count")],
@@ -59,6 +60,7 @@ impl Transactions {
             collections,
             long("ts_ms"),
         ];
+
         Transactions {
             topic: topic.into(),
             block: block.into(),

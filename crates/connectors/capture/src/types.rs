@@ -31,6 +31,7 @@ impl Modes {
             "string" => DecimalMode::String,
             _ => DecimalMode::Precise,
         };
+
         let time = match config.string("time.precision.mode") {
             "adaptive_time_microseconds" => TimeMode::AdaptiveTimeMicroseconds,
             "connect" => TimeMode::Connect,
@@ -39,6 +40,7 @@ impl Modes {
             "nanoseconds" => TimeMode::Nanoseconds,
             _ => TimeMode::Adaptive,
         };
+
         let binary = match config.string("binary.handling.mode") {
             "base64" => BinaryMode::Base64,
             "base64-url-safe" => BinaryMode::Base64UrlSafe,
@@ -309,6 +311,7 @@ pub fn epoch_days(year: i32, month: u8, day: u8) -> i64 {
 fn push_time(text: &mut String, micros: i64, precision: u8) {
     let seconds = micros.rem_euclid(DAY_MICROS) / 1_000_000;
     let fraction = micros.rem_euclid(1_000_000);
+
     for (before, number) in [
         ('T', seconds / 3600),
         (':', seconds / 60 % 60),
@@ -320,6 +323,7 @@ fn push_time(text: &mut String, micros: i64, precision: u8) {
             char::from(b'0' + (number % 10) as u8),
         ]);
     }
+
     let start = text.len();
     let _ = write!(text, ".{fraction:06}");
     let kept = if precision == 0 {
@@ -350,6 +354,7 @@ pub fn fallback_value(schema: &SchemaRef) -> Value {
     if let Some(default) = &schema.default {
         return default.clone();
     }
+
     match (schema.logical(), &schema.ty) {
         (Some(Logical::Decimal), _) => {
             BigDecimal::new(0.into(), schema.scale().unwrap_or(0).into()).into()

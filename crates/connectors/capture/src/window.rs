@@ -120,12 +120,14 @@ impl OpenWindow {
         if self.identity.is_empty() {
             return Err(RereadReason::Unidentified);
         }
+
         let places = match self.places.take() {
             Some((envelope, places)) if Arc::ptr_eq(&envelope, &table.envelope) => places,
             _ => self
                 .map_column_indexes(table)
                 .ok_or(RereadReason::OtherColumns)?,
         };
+
         let name = |row: &[Value]| {
             row_key_string(
                 self.identity
@@ -134,11 +136,13 @@ impl OpenWindow {
                     .map(|place| &row[place]),
             )
         };
+
         let old_name = old.map(name);
         let new_name = new.map(name);
         if let Some(name) = old_name.filter(|name| Some(name) != new_name.as_ref()) {
             self.put(name, RowChange::Superseded);
         }
+
         if let (Some(name), Some(row)) = (new_name, new) {
             let lacks_values = row.iter().any(|value| placeholder.matches(value));
             let touch = match self.touched.get_mut(&name) {
@@ -155,15 +159,18 @@ impl OpenWindow {
                         .iter()
                         .enumerate()
                         .filter_map(|(column, place)| Some((column, &row[(*place)?])));
+
                     for (column, value) in known.filter(|(_, value)| !placeholder.matches(value)) {
                         self.bytes += size(value);
                         values.push((column, value.clone()));
                     }
+
                     RowChange::Newer(values)
                 }
             };
             self.put(name, touch);
         }
+
         self.places = Some((table.envelope.clone(), places));
         if self.bytes > MAX_BYTES {
             Err(RereadReason::TooManyChanges)
@@ -190,6 +197,7 @@ impl OpenWindow {
                 .position(|it| it.name == name)
                 .filter(|&place| table.needs(place))
         };
+
         let places: Vec<_> = own
             .columns
             .iter()

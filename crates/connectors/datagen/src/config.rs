@@ -28,6 +28,7 @@ pub(crate) fn config_def() -> ConfigDef {
             Ok(())
         }
     };
+
     let is_quickstart = |name: &str| {
         if name.is_empty() {
             Ok(())
@@ -35,6 +36,7 @@ pub(crate) fn config_def() -> ConfigDef {
             quickstarts::find(name).map(drop)
         }
     };
+
     let string = |name, doc| ConfigKey::new(name, ConfigType::String, doc);
     let long = |name, doc| ConfigKey::new(name, ConfigType::Long, doc);
     ConfigDef::new(&[

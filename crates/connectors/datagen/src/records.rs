@@ -52,6 +52,7 @@ impl RecordGenerator {
             )
         };
         let value = config.string(source);
+
         let (text, usual_key) = match source {
             QUICKSTART => quickstarts::find(value)
                 .map(|it| (it.schema.to_owned(), Some(it.key_field)))
@@ -62,6 +63,7 @@ impl RecordGenerator {
             ),
             _ => (value.to_owned(), None),
         };
+
         let schema = ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored)
             .map_err(|error| match source {
                 // Hide the parse error, which could leak the contents of any local file.
@@ -70,6 +72,7 @@ impl RecordGenerator {
                 )),
                 _ => problem(error.to_string()),
             })?;
+
         let mut records = RecordGenerator::from_schema(&*schema).map_err(problem)?;
         if let Some(field) = config.optional(KEY_FIELD).or(usual_key) {
             let missing = || {
@@ -86,6 +89,7 @@ impl RecordGenerator {
                     .ok_or_else(missing)?,
             );
         }
+
         Ok(records)
     }
 
@@ -93,6 +97,7 @@ impl RecordGenerator {
         if schema.name().is_none() {
             return Err("the schema must be a record".to_owned());
         }
+
         let mut records = RecordGenerator {
             plan: registry::build_codec(schema, &[], &[], Options::default())
                 .map_err(|error| error.to_string())?,
@@ -105,6 +110,7 @@ impl RecordGenerator {
             generator: Generator::from_schema(schema, &[], UnionEncoding::Named)?,
             key: None,
         };
+
         // Generate one record, so that a schema that always fails is caught by validation.
         records
             .next(&mut Random::new(0))
@@ -131,6 +137,7 @@ impl RecordGenerator {
         self.codec.encode(&json, &mut bytes).map_err(|error| {
             ConnectError::failed(format!("a value does not fit the schema: {error}"))
         })?;
+
         let value = self
             .plan
             .read(bytes.into(), &|_| {})
@@ -171,10 +178,12 @@ fn read(path: &str) -> io::Result<String> {
         }
         (metadata, _) => metadata?,
     };
+
     // Reading a pipe or device could block forever.
     if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
+
     let mut bytes = Vec::new();
     if File::open(path)?
         .take(TEXT_BYTES as u64 + 1)
@@ -185,5 +194,6 @@ fn read(path: &str) -> io::Result<String> {
             "it has more than {TEXT_BYTES} bytes"
         )));
     }
+
     Ok(ottla_wire::common::text::decode(&bytes).into_owned())
 }

@@ -105,6 +105,7 @@ impl Task {
             }
         };
         records.continue_after(position.iteration.cast_unsigned());
+
         let mut task = Task {
             id,
             topic: config.string(TOPIC).into(),
@@ -170,11 +171,13 @@ impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         self.has_ended = self.is_done();
         self.check_limit()?;
+
         if self.due > Instant::now() {
             sleep_until(self.due.min(Instant::now() + MAX_POLL_WAIT)).await;
         } else {
             tokio::task::yield_now().await;
         }
+
         let mut batch = SourceBatch::default();
         let mut bytes = 0;
         while self.due <= Instant::now()
@@ -187,11 +190,13 @@ impl SourceTask for Task {
             bytes += size;
             self.pause();
         }
+
         if !batch.records.is_empty() {
             batch
                 .offsets
                 .insert(partition(self.id), self.position.offset());
         }
+
         Ok(batch)
     }
 

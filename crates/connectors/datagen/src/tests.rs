@@ -28,6 +28,7 @@ async fn run(task: u32, iterations: &str, offsets: &mut Offsets) -> Vec<Record> 
         ("random.seed", "7"),
         ("iterations", iterations),
     ]);
+
     let mut task = Datagen
         .start_task(
             &config,
@@ -36,6 +37,7 @@ async fn run(task: u32, iterations: &str, offsets: &mut Offsets) -> Vec<Record> 
         )
         .await
         .unwrap();
+
     let batch = task.poll().await.unwrap();
     let end = task.poll().await.unwrap_err().to_string();
     assert!(
@@ -45,6 +47,7 @@ async fn run(task: u32, iterations: &str, offsets: &mut Offsets) -> Vec<Record> 
         "{end}"
     );
     assert!(task.is_finished());
+
     offsets.extend(batch.offsets);
     batch.records
 }
@@ -69,6 +72,7 @@ async fn a_new_task_continues_the_records_of_the_old_one() {
         ),
         [0, 1, 2, 3, 4]
     );
+
     let headers = Vec::from_iter(
         parts[3]
             .headers
@@ -83,6 +87,7 @@ async fn a_new_task_continues_the_records_of_the_old_one() {
             ("current.iteration", 3)
         ]
     );
+
     let (partition, offset) = offsets.iter().next().unwrap();
     assert!(
         partition["task.id"] == 0
@@ -119,6 +124,7 @@ async fn loads_a_schema_file_and_warns_of_ignored_keys() {
         ),
     )
     .unwrap();
+
     let config = config(&[
         ("schema.filename", file.path().to_str().unwrap()),
         ("maxInterval", "10"),
@@ -140,6 +146,7 @@ async fn loads_a_schema_file_and_warns_of_ignored_keys() {
         ),
         (&Value::Null, Some(&Value::Date(3)))
     );
+
     assert_eq!(
         *warnings.lock(),
         "maxInterval has no effect, as in Confluent's connector; set max.interval."
@@ -151,7 +158,9 @@ async fn validation_names_the_key_and_quotes_no_file() {
     let folder = tempfile::tempdir().unwrap();
     let secret = folder.path().join("secret");
     std::fs::write(&secret, "\"hunter2\"").unwrap();
+
     type Case<'a> = (&'a [(&'a str, &'a str)], &'a str, &'a str);
+
     let cases: [Case<'_>; 7] = [
         (&[], "quickstart", "exactly one of"),
         (
@@ -185,6 +194,7 @@ async fn validation_names_the_key_and_quotes_no_file() {
             "cannot read missing.avro",
         ),
     ];
+
     for (properties, key, reason) in cases {
         let problems = Datagen.validate(&config(properties)).await;
         assert!(
@@ -193,6 +203,7 @@ async fn validation_names_the_key_and_quotes_no_file() {
                 && !problems[0].message.contains("hunter2"),
             "{problems:?}"
         );
+
         // Offline validation reports the same problems, except that it reads no file.
         assert_eq!(
             Datagen.problems(&config(properties)),
@@ -203,6 +214,7 @@ async fn validation_names_the_key_and_quotes_no_file() {
             }
         );
     }
+
     assert_eq!(
         Datagen
             .validate(&config(&[("schema.filename", "users_schema.avro")]))

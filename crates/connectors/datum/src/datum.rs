@@ -159,6 +159,7 @@ fn from_epoch_count(name: &str, count: i64) -> Datum<'static> {
             })
         })
     };
+
     match name {
         // The JDBC source uses the first sentinel of each pair, and Debezium the second.
         "time.Date" if count == i64::from(i32::MAX) || count == -2_147_472_692 => {

@@ -142,6 +142,7 @@ mod tests {
             Value::Array(vec!["?é".into()]),
             Value::Array(vec![63.into(), (-61).into(), (-87).into()]),
         ];
+
         let usual = placeholder(None).unwrap();
         assert!(
             forms

@@ -175,9 +175,11 @@ pub fn parse_zone(name: &str) -> Result<TimeZone, String> {
             .ok()
             .map(TimeZone::fixed)
     };
+
     if offset.is_empty() || name == "Etc/UTC" {
         return Ok(TimeZone::UTC);
     }
+
     fixed()
         .or_else(|| TimeZone::get(name).ok())
         .ok_or_else(|| "this machine has no such time zone; write one like Europe/Paris".to_owned())

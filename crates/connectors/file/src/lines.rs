@@ -57,6 +57,7 @@ impl Lines {
                 "it is saved as UTF-16; save it as UTF-8",
             ));
         }
+
         let length = memchr::memchr2(b'\n', b'\r', &rest[self.searched..])
             .map_or(rest.len(), |found| self.searched + found);
         if length > MAX_LINE_BYTES {
@@ -65,6 +66,7 @@ impl Lines {
                 self.position
             )));
         }
+
         let taken = match rest[length..] {
             [] | [b'\r'] => {
                 self.searched = length;
@@ -73,12 +75,14 @@ impl Lines {
             [b'\r', b'\n', ..] => length + 2,
             _ => length + 1,
         };
+
         let line = &rest[..length];
         let line = if self.position == 0 {
             line.strip_prefix(UTF8_BOM).unwrap_or(line)
         } else {
             line
         };
+
         // The strict check is several times faster than the lossy one.
         let line = str::from_utf8(line).map_or_else(
             |_| String::from_utf8_lossy(line).into_owned(),

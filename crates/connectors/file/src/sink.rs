@@ -49,6 +49,7 @@ impl SinkConnector for FileSink {
         let unopened =
             |error| ConnectError::failed(format!("Couldn't find or create file '{name}': {error}"));
         let named = path.clone();
+
         if run_blocking(move || {
             named.is_some_and(|path| {
                 Path::new(&path)
@@ -62,11 +63,13 @@ impl SinkConnector for FileSink {
                 pipe::Task::open(&name, &context).await.map_err(unopened)?,
             ));
         }
+
         let opened = run_blocking(move || match path {
             Some(path) => open(Path::new(&path)),
             None => Ok((io::stdout().as_fd().try_clone_to_owned()?.into(), false)),
         });
         let (file, is_torn) = opened.await?.map_err(unopened)?;
+
         Ok(Box::new(Task {
             name,
             path: config.optional("file").map(Arc::<str>::from),
@@ -175,22 +178,27 @@ impl SinkTask for Task {
                 ""
             });
             let mut ends = Vec::with_capacity(records.len());
+
             for record in records {
                 writeln!(text, "{}", record.record.value.value).map_err(ConnectError::failed)?;
                 ends.push(text.len());
             }
+
             self.is_synced = false;
+
             // Use a single write, so that lines from different tasks do not interleave.
             let (written, text) = self
                 .with_file(move |mut file| Ok((file.write(text.as_bytes()).unwrap_or(0), text)))
                 .await?;
             self.written_lines = ends.partition_point(|end| *end <= written);
+
             // A full disk causes a short write, and only the next one returns the error.
             if written < text.len() {
                 self.with_file(move |mut file| file.write_all(&text.as_bytes()[written..]))
                     .await?;
             }
         }
+
         Ok(Vec::new())
     }
 

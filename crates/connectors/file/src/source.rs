@@ -38,6 +38,7 @@ pub(crate) fn config_def() -> ConfigDef {
             Ok(())
         }
     };
+
     ConfigDef::new(&[
         ConfigKey::new(
             "file",
@@ -181,7 +182,9 @@ fn read_chunk(
         }
         (None, Some(_)) => Arc::new(File::open(path)?),
     };
+
     let opened = file.metadata()?;
+
     // While the new file is empty, the writer may still be writing to the rotated one.
     let has_successor = named.is_some_and(|named| {
         (named.dev(), named.ino()) != (opened.dev(), opened.ino()) && named.len() > 0
@@ -189,16 +192,19 @@ fn read_chunk(
     if opened.len() < at || (opened.len() == at && has_successor) {
         return Ok(ReadResult::Replaced);
     }
+
     bytes.resize(
         reread_byte_count(at)
             + usize::try_from(opened.len() - at).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES)),
         0,
     );
+
     let length = file.read_at(&mut bytes, at - reread_byte_count(at) as u64)?;
     bytes.truncate(length);
     let Some((found, unread)) = bytes.split_at_checked(reread_byte_count(at)) else {
         return Ok(ReadResult::Replaced);
     };
+
     // A file may be truncated and regrow between two reads. A non-appending writer then leaves NULs
     // up to the old end, and NULs after our position represent lost lines.
     let has_new_zeros = at > 0 && found != tail && found.iter().all(|byte| *byte == 0);
@@ -244,9 +250,11 @@ impl Task {
             self.lines.push(&read_stdin_chunk().await);
             return Ok(());
         };
+
         let open = self.file.take();
         let at = self.lines.end();
         let tail = self.tail.clone();
+
         // Allocate here: the allocator would hoard chunks allocated on a blocking thread.
         let bytes = Vec::with_capacity(TAIL_BYTES + CHUNK_BYTES);
         match run_blocking(move || read_chunk(&path, open, at, &tail, bytes))
@@ -281,6 +289,7 @@ impl Task {
                 return Ok(());
             }
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
         Ok(())
     }
@@ -369,6 +378,7 @@ mod tests {
                     .all(|record| record.timestamp.is_some()),
                 "transforms need the time"
             );
+
             if !batch.records.is_empty() {
                 return (
                     batch
@@ -380,6 +390,7 @@ mod tests {
                 );
             }
         }
+
         panic!("no line has come");
     }
 

@@ -174,11 +174,13 @@ impl Database {
                 dialect.feature()
             )));
         };
+
         for (name, value) in parameters {
             if !["url", "attempts", "backoff.ms"].contains(&name.as_str()) && !value.is_empty() {
                 url.parameters.set(&name, value.trim().to_owned());
             }
         }
+
         let unit = Duration::from_millis(if dialect == Dialect::Postgres {
             1000
         } else {
@@ -195,6 +197,7 @@ impl Database {
             creates,
         };
         driver.check(&login).map_err(problem)?;
+
         Ok(Database {
             driver: *driver,
             login,

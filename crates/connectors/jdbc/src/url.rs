@@ -28,6 +28,7 @@ impl Url {
     pub fn parse(text: &str) -> Result<Url, String> {
         const SCHEME_ERROR: &str =
             "the URL must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:";
+
         let (driver, rest) = text
             .strip_prefix("jdbc:")
             .and_then(|rest| rest.split_once(':'))
@@ -42,7 +43,9 @@ impl Url {
                 ));
             }
         };
+
         let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
+
         // MariaDB's driver takes values literally, while the others URL-decode them.
         let is_mariadb = driver == "mariadb";
         let mut parameters = Parameters(Vec::new());
@@ -57,6 +60,7 @@ impl Url {
                     );
                 }
             };
+
             parameters.set(
                 name,
                 if is_mariadb {
@@ -66,6 +70,7 @@ impl Url {
                 },
             );
         }
+
         // The REST API masks passwords only in URLs with `//` before the host.
         if !address.starts_with("//")
             && parameters
@@ -79,6 +84,7 @@ impl Url {
                     .to_owned(),
             );
         }
+
         let mut address = address.to_owned();
         if let Some((login, place)) = address
             .strip_prefix("//")
@@ -94,6 +100,7 @@ impl Url {
             }
             address = format!("//{place}");
         }
+
         Ok(Url {
             dialect,
             is_mariadb,
@@ -105,27 +112,32 @@ impl Url {
     /// Reads the address as `//HOST:PORT/DATABASE`. PostgreSQL also has the form `DATABASE`.
     pub fn server(&self) -> Result<Server, String> {
         const ADDRESS_ERROR: &str = "the URL must name its server as //HOST:PORT/DATABASE";
+
         let (place, database) = match self.address.strip_prefix("//") {
             Some(rest) => rest.split_once('/').unwrap_or((rest, "")),
             None if self.dialect == Dialect::Postgres => ("", self.address.trim_start_matches('/')),
             None => return Err(ADDRESS_ERROR.to_owned()),
         };
+
         if place.contains(',') {
             return Err(
                 "the URL names several hosts; name one, such as a proxy in front of them"
                     .to_owned(),
             );
         }
+
         let (host, port) = match place.rsplit_once(':').filter(|_| !place.ends_with(']')) {
             Some((host, port)) => (host, Some(port.parse().map_err(|_| ADDRESS_ERROR)?)),
             None => (place, None),
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
+
         if !host.is_empty() && !has_host_characters(host) || database.contains('=') {
             return Err(format!(
                 "{ADDRESS_ERROR}, and its parameters after a question mark"
             ));
         }
+
         let host = if host.is_empty() { "localhost" } else { host }.to_owned();
         Ok(Server {
             host,

@@ -67,6 +67,7 @@ impl OnBadRecord {
                 tracing::debug!(target: LOGGER, "Skipped {}: {error}", describe_record(&records[index]))
             }
         }
+
         // Keep the error out of the ledger, because it may contain record data.
         let problem = "the sink has skipped a record that it cannot write";
         let suggested_fix = "set errors.tolerance=all and errors.deadletterqueue.topic.name, which \
@@ -78,6 +79,7 @@ impl OnBadRecord {
             suggested_fix,
             context,
         );
+
         None
     }
 }

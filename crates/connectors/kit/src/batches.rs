@@ -164,6 +164,7 @@ impl BatchTask {
         let mut bytes = 0;
         let half = state.halves.last().unwrap_or(&usize::MAX);
         let size = state.batch_size.min(*half);
+
         while let Some(record) = records.get(batch.end).filter(|_| batch.items.len() < size) {
             match self.receiver.prepare(record) {
                 Ok(None) => {}
@@ -175,6 +176,7 @@ impl BatchTask {
                             && item.url == first.url
                             && item.group == first.group
                     };
+
                     if batch
                         .items
                         .first()
@@ -182,6 +184,7 @@ impl BatchTask {
                     {
                         break;
                     }
+
                     batch.items.push(item);
                     batch.places.push(batch.end);
                 }
@@ -191,11 +194,13 @@ impl BatchTask {
                 }),
                 Err(error) => return Err(error),
             }
+
             batch.end += 1;
             if self.settings.on_error == OnBadRecord::Fail && !batch.unfit.is_empty() {
                 break;
             }
         }
+
         Ok(batch)
     }
 
@@ -207,6 +212,7 @@ impl BatchTask {
             mut unfit,
             end,
         } = self.next_batch(records)?;
+
         if !items.is_empty() {
             match self.receiver.send(&items).await {
                 Ok(body) => {
@@ -233,6 +239,7 @@ impl BatchTask {
             .first()
             .filter(|_| self.settings.on_error == OnBadRecord::Fail)
             .map(|bad| ConnectError::failed(&bad.error));
+
         for Rejection { index, error } in unfit {
             self.report(&records[index], Err(error.clone()));
             self.state
@@ -244,6 +251,7 @@ impl BatchTask {
                         .apply(records, index, error, &self.context),
                 );
         }
+
         fatal.map_or(Ok(()), Err)
     }
 
@@ -395,18 +403,21 @@ mod tests {
                     ..ConnectError::retriable("500").into()
                 });
             }
+
             if text.contains('t') {
                 return Err(SendError {
                     is_retried: true,
                     ..ConnectError::data("thrown").into()
                 });
             }
+
             if text.contains("sss") {
                 return Err(SendError {
                     cause: Cause::Limit,
                     ..ConnectError::failed("late").into()
                 });
             }
+
             if text.contains('x') {
                 Err(ConnectError::data("bad").into())
             } else {
@@ -426,6 +437,7 @@ mod tests {
             has_dead_letter_queue: on_error == OnBadRecord::Report,
             reports: true,
         };
+
         let mut task = BatchTask::new(
             Box::new(Server { outage }),
             settings,
@@ -436,6 +448,7 @@ mod tests {
             origin: Origin::new(TopicPartition::new("t", 0), offset),
         };
         let mut records: Vec<SinkRecord> = (0..).zip(letters.chars()).map(record).collect();
+
         while task
             .put(&records)
             .await
@@ -443,6 +456,7 @@ mod tests {
         {
             records.drain(..task.take_progress().unwrap().done.len());
         }
+
         let bodies: Vec<Bytes> = task
             .take_responses()
             .unwrap()

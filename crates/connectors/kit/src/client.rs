@@ -63,10 +63,12 @@ impl Client {
                 "ottla/",
                 env!("CARGO_PKG_VERSION")
             )));
+
         let mut request = Request::new(body);
         *request.method_mut() = method;
         *request.uri_mut() = url;
         *request.headers_mut() = headers;
+
         match self.0.send(request).await {
             Ok(response) => {
                 let (head, body) = response.into_parts();

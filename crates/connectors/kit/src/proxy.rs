@@ -37,12 +37,14 @@ impl ProxyKeys {
         let Some(address) = config.optional(self.address) else {
             return Ok(None);
         };
+
         let missing = |key| problem(key, &format!("set it together with {}", self.address));
         let port = self
             .port
             .map(|key| config.optional(key).ok_or_else(|| missing(key)))
             .transpose()?;
         let address = port.map_or_else(|| address.to_owned(), |port| format!("{address}:{port}"));
+
         let login = match (config.optional(self.user), config.optional(self.password)) {
             (Some(user), password) => Some((user, password.unwrap_or_default())),
             (None, None) => None,

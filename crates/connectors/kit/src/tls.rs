@@ -87,6 +87,7 @@ pub fn client_tls(
     if properties.is_empty() {
         return Ok(None);
     }
+
     let keys: Vec<String> = properties.keys().cloned().collect();
     let tls = ClientTls::new(&properties.into_iter().collect::<Settings>()).map_err(|error| {
         let key = keys
@@ -98,6 +99,7 @@ pub fn client_tls(
             format!("Invalid configuration below {prefix}ssl: {}", error.0),
         )
     })?;
+
     tls.warnings()
         .iter()
         .for_each(|warning| tracing::warn!(target: LOGGER, "{warning}"));

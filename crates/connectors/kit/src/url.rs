@@ -74,6 +74,7 @@ mod tests {
             parse_base("https://[::1]:9200/search/").as_deref(),
             Ok("https://[::1]:9200/search")
         );
+
         for wrong in [
             "",
             "localhost:9200",
@@ -86,6 +87,7 @@ mod tests {
         ] {
             assert!(parse_base(wrong).is_err(), "{wrong}");
         }
+
         assert_eq!(
             server(&parse("https://a:1/secret?token=b").unwrap()),
             "https://a:1"

@@ -24,6 +24,7 @@ pub(crate) async fn fetch_offset_ranges(
     if topics.is_empty() {
         return extents;
     }
+
     let described = admin.describe_topics(&topics).await;
     partitions.retain(|partition| match described.get(&partition.topic) {
         Some(Ok(topic)) => (partition.partition as usize) < topic.partitions.len(),
@@ -33,6 +34,7 @@ pub(crate) async fn fetch_offset_ranges(
         }
         _ => false,
     });
+
     let all = |spec: OffsetSpec| {
         partitions
             .iter()
@@ -45,6 +47,7 @@ pub(crate) async fn fetch_offset_ranges(
     let mut ends = admin
         .list_offsets(&all(OffsetSpec::Latest), IsolationLevel::ReadUncommitted)
         .await;
+
     for (partition, start) in starts {
         let Some(end) = ends.remove(&partition) else {
             continue;
@@ -54,5 +57,6 @@ pub(crate) async fn fetch_offset_ranges(
             start.and_then(|start| Ok(start.offset..end?.offset)),
         );
     }
+
     extents
 }

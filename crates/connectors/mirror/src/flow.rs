@@ -70,6 +70,7 @@ impl Flow {
             groups: [names("groups")?, names("groups.exclude")?],
             worker: worker.clone(),
         };
+
         for key in [
             "source.cluster.alias",
             "target.cluster.alias",
@@ -83,11 +84,13 @@ impl Flow {
                 return Err(ConfigProblem::new(key, message));
             }
         }
+
         // Submitting a config must not allow running programs as the worker or reading its secrets.
         let is_of_worker = |key: &&String| {
             (key.ends_with(".command") || key.contains(".config.providers"))
                 && client_key(key).is_some()
         };
+
         match config.originals().keys().find(is_of_worker) {
             Some(key) => Err(ConfigProblem::new(
                 key,
@@ -112,6 +115,7 @@ impl Flow {
             ))
         };
         let mut problems: Vec<_> = config.originals().keys().filter_map(unused).collect();
+
         for (side, key) in [
             (Side::Source, "source.cluster.bootstrap.servers"),
             (Side::Target, "target.cluster.bootstrap.servers"),
@@ -136,6 +140,7 @@ impl Flow {
                 ));
             }
         }
+
         problems
     }
 
@@ -249,10 +254,12 @@ impl Flow {
         };
         let mut properties = self.config.with_prefix(&format!("{name}.cluster."));
         properties.retain(|key, _| is_connection_key(key));
+
         let mut shared = self.config.with_prefix(&format!("{role}."));
         shared.retain(|key, _| client_key(&format!("{role}.{key}")).is_some());
         properties.extend(shared);
         properties.extend(self.config.with_prefix(&format!("{name}.{role}.")));
+
         // The worker's credentials are sent only to the worker's own cluster.
         if side == Side::Target && !properties.contains_key("bootstrap.servers") {
             properties = self
@@ -263,6 +270,7 @@ impl Flow {
                 .chain(properties)
                 .collect();
         }
+
         properties
     }
 
@@ -285,16 +293,19 @@ impl Flow {
             self.label(Side::Source),
             self.label(Side::Target)
         );
+
         for (key, value) in defaults.iter().chain(&[("client.id", client_id.as_str())]) {
             properties
                 .entry((*key).to_owned())
                 .or_insert_with(|| (*value).to_owned());
         }
+
         properties.extend(
             fixed
                 .iter()
                 .map(|(key, value)| ((*key).to_owned(), (*value).to_owned())),
         );
+
         // These clients join no group and write no transaction.
         properties.retain(|key, _| {
             !["group.id", "enable.auto.commit", "transactional.id"].contains(&key.as_str())
@@ -386,9 +397,11 @@ pub fn why_unused(key: &str) -> Option<String> {
             ));
         }
     };
+
     if ["group.id", "transactional.id"].contains(&rest) {
         return Some("the worker keeps the positions and the transactions".to_owned());
     }
+
     // A dummy address, used only to validate the property.
     let probe = || {
         ClientConfig::builder(kind)
@@ -397,6 +410,7 @@ pub fn why_unused(key: &str) -> Option<String> {
             .build()
             .ok()
     };
+
     let is_applied = ottla_client::internal::properties(kind)
         .iter()
         .any(|(name, _)| *name == rest);

@@ -266,6 +266,7 @@ pub(crate) fn check_offsets(
                 }
             })
         };
+
         if let Some(key) = keys.iter().find(|key| !fits(key)) {
             let kind = if *key == "partition" {
                 "a number that is not negative"
@@ -276,6 +277,7 @@ pub(crate) fn check_offsets(
                 "A source partition needs the key '{key}' with {kind}"
             )));
         }
+
         let lowest = -i64::from(offset.contains_key(FROM_LATEST));
         let (allowed, kind) = if is_position {
             (
@@ -285,6 +287,7 @@ pub(crate) fn check_offsets(
         } else {
             (0..1, "0")
         };
+
         if !offset
             .get("offset")
             .and_then(serde_json::Value::as_i64)
@@ -295,6 +298,7 @@ pub(crate) fn check_offsets(
             )));
         }
     }
+
     Ok(true)
 }
 
@@ -320,6 +324,7 @@ mod tests {
                 count: 2,
             },
         ];
+
         let partition = TopicPartition::new("t", 1);
         let (value, header) = sync_value(&runs).unwrap();
         let key = sync_key(&partition);

@@ -88,6 +88,7 @@ impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
         sleep_until(self.due.min(Instant::now() + MAX_POLL_WAIT)).await;
+
         let Some(interval) = self
             .flow
             .interval("emit.heartbeats")
@@ -95,6 +96,7 @@ impl SourceTask for Task {
         else {
             return Ok(batch);
         };
+
         self.due = Instant::now() + interval;
         let source = self.flow.alias(Side::Source);
         let target = self.flow.alias(Side::Target);
@@ -104,6 +106,7 @@ impl SourceTask for Task {
             target,
             SystemClock::new().now_ms(),
         ));
+
         let partition = json_map(&[
             ("sourceClusterAlias", source.into()),
             ("targetClusterAlias", target.into()),

@@ -155,6 +155,7 @@ mod tests {
                 passed: 0,
                 runs: OffsetRuns::default(),
             };
+
             for step in steps {
                 match *step {
                     Step::Copy(count) => model
@@ -191,6 +192,7 @@ mod tests {
                     Step::TargetMadeAgain => {}
                 }
             }
+
             model
         }
 

@@ -104,6 +104,7 @@ impl Window {
         if self.total.count > 0 {
             report(gauge, labels, self.total.last);
         }
+
         let (recent, _) = self.recent(now);
         if recent.count > 0 {
             for (suffix, value) in [

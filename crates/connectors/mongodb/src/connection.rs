@@ -70,6 +70,7 @@ pub(crate) fn warn_of_ignored_options(config: &Config, key: &str, context: &Cont
 /// Parses the connection URI in the config key `key`.
 pub(crate) async fn options(config: &Config, key: &str) -> Result<ClientOptions> {
     let (start, mut pairs, _) = split_options(config.string(key));
+
     // The driver's message may quote the password, so drop options until the rest is valid.
     let mut rejected: Option<&str> = None;
     loop {
@@ -133,11 +134,13 @@ impl Connection {
         options
             .app_name
             .get_or_insert_with(|| "ottla connect".to_owned());
+
         let connection = Connection {
             client: Client::with_options(options).map_err(|error| failure(&error, login))?,
             limit,
             login,
         };
+
         connection
             .call(
                 connection
@@ -146,6 +149,7 @@ impl Connection {
                     .run_command(doc! {"ping": 1}),
             )
             .await?;
+
         Ok(connection)
     }
 

@@ -48,9 +48,11 @@ impl Copy {
                     .causal_consistency(may_lag),
             )
             .await?;
+
         if let Some(time) = time {
             session.advance_operation_time(time);
         }
+
         Ok(Copy {
             connection: connection.clone(),
             session,
@@ -94,6 +96,7 @@ impl Copy {
                 }
                 self.cursor = None;
             }
+
             let Some((namespace, pipeline)) = self.waiting.next() else {
                 return Ok(None);
             };

@@ -193,6 +193,7 @@ fn from_json(json: Json) -> Result<Bson> {
                     )),
                 };
             }
+
             let current = match (
                 members.get("$binary"),
                 members.get("$type"),
@@ -220,6 +221,7 @@ fn from_json(json: Json) -> Result<Bson> {
                         .map(Bson::Document);
                 }
             };
+
             match (current["$date"].as_i64(), current["$date"].as_str()) {
                 (Some(ms), _) => DateTime::from_millis(ms).into(),
                 (_, Some(text)) => match text.parse::<jiff::Timestamp>() {

@@ -233,6 +233,7 @@ impl Writer {
 
     fn value(&mut self, value: &Bson) {
         use Mode::{Canonical, Relaxed, Simplified, Strict};
+
         match (value, self.form.mode) {
             (Bson::Document(document), _) => self.document(document),
             (Bson::Array(items), _) => self.nested(['[', ']'], |out| {
@@ -408,6 +409,7 @@ mod tests {
             Formatter::DEBEZIUM.text(&document),
             format!("{strict}{text}}}")
         );
+
         let relaxed = r#"{"l": 2,"t": {"$date": "1970-01-01T00:00:01.5Z"},"a": [{"$binary": {"base64": "AQ==","subType": "04"}},{}],"s": "#;
         assert_eq!(
             Formatter::DEBEZIUM_KEY.text(&document),
@@ -417,6 +419,7 @@ mod tests {
             Formatter::DEBEZIUM_UPDATE.text(&doc! {"a.b": [1, 2], "c": 1e10}),
             r#"{"a.b": [1, 2], "c": 1.0E10}"#
         );
+
         let indented =
             "{\n  \"a\": [\n    {\n      \"$numberInt\": \"1\"\n    }\n  ],\n  \"b\": {}\n}";
         assert_eq!(
@@ -442,12 +445,14 @@ mod tests {
         )
         .unwrap();
         assert!(matches!(pointer, Bson::DbPointer(_)));
+
         let binary = |(subtype, bytes): (u8, Vec<u8>)| {
             Bson::Binary(Binary {
                 subtype: subtype.into(),
                 bytes,
             })
         };
+
         let scalars = prop_oneof![
             proptest::sample::select(vec![
                 Bson::Null,
@@ -468,6 +473,7 @@ mod tests {
                 .prop_map(|(time, increment)| Bson::Timestamp(Timestamp { time, increment })),
             any::<(u8, Vec<u8>)>().prop_map(binary),
         ];
+
         scalars.prop_recursive(3, 12, 4, |inner| {
             let document = proptest::collection::vec(("[a-z.$]{0,3}", inner.clone()), 0..4)
                 .prop_map(Document::from_iter);

@@ -33,6 +33,7 @@ pub(crate) fn config_def() -> ConfigDef {
         .one_of(&["AllowList"])
         .default("AllowList")
     };
+
     ConfigDef::new(&connection::KEYS)
         .with_keys(&[
             ConfigKey::new("database", ConfigType::String, "The database.").required(),
@@ -145,6 +146,7 @@ impl SinkConnector for MongoSink {
         let strategy =
             Strategy::new(config).map_err(|(_, message)| ConnectError::config(message))?;
         connection::warn_of_ignored_options(config, connection::URI, &context);
+
         let connection = Connection::open(config).await?;
         let concern = match connection.client.write_concern() {
             Some(concern) => serialize_to_bson(concern).map_err(ConnectError::config)?,
@@ -206,6 +208,7 @@ impl Task {
         let Some((command, document)) = self.strategy.statement(record, &mut changes)? else {
             return Ok(None);
         };
+
         for change in changes {
             let (database, collection) = self.namespace(&record.record.topic);
             self.context.record(
@@ -213,6 +216,7 @@ impl Task {
                 &record.origin,
             );
         }
+
         match document.to_vec().map_err(ConnectError::data)?.len() {
             bytes if bytes > MAX_BYTES => Err(ConnectError::data(format!(
                 "the document has more than {MAX_BYTES} bytes"
@@ -245,6 +249,7 @@ impl Task {
             .map(|statement| statement.document.clone())
             .collect();
         let count = documents.len();
+
         let request = doc! {command: collection, list: documents, "ordered": true, "writeConcern": self.concern.clone()};
         let reply = self
             .connection
@@ -255,6 +260,7 @@ impl Task {
                     .run_command(request),
             )
             .await?;
+
         let message = |error: &Document| {
             format!(
                 "MongoDB has refused a write to {database}.{collection}: {}",
@@ -264,6 +270,7 @@ impl Task {
         if let Ok(error) = reply.get_document("writeConcernError") {
             return Err(ConnectError::failed(message(error)));
         }
+
         let Some(error) = reply
             .get_array("writeErrors")
             .ok()
@@ -271,6 +278,7 @@ impl Task {
         else {
             return Ok((count, None));
         };
+
         match error
             .get_i32("index")
             .ok()
@@ -300,6 +308,7 @@ impl Task {
                     .as_ref()
                     .map_or_else(|error| error.kind() == ErrorKind::Data, Option::is_none),
             );
+
             match statement {
                 Ok(statement) => namespaces
                     .entry(self.namespace(&record.record.topic))
@@ -311,10 +320,12 @@ impl Task {
                 Err(error) => return Err(error),
             }
         }
+
         // In this order, a restarted task retries a failed write before it repeats any other.
         let mut namespaces = Vec::from_iter(namespaces);
         namespaces
             .shared_sort_by_key(|(_, statements)| statements.first().map(|first| first.index));
+
         let tolerates = self
             .config
             .originals()
@@ -335,6 +346,7 @@ impl Task {
                 if rest.is_empty() {
                     break;
                 }
+
                 let (written, refusal) = self.send(namespace, rest).await?;
                 let is_bad = refusal
                     .as_ref()
@@ -342,6 +354,7 @@ impl Task {
                 let (done, later) = rest.split_at(written + usize::from(is_bad));
                 done.iter()
                     .for_each(|statement| progress.done[statement.index] = true);
+
                 match refusal {
                     Some(error) if !is_bad => return Err(error),
                     refusal => progress.rejections.extend(refusal.map(|error| Rejection {
@@ -352,6 +365,7 @@ impl Task {
                 rest = later;
             }
         }
+
         progress
             .rejections
             .first()

@@ -39,6 +39,7 @@ pub(crate) fn config_def() -> ConfigDef {
                 .map_err(|error| error.to_string())
         })
     };
+
     ConfigDef::new(&connection::KEYS).with_keys(&[
         text("database", "The database. The default is all."),
         text("collection", "The collection. The default is all."),
@@ -232,6 +233,7 @@ fn check_hosts(config: &Config, offsets: &Offsets) -> Result<()> {
                 .1,
         )
     }
+
     let own = partition(config);
     let is_unnamed = config.optional("offset.partition.name").is_none();
     match offsets
@@ -308,6 +310,7 @@ impl SourceConnector for MongoSource {
         if stored.is_none() {
             check_hosts(config, &offsets)?;
         }
+
         let is_copying =
             should_copy_existing(config) && stored.is_none_or(|offset| offset.contains_key("copy"));
         let token = stored.and_then(token);
@@ -316,6 +319,7 @@ impl SourceConnector for MongoSource {
                 "the stored offset has no resume token; stop the connector, and reset its offsets",
             ));
         }
+
         let is_unfiltered = parse_pipeline(config.string("pipeline"))?.is_empty();
         let plan = Plan {
             copies_first: is_copying,
@@ -325,6 +329,7 @@ impl SourceConnector for MongoSource {
             max_records: config.count("poll.max.batch.size"),
             copy_batch_size: None,
         };
+
         let stream = Stream::new(
             Connection::open(config).await?,
             change_stream_request(config)?,
@@ -360,6 +365,7 @@ impl SourceConnector for MongoSource {
 
 fn change_stream_request(config: &Config) -> Result<Request> {
     let mut options = ChangeStreamOptions::default();
+
     // Without the lookup an update may have no document, and so would not be published.
     let full = if config.boolean(ONLY_DOCUMENTS) {
         "updateLookup"
@@ -378,6 +384,7 @@ fn change_stream_request(config: &Config) -> Result<Request> {
             "required" => Some(FullDocumentBeforeChangeType::Required),
             _ => None,
         };
+
     options.show_expanded_events = config
         .boolean("change.stream.show.expanded.events")
         .then_some(true);
@@ -387,10 +394,12 @@ fn change_stream_request(config: &Config) -> Result<Request> {
         .ok()
         .filter(|size| *size > 0);
     options.max_await_time = Some(MAX_AWAIT_TIME.min(config.millis("poll.await.time.ms")));
+
     if config.string("startup.mode") == "timestamp" {
         options.start_at_operation_time =
             start_time(config.string(START_TIME)).map_err(ConnectError::config)?;
     }
+
     let scope = match (config.optional("database"), config.optional("collection")) {
         (Some(database), Some(collection)) => {
             Scope::Collection(Namespace::new(database, collection))
@@ -398,6 +407,7 @@ fn change_stream_request(config: &Config) -> Result<Request> {
         (Some(database), None) => Scope::Database(database.to_owned()),
         (None, _) => Scope::Deployment,
     };
+
     Ok(Request {
         scope,
         options,
@@ -441,6 +451,7 @@ impl RecordBuilder {
         let database = part("db", "database")?;
         let collection = part("coll", "collection");
         let separator = self.config.string("topic.separator");
+
         let mapped = |key: &str| self.topics.get_str(key).ok();
         let middle = match (
             collection.and_then(|name| mapped(&format!("{database}.{name}"))),
@@ -450,6 +461,7 @@ impl RecordBuilder {
             (Some(topic), ..) | (None, None, Some(topic)) => [Some(topic), None],
             (None, own, _) => [own.or(Some(database)), collection],
         };
+
         let parts = [
             self.config.optional("topic.prefix"),
             middle[0],
@@ -499,6 +511,7 @@ impl RecordBuilder {
         {
             return Ok(None);
         }
+
         // A lookup finds nothing if a delete follows, which matters only if that has no record.
         if event.get_null("fullDocument").is_ok()
             && !is_deletion(event)
@@ -512,6 +525,7 @@ impl RecordBuilder {
             self.losses
                 .record_failed_lookup(&self.table(event), event, &suggested_fix);
         }
+
         let value = match (
             self.config.boolean(ONLY_DOCUMENTS),
             event.get_document("fullDocument"),
@@ -527,6 +541,7 @@ impl RecordBuilder {
             }
             (true, _) => return Ok(None),
         };
+
         let key = match event.get_document("documentKey") {
             Ok(key) if self.config.boolean("change.stream.document.key.as.key") => {
                 self.data(key, "output.format.key", event)?

@@ -155,6 +155,7 @@ impl Stream {
                 }
                 None => {}
             }
+
             match self
                 .aggregate(options, self.request.pipeline.clone())
                 .await?
@@ -174,6 +175,7 @@ impl Stream {
             let mut options = ChangeStreamOptions::default();
             options.start_after = Some(resume_token(&token)?);
             options.max_await_time = Some(MAX_AWAIT_TIME);
+
             let outcome = match self
                 .aggregate(options, vec![doc! {"$project": {"_id": 1}}])
                 .await?
@@ -188,6 +190,7 @@ impl Stream {
             self.resumes_by_time = outcome.is_ok();
             return outcome.map_err(|error| self.failure(&error));
         }
+
         Err(self.failure(&error))
     }
 
@@ -224,6 +227,7 @@ impl Stream {
                     .await?
             }
         };
+
         Ok(answer.map(ChangeStream::with_type))
     }
 
@@ -237,6 +241,7 @@ impl Stream {
                 self.watch().await?
             }
         };
+
         let answer = self.connection.answer(cursor.next_if_any()).await?;
         let read = match answer {
             Ok(raw) => raw.map(|raw| SizedDocument::from_raw(&raw)).transpose()?,
@@ -247,19 +252,23 @@ impl Stream {
             .and_then(|read| read.document.get_document("_id").ok().cloned());
         let token = own.or_else(|| serialize_to_document(&cursor.resume_token()?).ok());
         self.cursor = (read.is_some() || cursor.is_alive()).then_some(cursor);
+
         // Tokens sort in event order, whereas all events of a transaction share one timestamp.
         if self.resumes_by_time
             && token_position(token.as_ref()) <= token_position(self.token.as_ref())
         {
             return Ok(None);
         }
+
         self.resumes_by_time = false;
         let event = read.and_then(|read| self.merge_fragments(read));
+
         // Do not advance the token within a split event: a resume must start before its first
         // fragment.
         if self.partial.is_none() && token.is_some() {
             self.token = token;
         }
+
         Ok(event)
     }
 
@@ -273,6 +282,7 @@ impl Stream {
         else {
             return Some(read);
         };
+
         let is_last = split.get("fragment") == split.get("of");
         if let Some(mut earlier) = self.partial.take() {
             earlier.document.extend(read.document);
@@ -281,9 +291,11 @@ impl Stream {
                 bytes: earlier.bytes + read.bytes,
             };
         }
+
         if is_last {
             return Some(read);
         }
+
         self.partial = Some(read);
         None
     }
@@ -294,11 +306,13 @@ impl Stream {
         };
         self.has_lost_history =
             is_token_not_found(error) || refusal.code == CHANGE_STREAM_HISTORY_LOST;
+
         let Request {
             lost_history_advice,
             large_event_advice,
             ..
         } = &self.request;
+
         match refusal.code {
             _ if is_token_not_found(error) => ConnectError::failed(format!(
                 "the change stream lacks the event of the stored offset, as after a restore or in \

@@ -109,12 +109,14 @@ impl<F: Format> Task<F> {
             reported: None,
             next_check: Instant::now(),
         };
+
         let is_idle = !task.plan.copies_first && !task.plan.follows;
         if !is_idle && let Err(error) = task.stream.open().await {
             task.recover(error).await?;
         } else if task.plan.copies_first {
             task.copy_all().await?;
         }
+
         Ok(Box::new(task))
     }
 
@@ -193,6 +195,7 @@ impl<F: Format> Task<F> {
                 "the connector does not capture this collection",
             ));
         }
+
         if !self
             .stream
             .request
@@ -205,6 +208,7 @@ impl<F: Format> Task<F> {
                 "MongoDB has no ordinary collection of this name",
             ));
         }
+
         self.format.check_reread(&namespace)?;
         self.begin_copy(vec![namespace]).await
     }
@@ -286,18 +290,21 @@ impl<F: Format> Task<F> {
                 "cannot look for views and time series, whose documents would not arrive: {error}"
             ));
         }
+
         if self.copy.is_none()
             && let Some(name) = self.rereads.begin()
             && let Err(error) = self.begin_reread(&name).await
         {
             self.rereads.fail(error.to_string());
         }
+
         let mut records = Vec::new();
         let mut bytes = 0;
         let start = Instant::now();
         if self.copy.is_none() && self.plan.follows {
             records.extend(self.format.heartbeat());
         }
+
         loop {
             let read = match self.copy.take() {
                 Some(copy) => self.step_copy(copy, &mut records).await?,
@@ -319,15 +326,18 @@ impl<F: Format> Task<F> {
 impl<F: Format> SourceTask for Task<F> {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
+
         // The first batch has only an offset. Otherwise a failure on the first records would leave
         // no stored offset, and the restarted task would skip them.
         if self.reported.is_some() || self.stream.token.is_none() {
             batch.records = self.records().await?;
         }
+
         if let Some(token) = &self.stream.token {
             let offset = self
                 .format
                 .offset(token, self.copy.is_some() && !self.rereads.is_running())?;
+
             // Snapshot batches carry no offset, so that the worker does not retry a failing
             // snapshot forever. With transactions they need one, to commit within the transaction
             // timeout.
@@ -340,6 +350,7 @@ impl<F: Format> SourceTask for Task<F> {
                 self.reported = Some(offset);
             }
         }
+
         self.rereads
             .polled(!batch.records.is_empty(), self.copy.is_some());
         Ok(batch)

@@ -158,11 +158,13 @@ impl Strategy {
         };
         let fields = config.list(list).to_vec();
         let deletes = config.boolean(DELETES);
+
         if matches!(id, IdStrategy::PartialKey | IdStrategy::PartialValue)
             && (fields.is_empty() || fields.iter().any(|field| field.contains(['.', '*'])))
         {
             return Err((list, format!("{list} must name fields of the top level")));
         }
+
         if deletes
             && !matches!(
                 id,
@@ -177,6 +179,7 @@ impl Strategy {
                 ),
             ));
         }
+
         if model == WriteModel::ReplaceByBusinessKey
             && config.boolean(OVERWRITES)
             && matches!(id, IdStrategy::Generated | IdStrategy::Coordinates)
@@ -189,6 +192,7 @@ impl Strategy {
                 ),
             ));
         }
+
         Ok(Strategy {
             id,
             model,
@@ -205,6 +209,7 @@ impl Strategy {
         } else {
             &record.record.value
         };
+
         let field = |from: &Document, name: &str| {
             let found = from
                 .get(name)
@@ -219,6 +224,7 @@ impl Strategy {
                 }
             })
         };
+
         // As in the Java connector, the fields keep the document's order.
         let part = |from: &Document| {
             self.fields
@@ -231,6 +237,7 @@ impl Strategy {
                     .collect(),
             ))
         };
+
         match self.id {
             IdStrategy::Generated => Ok(ObjectId::new().into()),
             // Use the original coordinates, because offsets would collide if a transform merges
@@ -277,9 +284,11 @@ impl Strategy {
         if is_rounded(&record.record.value) || (reads_key && is_rounded(&record.record.key)) {
             changes.push(Change::RoundedInteger);
         }
+
         if value.get("_id") == Some(&Bson::Null) && !self.overwrites {
             changes.push(Change::ReplacedId);
         }
+
         if self.deletes
             && !self.overwrites
             && self
@@ -288,6 +297,7 @@ impl Strategy {
         {
             changes.push(Change::OtherId);
         }
+
         let sets_fields = matches!(self.model, WriteModel::Update | WriteModel::UpdateWithTimes);
         for (name, value) in value.iter().filter(|(name, _)| *name != "_id") {
             match value {
@@ -301,6 +311,7 @@ impl Strategy {
                 _ => {}
             }
         }
+
         changes
     }
 
@@ -319,9 +330,11 @@ impl Strategy {
             };
             return self.deletes.then(delete).transpose();
         }
+
         let mut value = reject_operator_fields(
             to_document(&record.record.value).map_err(|error| error.context("the value"))?,
         )?;
+
         // MongoDB accepts null as an id, so all records without one would share a document.
         let id = match value
             .get("_id")
@@ -339,6 +352,7 @@ impl Strategy {
             None => self.id(record, &value)?,
         };
         *changes = self.changes(record, &value, &id);
+
         value.remove("_id");
         let update = match self.model {
             WriteModel::Insert => {
@@ -355,6 +369,7 @@ impl Strategy {
                 doc! {"$set": value, "$setOnInsert": {"_insertedTS": now}}
             }
         };
+
         Ok(Some((
             ("update", "updates"),
             doc! {"q": self.filter(id)?, "u": update, "upsert": true},
@@ -425,6 +440,7 @@ mod tests {
             ErrorKind::Data
         );
         assert_eq!(kind(Data::schemaless(7)), ErrorKind::Data);
+
         let schema: SchemaRef =
             Schema::structure(vec![Field::new("id", Schema::new(Type::Int32))]).into();
         let data = Data::new(schema.clone(), Struct::new(schema, vec![1.into()]));

@@ -123,22 +123,26 @@ impl Options {
         if self.tls == TlsMode::Disabled {
             return Ok(None);
         }
+
         let mut tls = SslOpts::default()
             .with_danger_accept_invalid_certs(matches!(
                 self.tls,
                 TlsMode::Preferred | TlsMode::Required
             ))
             .with_danger_skip_domain_validation(self.tls != TlsMode::VerifyIdentity);
+
         if let Some(path) = &self.truststore {
             tls = tls
                 .with_root_certs(vec![read_pem(path, "CERTIFICATE")?.into()])
                 .with_disable_built_in_roots(true);
         }
+
         if let Some(path) = &self.keystore {
             let pem = read_pem(path, "PRIVATE KEY")?;
             tls =
                 tls.with_client_identity(Some(ClientIdentity::new(pem.clone().into(), pem.into())));
         }
+
         Ok(Some(tls))
     }
 }

@@ -38,6 +38,7 @@ pub(crate) fn build_commands(record: &Record, layout: &Layout) -> Result<Vec<Cmd
         command
     };
     let data = &record.value;
+
     if data.value.is_null() {
         return Ok(match layout.kind {
             Kind::String | Kind::Hash | Kind::Json => vec![on_key("DEL", &[])],
@@ -46,6 +47,7 @@ pub(crate) fn build_commands(record: &Record, layout: &Layout) -> Result<Vec<Cmd
             Kind::Stream | Kind::List => Vec::new(),
         });
     }
+
     let ttl = ttl(record, layout)?.map(|seconds| seconds.to_string());
     let mut commands = match layout.kind {
         Kind::String => {
@@ -220,6 +222,7 @@ mod tests {
             ttl: Some(9),
             is_atomic: false,
         };
+
         let words = |command: &Cmd| {
             let packed = String::from_utf8(command.get_packed_command()).unwrap();
             packed
@@ -229,6 +232,7 @@ mod tests {
                 .collect::<Vec<_>>()
                 .join(" ")
         };
+
         Ok(build_commands(
             &Record::new("t", Data::schemaless(7), Data::schemaless(value)),
             &layout,

@@ -405,10 +405,12 @@ pub(crate) fn parse_typed_config(config: &Config) -> Result<(Server, Layout), Co
         asks_for_tls || config.boolean("redis.tls"),
         TYPED_TLS,
     )?;
+
     server.replicas = (
         config.count("redis.wait.replicas"),
         config.millis("redis.wait.timeout"),
     );
+
     let kind = match config.string("redis.type") {
         "STRING" => Kind::String,
         "HASH" => Kind::Hash,
@@ -418,6 +420,7 @@ pub(crate) fn parse_typed_config(config: &Config) -> Result<(Server, Layout), Co
         "ZSET" => Kind::SortedSet,
         _ => Kind::Stream,
     };
+
     let [keyspace, separator] =
         ["redis.keyspace", "redis.separator"].map(|key| config.string(key).to_owned());
     if kind.is_collection() && keyspace.is_empty() {
@@ -426,6 +429,7 @@ pub(crate) fn parse_typed_config(config: &Config) -> Result<(Server, Layout), Co
             "this type needs the key of its collection here",
         ));
     }
+
     Ok((
         server,
         Layout {
@@ -443,10 +447,12 @@ pub(crate) fn parse_plain_config(config: &Config) -> Result<(Server, Layout), Co
     let [address] = config.list("redis.hosts") else {
         return Err(malformed());
     };
+
     let (host, port) = split_host_port(address, BracketMode::Optional).unwrap_or((address, "6379"));
     if host.contains(['/', '@']) {
         return Err(malformed());
     }
+
     let mut server = Server::new(
         config,
         host,
@@ -461,6 +467,7 @@ pub(crate) fn parse_plain_config(config: &Config) -> Result<(Server, Layout), Co
         config.boolean("redis.ssl.enabled"),
         PLAIN_TLS,
     )?;
+
     Ok((
         server,
         Layout {

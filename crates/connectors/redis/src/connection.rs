@@ -36,6 +36,7 @@ impl Connection {
             driver: tokio::spawn(driver),
             limit: server.limit,
         };
+
         let mut login = Pipeline::new();
         if server.user.is_some() || server.password.is_some() {
             login
@@ -43,18 +44,22 @@ impl Connection {
                 .arg(&server.user)
                 .arg(server.password.as_deref().unwrap_or_default());
         }
+
         if server.database != 0 {
             login.cmd("SELECT").arg(server.database);
         }
+
         // Ping only without credentials, to detect required auth. A write-only user cannot ping.
         if login.is_empty() {
             login.cmd("PING");
         }
+
         for reply in connection.send(&login).await? {
             if let Value::ServerError(error) = reply {
                 return Err(server_error(&error));
             }
         }
+
         Ok(connection)
     }
 
@@ -110,16 +115,19 @@ async fn connect(server: &Server) -> Result<Transport> {
         .await
         .map_err(unreachable)?;
     socket.set_nodelay(true).map_err(unreachable)?;
+
     // Otherwise the OS keeps sending an abandoned batch, which could overwrite later ones.
     socket.set_zero_linger().map_err(unreachable)?;
     let Some(options) = &server.tls else {
         return Ok(Transport::Plain(socket));
     };
+
     let settings = options.settings.clone();
     let tls = tokio::task::spawn_blocking(move || ClientTls::new(&settings))
         .await
         .map_err(ConnectError::failed)?;
     let tls = tls.map_err(|error| ConnectError::config(options.with_redis_keys(&error.0)))?;
+
     match TlsStream::connect(socket, &server.host, &tls).await {
         Ok(stream) => Ok(Transport::Tls(stream)),
         Err(error) => match tls_error(&error) {
@@ -147,6 +155,7 @@ pub(crate) fn server_error(error: &ServerError) -> ConnectError {
         .next()
         .unwrap_or_default();
     let message = format!("{} {}", error.code(), details.trim_end_matches('.'));
+
     match error.code() {
         "LOADING" | "BUSY" | "OOM" | "READONLY" | "MASTERDOWN" | "MISCONF" | "NOREPLICAS"
         | "TRYAGAIN" => ConnectError::retriable(message),

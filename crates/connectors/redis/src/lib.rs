@@ -88,6 +88,7 @@ impl Task {
     async fn write(&mut self, records: &[SinkRecord]) -> Result<()> {
         let mut attempt = 1;
         self.done.clear();
+
         loop {
             match self
                 .attempt(records)
@@ -108,6 +109,7 @@ impl Task {
                 }
                 result => return result,
             }
+
             attempt += 1;
             tokio::time::sleep(self.server.backoff).await;
         }
@@ -153,6 +155,7 @@ impl Task {
         if layout.is_atomic {
             pipeline.cmd("MULTI");
         }
+
         for (index, SinkRecord { record, .. }) in records.iter().enumerate() {
             let mut commands = commands::build_commands(record, layout)?;
             if !foreign.is_empty() {
@@ -168,15 +171,18 @@ impl Task {
                 owners.push(index);
             }
         }
+
         if layout.is_atomic {
             pipeline.cmd("EXEC");
         }
+
         Ok((pipeline, owners))
     }
 
     async fn attempt(&mut self, records: &[SinkRecord]) -> Result<()> {
         let start = self.done.iter().take_while(|is_done| **is_done).count();
         let records = &records[start..];
+
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
@@ -186,7 +192,9 @@ impl Task {
                 connection
             }
         };
+
         let foreign = self.wrong_type_keys(&mut connection, records).await;
+
         // A bad record leaves the connection usable for the worker's bisection.
         let (pipeline, owners) = match foreign.and_then(|foreign| self.pipeline(records, foreign)) {
             Ok(both) => both,
@@ -195,8 +203,10 @@ impl Task {
                 return Err(error);
             }
         };
+
         if !owners.is_empty() {
             let mut replies = connection.send(&pipeline).await?;
+
             // The `EXEC` reply contains the commands' replies, unless a command was rejected.
             let mut has_run = !self.layout.is_atomic;
             if self.layout.is_atomic
@@ -205,6 +215,7 @@ impl Task {
                 replies = std::mem::take(results);
                 has_run = true;
             }
+
             let replicated = connection.wait_for_replicas(&self.server).await;
             if has_run && replicated.is_ok() {
                 self.done = vec![true; start + records.len()];
@@ -212,11 +223,13 @@ impl Task {
                     self.done[start + index] &= !matches!(reply, Value::ServerError(_));
                 }
             }
+
             for (at, reply) in replies.iter().enumerate() {
                 let Value::ServerError(error) = reply else {
                     continue;
                 };
                 let is_own_key = error.code() == "WRONGTYPE" && !self.layout.kind.is_collection();
+
                 // Not a data error: after a change of redis.type, later records fail too.
                 return Err(
                     match owners
@@ -235,8 +248,10 @@ impl Task {
                     },
                 );
             }
+
             replicated?;
         }
+
         self.connection = Some(connection);
         Ok(())
     }

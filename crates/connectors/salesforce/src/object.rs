@@ -50,6 +50,7 @@ impl Object {
                 "datetime" => Schema::timestamp(),
                 _ => Schema::new(Type::String),
             };
+
             let field = field["name"]
                 .as_str()
                 .filter(|name| is_soql_identifier(name));
@@ -60,11 +61,13 @@ impl Object {
             })?;
             fields.push(Field::new(field, schema.with_optional(field != "Id")));
         }
+
         let schema = Schema::structure(fields).with_name(format!("io.confluent.salesforce.{name}"));
         let time_field = TIME_FIELDS
             .into_iter()
             .find(|field| schema.index_of(field).is_some())
             .filter(|_| schema.index_of("Id").is_some());
+
         match time_field.filter(|_| description["queryable"] != false) {
             Some(time_field) => Ok(Object {
                 name: name.to_owned(),
@@ -95,10 +98,12 @@ impl Object {
             .map(|field| field.name.as_str())
             .collect::<Vec<_>>()
             .join(",");
+
         if escape(&fields).len() > MAX_FIELDS_BYTES {
             fields = "FIELDS(ALL)".to_owned();
             limit = limit.min(MAX_ROWS_OF_ALL_FIELDS);
         }
+
         // Timestamps have second precision, so the current second may still get rows with lower
         // ids.
         let before = Timestamp::from_second(before.as_second()).unwrap_or(before);
@@ -127,6 +132,7 @@ impl Object {
                 self.name, self.time_field
             )));
         };
+
         let convert = |Field { name, schema, .. }: &Field| match (value(&row[name], schema), ledger)
         {
             (Some(value), _) => Ok(value),
@@ -149,6 +155,7 @@ impl Object {
                 )))
             }
         };
+
         let values = self
             .schema
             .fields()
@@ -174,6 +181,7 @@ fn value(json: &Json, schema: &Schema) -> Option<Value> {
                 .map(|it| it as i64)
         })
     };
+
     Some(match (&schema.ty, schema.logical()) {
         _ if json.is_null() => Value::Null,
         (_, Some(Logical::Timestamp)) => {
@@ -230,6 +238,7 @@ mod tests {
             ("X", "anyType"),
         ])
         .unwrap();
+
         let mut row = json!({"Id": "a", "SystemModstamp": "1970-01-01T00:00:01.000+0000", "D": "1969-12-31", "T": "00:01:00.500Z", "N": 5.0, "X": 1});
         let expected = [
             "a".into(),
@@ -240,6 +249,7 @@ mod tests {
             "1".into(),
         ];
         assert_eq!(lead.row(&row, None).unwrap().1.values(), expected);
+
         row["N"] = json!(5.5);
         assert_eq!(
             lead.row(&row, None).unwrap_err().to_string(),

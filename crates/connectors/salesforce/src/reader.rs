@@ -65,6 +65,7 @@ impl Reader {
         let topic = keys::topic(config)
             .map_err(ottla_connector_kit::keys::config_error)?
             .into();
+
         let mut reader = Reader {
             session,
             config: config.clone(),
@@ -74,10 +75,12 @@ impl Reader {
             position,
             max_span: i64::MAX,
         };
+
         let reply = reader.get_once(&reader.describe_path()).await?;
         if !is_api_limit_error(&reply) {
             reader.apply_describe_reply(&reply)?;
         }
+
         Ok(reader)
     }
 
@@ -164,6 +167,7 @@ impl Reader {
                 ));
                 sleep(backoff).await;
             }
+
             let error = match self.get_once(path).await {
                 Ok(reply) if is_api_limit_error(&reply) => {
                     self.context.warn(&format!(
@@ -184,6 +188,7 @@ impl Reader {
                 Ok(reply) => return Ok(reply),
                 Err(error) => error,
             };
+
             if failing_since.get_or_insert_with(Instant::now).elapsed()
                 >= self.config.millis("request.max.retries.time.ms")
             {
@@ -206,6 +211,7 @@ impl Reader {
             if json["done"] != false || !json["records"].as_array().is_some_and(Vec::is_empty) {
                 return Ok((reply, json));
             }
+
             let cursor = json["nextRecordsUrl"]
                 .as_str()
                 .and_then(|url| url.rsplit_once('/'));
@@ -216,6 +222,7 @@ impl Reader {
             })?;
             path = format!("/query/{}", escape(locator));
         }
+
         Err(ConnectError::failed(format!(
             "Salesforce has answered a query {MAX_EMPTY_RESPONSES} times without a row or an end"
         )))
@@ -228,6 +235,7 @@ impl Reader {
                 self.describe().await?;
                 continue;
             };
+
             let latest = self
                 .session
                 .now()
@@ -244,6 +252,7 @@ impl Reader {
                 before,
                 self.config.count("batch.max.rows").min(MAX_ROWS),
             );
+
             let described = *described;
             let (reply, json) = self.first_rows(&query).await?;
             if is_query_too_large(&reply) {
@@ -261,16 +270,19 @@ impl Reader {
                 ));
                 continue;
             }
+
             if !reply.status.is_success() {
                 if error_code(&reply) == "INVALID_FIELD" && self.describe().await? {
                     continue;
                 }
                 return Err(response_error(&reply));
             }
+
             let rows = json["records"].as_array().ok_or_else(|| {
                 ConnectError::failed(reply.describe("the response has no records"))
             })?;
             let page = self.batch(rows, None);
+
             // A row newer than the cached metadata may have a field that the query does not select.
             let may_be_stale = |(_, last): &(_, Option<Position>)| {
                 last.as_ref()
@@ -279,17 +291,20 @@ impl Reader {
             if page.as_ref().map_or(true, may_be_stale) && self.describe().await? {
                 continue;
             }
+
             let tolerates = OnBadRecord::new(&self.config, "fail") == OnBadRecord::Report;
             let (batch, last) =
                 page.or_else(|_| self.batch(rows, tolerates.then_some(&self.context)))?;
             let has_more = last.is_some() && (rows.len() >= limit || json["done"] == false);
             self.position = last.or(self.position.take());
+
             if !has_more && before < latest {
                 self.position = Some(Position {
                     time: before,
                     id: None,
                 });
             }
+
             if !has_more && (rows.is_empty() || before == latest) {
                 self.max_span = self.max_span.saturating_mul(2);
             }
@@ -309,6 +324,7 @@ impl Reader {
             .expect("rows come from the query of an object");
         let mut batch = SourceBatch::default();
         let mut last = None;
+
         for row in rows {
             let (position, fields) = object.row(row, ledger)?;
             let key = Data::new(Schema::shared(Type::String, false), position.id.clone());
@@ -318,6 +334,7 @@ impl Reader {
                 key.clone(),
                 Data::new(object.schema.clone(), fields),
             ));
+
             if is_deleted && self.config.boolean("tombstones.on.delete") {
                 batch
                     .records
@@ -325,12 +342,14 @@ impl Reader {
             }
             last = Some(position);
         }
+
         if let Some(last) = &last {
             batch.offsets.insert(
                 position::partition(self.config.string("salesforce.object")),
                 last.to_offset(),
             );
         }
+
         Ok((batch, last))
     }
 }

@@ -54,6 +54,7 @@ impl Session {
                 .ok_or_else(|| problem(key, &format!("a login with OAuth by {kind} needs it")))
         };
         let client_id = needed("salesforce.consumer.key")?;
+
         let grant = if kind == "JWT_BEARER" {
             let is_sandbox = login_url.contains(".sandbox.") || login_url.contains("//test.");
             let audience = if is_sandbox {
@@ -80,6 +81,7 @@ impl Session {
                 ("client_id", client_id),
                 ("client_secret", needed("salesforce.consumer.secret")?),
             ];
+
             if kind == "PASSWORD" {
                 needed("salesforce.password")?;
                 fields.extend([
@@ -87,8 +89,10 @@ impl Session {
                     ("password", &password),
                 ]);
             }
+
             Grant::Form(url::form(&fields))
         };
+
         Ok(Session {
             client: Client::new(
                 crate::keys::PROXY.read(config)?,
@@ -125,12 +129,14 @@ impl Session {
                         .map_err(|error| error.context("Cannot log in to Salesforce"))?
                 }
             };
+
             let url = format!("{org}/services/data/v{}{path}", self.version);
             let headers = HeaderMap::from_iter([
                 (AUTHORIZATION, authorization.clone()),
                 (ACCEPT, HeaderValue::from_static("application/json")),
             ]);
             self.access = Some((org, authorization));
+
             let reply = self
                 .client
                 .send(Method::GET, &url, headers, Bytes::new())
@@ -168,6 +174,7 @@ impl Session {
                         .and_then(|store| sign_jwt(&store, password.as_deref(), &claims))
                         .map_err(|reason| format!("{keystore} {reason}"))
                 };
+
                 let assertion = tokio::task::spawn_blocking(sign)
                     .await
                     .map_err(ConnectError::failed)?
@@ -178,11 +185,13 @@ impl Session {
                 ])
             }
         };
+
         let has_password = form.starts_with("grant_type=password&");
         let headers = HeaderMap::from_iter([(
             CONTENT_TYPE,
             HeaderValue::from_static("application/x-www-form-urlencoded"),
         )]);
+
         let reply = self
             .client
             .send(
@@ -192,6 +201,7 @@ impl Session {
                 form.into(),
             )
             .await?;
+
         let json = reply.json();
         let text = |name: &str| json[name].as_str().unwrap_or_default();
         let detail = format!("{} {}", text("error"), text("error_description"));
@@ -206,6 +216,7 @@ impl Session {
             }
             _ => return Err(reply.error(&detail, CREDENTIALS_HINT)),
         }
+
         let is_safe =
             |org: &String| org.starts_with("https://") || self.login_url.starts_with("http://");
         match url::parse_base(text("instance_url"))

@@ -53,6 +53,7 @@ pub(crate) async fn write(
         let mut body = Vec::new();
         sent.iter()
             .for_each(|place| operations[*place].write(&mut body));
+
         let reply = cluster
             .send(Method::POST, PATH, "application/x-ndjson", body)
             .await?;
@@ -65,9 +66,11 @@ pub(crate) async fn write(
             }
             continue;
         }
+
         if !reply.status.is_success() {
             return Err(response_error(&reply));
         }
+
         let json = reply.json();
         let Some(items) = json["items"]
             .as_array()
@@ -77,6 +80,7 @@ pub(crate) async fn write(
                 "the body does not have a result for each document; check connection.url",
             )));
         };
+
         let mut again = Vec::new();
         let mut delayed = HashSet::new();
         let mut failure = None;
@@ -100,6 +104,7 @@ pub(crate) async fn write(
                 Ok(outcome) => outcomes[place] = outcome,
             }
         }
+
         if let Some(error) = failure {
             // Partial progress means that the cluster is only slow, not failing.
             if again.len() < sent.len() {
@@ -107,9 +112,11 @@ pub(crate) async fn write(
             }
             retries.after(error, None, &cluster.context).await?;
         }
+
         again.extend_from_slice(&open[sent.len()..]);
         open = again;
     }
+
     Ok(())
 }
 
@@ -123,11 +130,13 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
         .and_then(|status| u16::try_from(status).ok())
         .unwrap_or(0);
     let error = &result["error"];
+
     if error.is_null()
         && (matches!(status, 200 | 201) || (status == 404 && operation.action == Action::Delete))
     {
         return Ok(Outcome::Written);
     }
+
     let kind = error["type"].as_str().unwrap_or_default();
     let reason = error["reason"].as_str().unwrap_or_default();
     let message = format!(
@@ -141,6 +150,7 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Outcome> {
         }
         _ => INDEX_ERRORS.contains(&kind),
     };
+
     match status {
         409 if operation.action == Action::Update => Err(ConnectError::retriable(message)),
         409 if kind == "version_conflict_engine_exception" => {

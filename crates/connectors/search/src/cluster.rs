@@ -43,12 +43,14 @@ impl Cluster {
             .map(|text| url::parse_base(text))
             .collect();
         let mut urls = urls.map_err(|reason| problem("connection.url", reason))?;
+
         if urls.is_empty() {
             return Err(problem(
                 "connection.url",
                 "expected a URL such as http://localhost:9200",
             ));
         }
+
         let is_confluent = original == Flavor::Confluent;
         if is_confluent
             && config.string("elastic.security.protocol") == "SSL"
@@ -59,9 +61,11 @@ impl Cluster {
                 "with elastic.security.protocol=SSL each URL must begin with https://",
             ));
         }
+
         // Spread the tasks across the nodes.
         let first = context.task.unwrap_or(0) as usize % urls.len();
         urls.rotate_left(first);
+
         let mut headers = HeaderMap::new();
         match (
             config.optional("connection.username"),
@@ -78,6 +82,7 @@ impl Cluster {
                 ));
             }
         }
+
         let tls = client_tls(
             config,
             if is_confluent {
@@ -87,6 +92,7 @@ impl Cluster {
             },
             &[],
         )?;
+
         Ok(Cluster {
             client: Client::new(
                 PROXY.read(config)?,
@@ -149,6 +155,7 @@ impl Cluster {
                     .map_err(ConnectError::failed)?;
             }
         }
+
         let body = Bytes::from(body);
         let mut retries = self.retries;
         loop {
@@ -168,6 +175,7 @@ impl Cluster {
                 Ok(reply) => return Ok(reply),
                 Err(error) => (error, None),
             };
+
             self.urls.rotate_left(1);
             retries.after(error, asked, &self.context).await?;
         }

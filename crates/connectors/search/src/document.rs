@@ -77,6 +77,7 @@ impl<'a> Writer<'a> {
         earlier: Option<&RawValue>,
     ) -> Result<(Vec<u8>, Vec<Discrepancy>)> {
         static RECORD_TIME: Value = Value::Null;
+
         let data = &self.record.value;
         let mut members = self
             .members(data.schema.as_deref(), &data.value, form)
@@ -87,6 +88,7 @@ impl<'a> Writer<'a> {
                 .find(|member| member.0 == name && !member.2.is_null())
                 .copied()
         };
+
         let time = match &self.settings.time {
             TimestampSource::Own => None,
             TimestampSource::Record if present(TIMESTAMP).is_some() => None,
@@ -106,12 +108,14 @@ impl<'a> Writer<'a> {
             self.object(members, earlier)?;
             return Ok((self.out, self.losses));
         };
+
         let (_, schema, value, _) = time.ok_or_else(|| {
             ConnectError::data(
                 "the record has no time for @timestamp; check data.stream.timestamp.field",
             )
         })?;
         members.retain(|member| member.0 != TIMESTAMP);
+
         let separator = if members.is_empty() { "" } else { "," };
         self.object(members, earlier)?;
         self.out.pop();
@@ -157,6 +161,7 @@ impl<'a> Writer<'a> {
                     .iter()
                     .zip(whole.values())
                     .enumerate();
+
                 Some(
                     fields
                         .map(|(at, (field, value))| {
@@ -319,6 +324,7 @@ impl<'a> Writer<'a> {
                     problem,
                     "leave the column out, or use null for it in the source",
                 );
+
                 return self.plain(
                     &if *sign == "infinity" {
                         "9999-12-31T23:59:59.999Z"
@@ -341,6 +347,7 @@ impl<'a> Writer<'a> {
             Datum::Far(since) => *since,
             _ => return self.plain(value),
         };
+
         self.plain(&to_units(since, 1_000_000).into())
     }
 

@@ -158,6 +158,7 @@ pub(crate) fn choose_encoding(
         missing: None,
         kept,
     };
+
     match (LogicalType::from_schema(schema), &schema.ty) {
         (Some(meaning), _) if mapped.is_empty() && (may_map || meaning.is_inferred()) => {
             EncodingChoice {
@@ -192,6 +193,7 @@ pub(crate) fn choose_encoding(
                 missing.extend(choice.missing.map(|mapping| (field.name.clone(), mapping)));
                 kept.extend(choice.kept);
             }
+
             EncodingChoice {
                 form: Encoding::Fields(forms),
                 missing: (!missing.is_empty()).then(|| json!({"properties": missing})),

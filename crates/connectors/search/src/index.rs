@@ -27,6 +27,7 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
             name.to_owned()
         }
     };
+
     let name = match naming {
         Naming::Index => index(),
         Naming::Mapped(names) => names
@@ -51,6 +52,7 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
             }
         },
     };
+
     let is_forbidden =
         |character: char| character.is_control() || "\\/*?\"<>|,#: ".contains(character);
     if name.is_empty()
@@ -64,6 +66,7 @@ pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
             "\"{name}\" cannot be the name of an index; rename the topic with RegexRouter"
         )));
     }
+
     Ok(name)
 }
 
@@ -100,14 +103,17 @@ pub(crate) async fn ensure_index(
         _ if found.status.is_success() => {}
         _ => return Err(response_error(&found)),
     }
+
     let Some(schema) = schema.filter(|schema| matches!(schema.ty, Type::Struct(_))) else {
         return Ok(());
     };
+
     let path = format!("{path}/_mapping");
     let current = cluster.call(Method::GET, &path, None).await?;
     if !current.status.is_success() {
         return Err(response_error(&current));
     }
+
     // A new data stream already has a mapping for its timestamp field.
     let own_fields = usize::from(settings.is_stream);
     let is_mapped = |index: &Value| {
@@ -117,6 +123,7 @@ pub(crate) async fn ensure_index(
             .map_or(0, |fields| fields.len());
         fields > own_fields || governs_new_fields(mappings)
     };
+
     let current = current.json();
     let indexes = || {
         current
@@ -127,12 +134,14 @@ pub(crate) async fn ensure_index(
     if indexes().any(is_mapped) {
         return Ok(());
     }
+
     let mut mapping = mapping(schema, settings.has_compact_maps);
     if let Some(fields) = mapping["properties"].as_object_mut() {
         fields.retain(|field, _| {
             indexes().all(|index| index["mappings"]["properties"][field].is_null())
         });
     }
+
     create(cluster, &path, Some(&mapping)).await
 }
 
@@ -147,6 +156,7 @@ pub(crate) async fn resolve_encoding(
     if !forms::has_logical_types(schema) {
         return Ok(Encoding::Plain);
     }
+
     let path = format!("/{}/_mapping", escape(name));
     let current = cluster.call(Method::GET, &path, None).await?;
     if current.status == 403 {
@@ -159,6 +169,7 @@ pub(crate) async fn resolve_encoding(
     } else if !current.status.is_success() {
         return Err(response_error(&current));
     }
+
     let current = current.json();
     let mapped: Vec<&Value> = current
         .as_object()
@@ -167,6 +178,7 @@ pub(crate) async fn resolve_encoding(
         .map(|index| &index["mappings"])
         .collect();
     let mut choice = forms::choose_encoding(name, schema, &mapped, may_map);
+
     if let Some(missing) = &choice.missing {
         let reply = cluster.call(Method::PUT, &path, Some(missing)).await?;
         if reply.status == 403 {
@@ -175,6 +187,7 @@ pub(crate) async fn resolve_encoding(
             return Err(response_error(&reply));
         }
     }
+
     if !choice.kept.is_empty() {
         let fields = excerpt(&choice.kept.join(", "));
         cluster.context.warn(&format!(
@@ -183,6 +196,7 @@ pub(crate) async fn resolve_encoding(
              index and reset the connector's offsets"
         ));
     }
+
     Ok(choice.form)
 }
 
@@ -230,6 +244,7 @@ mod tests {
         ] {
             assert_eq!(name(&Naming::Index, topic).unwrap(), index);
         }
+
         assert_eq!(name(&Naming::Index, &"ü".repeat(200)).unwrap().len(), 254);
         for topic in [
             "",
@@ -244,11 +259,13 @@ mod tests {
         ] {
             assert!(name(&Naming::Index, topic).is_err(), "{topic}");
         }
+
         let stream = Naming::Stream {
             prefix: "logs-app-".to_owned(),
             namespace: "${topic}".to_owned(),
         };
         assert_eq!(name(&stream, "Web").unwrap(), "logs-app-web");
+
         let mapped = Naming::Mapped(vec![("Web".to_owned(), "pages".to_owned())]);
         assert_eq!(
             ["Web", "Shop"].map(|topic| name(&mapped, topic).unwrap()),

@@ -19,6 +19,7 @@ fn nested_mapping(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> s
     if let Some(meaning) = LogicalType::from_schema(schema).filter(|_| !is_in_map) {
         return meaning.mapping();
     }
+
     let inner = |inner| {
         nested_mapping(
             inner,
@@ -26,6 +27,7 @@ fn nested_mapping(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> s
             is_in_map || matches!(schema.ty, Type::Map(..)),
         )
     };
+
     let name = match (&schema.ty, schema.logical()) {
         (_, Some(Logical::Date | Logical::Time | Logical::Timestamp)) => "date",
         (_, Some(Logical::Decimal)) | (Type::Float64, _) => "double",
@@ -48,5 +50,6 @@ fn nested_mapping(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> s
             return json!({"properties": fields.iter().map(|field| (field.name.clone(), inner(&field.schema))).collect::<Map<_, _>>()});
         }
     };
+
     json!({"type": name})
 }

@@ -68,6 +68,7 @@ impl Operation {
             _ if settings.upserts => Action::Update,
             _ => Action::Index,
         };
+
         let id = match ids {
             IdStrategy::Key => id_of_key(&record.key)?,
             IdStrategy::Position => id_of_position(origin),
@@ -81,6 +82,7 @@ impl Operation {
         if action != Action::Delete {
             check_shape(settings, record)?;
         }
+
         Ok(Some(Operation {
             action,
             address: (index, id),
@@ -107,6 +109,7 @@ impl Operation {
             out.extend_from_slice(before.as_bytes());
             serde_json::to_writer(out, text).expect("a vector takes any write");
         };
+
         let (opening, before, after) = match self.action {
             Action::Index => (r#"{"index":{"_index":"#, "}}\n", "\n"),
             Action::Create => (r#"{"create":{"_index":"#, "}}\n", "\n"),
@@ -121,6 +124,7 @@ impl Operation {
         if !self.address.1.is_empty() {
             string(out, r#","_id":"#, &self.address.1);
         }
+
         match self.version {
             Version::None => {}
             Version::Offset(number) => {
@@ -130,6 +134,7 @@ impl Operation {
                 out.extend(format!(r#","version":{number},"version_type":"external""#).bytes())
             }
         }
+
         for part in [before.as_bytes(), &self.document, after.as_bytes()] {
             out.extend_from_slice(part);
         }
@@ -157,6 +162,7 @@ fn id_of_key(data: &Data) -> Result<String> {
         ))
     };
     let key = &data.value;
+
     match key {
         Value::Null => refuse("is null; set key.ignore=true, or make a key with ValueToKey"),
         Value::String(text) if text.is_empty() => refuse("is empty"),
@@ -228,6 +234,7 @@ mod tests {
             lines(&[], "k\"}\n", object()).unwrap(),
             "{\"index\":{\"_index\":\"i\",\"_id\":\"k\\\"}\\n\",\"version\":7,\"version_type\":\"external_gte\"}}\n{\"a\":\"x\\ny\"}\n"
         );
+
         let stream = [
             ("key.ignore", "true"),
             ("data.stream.type", "logs"),
@@ -237,6 +244,7 @@ mod tests {
             lines(&stream, 1, object()).unwrap(),
             "{\"create\":{\"_index\":\"i\",\"_id\":\"t+1+7\"}}\n{\"a\":\"x\\ny\",\"@timestamp\":99}\n"
         );
+
         let deleting = [
             ("write.method", "UPSERT"),
             ("behavior.on.null.values", "delete"),

@@ -136,6 +136,7 @@ impl SearchTask {
     ) -> Result<()> {
         let settings = &self.settings;
         let cluster = &mut self.cluster;
+
         let record = &given.record;
         if !self.indexes.contains_key(&record.topic) {
             if self.indexes.len() == MAX_KNOWN_TOPICS {
@@ -151,6 +152,7 @@ impl SearchTask {
                 },
             );
         }
+
         let known = self
             .indexes
             .get_mut(&record.topic)
@@ -162,6 +164,7 @@ impl SearchTask {
             record_skipped_tombstone(given, deleting, &cluster.context);
             return Ok(());
         };
+
         let index = known.name.clone();
         let may_map = !settings.ignores_schema.includes(&record.topic);
         let unprepared =
@@ -178,11 +181,13 @@ impl SearchTask {
             // A delete has no schema to derive the mapping from.
             known.is_prepared = operation.action != Action::Delete;
         }
+
         if operation.action != Action::Delete {
             let form = known
                 .form(cluster, record.value.schema.as_ref(), may_map)
                 .await
                 .map_err(unprepared)?;
+
             let replaces =
                 settings.id_strategy(&record.topic) == IdStrategy::Key && !settings.is_stream;
             let mut earlier = None;
@@ -196,12 +201,14 @@ impl SearchTask {
                     None => fetch_document(cluster, address).await?,
                 };
             }
+
             let (document, losses) =
                 Writer::new(settings, record, &index).document(form, earlier.as_deref())?;
             losses
                 .iter()
                 .for_each(|loss| cluster.context.record(loss, &given.origin));
             operation.document = document;
+
             if let Some(schema) = record
                 .value
                 .schema
@@ -211,6 +218,7 @@ impl SearchTask {
                 operation.json_columns = form.json_pointers(schema);
             }
         }
+
         pending.operations.push(operation);
         Ok(())
     }
@@ -245,6 +253,7 @@ impl SearchTask {
         };
         let mut start = 0;
         let mut result = Ok(());
+
         while start < operations.len() && result.is_ok() {
             let end = start + self.batch_length(&operations[start..]);
             result = timeout(
@@ -259,6 +268,7 @@ impl SearchTask {
             .unwrap_or_else(late);
             start = end;
         }
+
         (outcomes, result)
     }
 
@@ -292,6 +302,7 @@ impl SearchTask {
         };
         operation.version = Version::Offset(version.ok_or_else(unknown)?);
         self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
+
         // Keep the flag, or a key that is updated in every poll would be deferred forever.
         let is_cleared = self
             .waiting
@@ -304,6 +315,7 @@ impl SearchTask {
                 is_cleared,
             },
         );
+
         Ok(())
     }
 
@@ -319,6 +331,7 @@ impl SearchTask {
         if operations.is_empty() {
             return Ok(());
         }
+
         let (outcomes, result) = self.write(&operations).await;
         result?;
         let index = operations[0].address.0.clone();
@@ -330,6 +343,7 @@ impl SearchTask {
             .map(|it| it.operation.document.len())
             .sum();
         self.wait = (count < self.waiting.len()).then(|| (Instant::now(), other_bytes));
+
         for (operation, outcome) in operations.into_iter().zip(outcomes) {
             match outcome {
                 Outcome::Pending => {}
@@ -339,6 +353,7 @@ impl SearchTask {
                 Outcome::Malformed(message) => return Err(ConnectError::failed(message)),
             }
         }
+
         self.cluster.context.warn(&format!(
             "Wrote records over documents whose versions are higher than their offsets ({count}, \
              in {index} for one): keys have moved between partitions, a topic was made again, or a \
@@ -380,6 +395,7 @@ impl SinkTask for SearchTask {
         let mut rejections = Vec::new();
         let mut done = vec![true; records.len()];
         self.progress = PutProgress::default();
+
         for (place, record) in records.iter().enumerate() {
             match self.add(record, place, &mut pending).await {
                 Ok(()) => {}
@@ -391,6 +407,7 @@ impl SinkTask for SearchTask {
                 Err(error) => return Err(error),
             }
         }
+
         let operations = &pending.operations;
         let clearing = find_clearing_updates(&mut self.cluster, operations).await?;
         let (mut outcomes, mut result) = self.write(operations).await;
@@ -414,6 +431,7 @@ impl SinkTask for SearchTask {
                     excerpt(id)
                 ))
             };
+
             let skip = |suggested_fix: &str| {
                 let problem = "a record was skipped, because its document exists or has a higher \
                                version, as in a replay";
@@ -422,6 +440,7 @@ impl SinkTask for SearchTask {
                     &operation.origin,
                 );
             };
+
             match (outcome, self.settings.on_conflict.as_deref()) {
                 (Outcome::Pending, _) => done[operation.place] = false,
                 (Outcome::Written, _) if self.waiting.is_empty() => {}
@@ -466,8 +485,10 @@ impl SinkTask for SearchTask {
                 }
             }
         }
+
         self.progress = PutProgress::new(done, rejections);
         result?;
+
         let is_full =
             |bytes| bytes > MAX_WAITING_BYTES || self.waiting.len() >= self.settings.max_waiting;
         if self.waiting.is_empty() {
@@ -479,6 +500,7 @@ impl SinkTask for SearchTask {
         {
             self.flush_deferred().await?;
         }
+
         Ok(std::mem::take(&mut self.progress.rejections))
     }
 

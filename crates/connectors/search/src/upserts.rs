@@ -26,6 +26,7 @@ pub(crate) async fn find_clearing_updates(
         .collect();
     let mut clearing = HashMap::new();
     let mut unwritten = HashMap::<_, Vec<Value>>::new();
+
     for some in upserts.chunks(DOCUMENTS_PER_READ) {
         let wanted: Vec<Value> = some
             .iter()
@@ -35,12 +36,15 @@ pub(crate) async fn find_clearing_updates(
             .call(Method::POST, "/_mget", Some(&json!({"docs": wanted})))
             .await?
             .json();
+
         for (number, &(at, operation)) in some.iter().enumerate() {
             let Ok(document) = serde_json::from_slice::<Value>(&operation.document) else {
                 continue;
             };
+
             let stored = &found["docs"][number];
             let earlier = unwritten.entry(&operation.address).or_default();
+
             // The user may lack the permission to read.
             let is_unknown = stored.is_null() || !stored["error"].is_null();
             let mut cleared = document.clone();
@@ -56,6 +60,7 @@ pub(crate) async fn find_clearing_updates(
                     *new = Value::Null;
                 }
             }
+
             if cleared != document {
                 clearing.insert(
                     at,
@@ -68,6 +73,7 @@ pub(crate) async fn find_clearing_updates(
             earlier.push(document);
         }
     }
+
     Ok(clearing)
 }
 

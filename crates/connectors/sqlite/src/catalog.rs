@@ -37,6 +37,7 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
         })
         .optional()?;
     let Some(word) = word else { return Ok(None) };
+
     let mut statement = connection.prepare(
         "SELECT name, type, `notnull`, dflt_value IS NOT NULL OR hidden > 0, pk > 0 AND max(pk) OVER () = 1 AND upper(type) = 'INTEGER',
              hidden > 1,
@@ -58,6 +59,7 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
             ..column
         })
     })?;
+
     Ok(Some(Table {
         kind: kind(&word),
         columns: columns.collect::<Result<_>>()?,
@@ -71,6 +73,7 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
 pub(crate) fn sql_type(declared: &str) -> SqlType {
     let declared = declared.to_ascii_uppercase();
     let has = |words: &[&str]| words.iter().any(|word| declared.contains(word));
+
     let limits = || {
         let numbers = declared.split_once('(')?.1.trim_end_matches(')');
         let (precision, scale) = numbers.split_once(',').unwrap_or((numbers, "0"));
@@ -79,6 +82,7 @@ pub(crate) fn sql_type(declared: &str) -> SqlType {
             scale.trim().parse::<u8>().ok()?.into(),
         ))
     };
+
     match () {
         () if has(&["INT"]) => SqlType::Integer(64),
         () if has(&["CHAR", "CLOB", "TEXT"]) => SqlType::Text(None),

@@ -36,6 +36,7 @@ impl Options {
     fn new(login: &ConnectOptions) -> Result<Options, String> {
         let address = &login.url.address;
         let mut parameters = login.url.parameters.clone();
+
         let path = address
             .strip_prefix("file:")
             .map_or(address.clone(), |path| {
@@ -46,6 +47,7 @@ impl Options {
                 "the URL must name a file, such as jdbc:sqlite:/var/lib/shop.db".to_owned(),
             );
         }
+
         // As in Java's driver, foreign keys are off unless the URL turns them on.
         let switch = [
             ("true", "ON"),
@@ -57,6 +59,7 @@ impl Options {
             "PRAGMA foreign_keys = {};",
             parameters.choice("foreign_keys", &switch)?.unwrap_or("OFF")
         );
+
         for (name, words) in [
             ("journal_mode", ["DELETE", "TRUNCATE", "PERSIST", "WAL"]),
             ("synchronous", ["OFF", "NORMAL", "FULL", "EXTRA"]),
@@ -65,9 +68,11 @@ impl Options {
                 pragmas += &format!("PRAGMA {name} = {word};");
             }
         }
+
         let busy_timeout = parameters
             .limit("busy_timeout", Duration::from_millis(1))?
             .unwrap_or(Duration::from_secs(3));
+
         // SQLite has no credentials, but many configs set them anyway.
         parameters.finish(&["user", "password"])?;
         Ok(Options {
@@ -96,6 +101,7 @@ impl Driver for SqliteDriver {
             OpenFlags::empty()
         };
         let path = options.path.clone();
+
         let open = move || {
             let before = file_identity(&options.path);
             let opened = Connection::open_with_flags(
@@ -111,6 +117,7 @@ impl Driver for SqliteDriver {
                 to_connect_error(error).context(format_args!("cannot open {}", options.path))
             })
         };
+
         let (connection, file) = spawn_blocking(open).await.map_err(ConnectError::failed)??;
         let interrupt = connection.get_interrupt_handle();
         Ok(Box::new(SqliteSession {
@@ -271,12 +278,14 @@ fn read(
     let mut rows = statement.query([])?;
     let mut chunk = Vec::new();
     let mut size_bytes = 0;
+
     while let Some(row) = rows.next()? {
         let row = (0..width)
             .map(|at| row.get_ref(at).map(cell))
             .collect::<rusqlite::Result<Row>>()?;
         size_bytes += row.iter().map(Cell::size_bytes).sum::<usize>();
         chunk.push(row);
+
         if size_bytes >= CHUNK_BYTES {
             size_bytes = 0;
             if chunks
@@ -287,9 +296,11 @@ fn read(
             }
         }
     }
+
     if !chunk.is_empty() {
         let _ = chunks.blocking_send(Ok(chunk));
     }
+
     Ok(())
 }
 

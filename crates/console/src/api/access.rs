@@ -70,12 +70,14 @@ fn parse_acl(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding>
         .iter()
         .map(|it| it.name())
         .collect();
+
     let pattern_type = PatternType::parse(pattern)
         .filter(|it| matches!(it, PatternType::Literal | PatternType::Prefixed));
     let permission_type = AclPermissionType::parse(permission)
         .filter(|it| matches!(it, AclPermissionType::Allow | AclPermissionType::Deny));
     let is_the_cluster =
         resource_type == ResourceType::Cluster && acl.maybe_text("name")?.is_none_or(str::is_empty);
+
     Ok(AclBinding {
         pattern: ResourcePattern {
             resource_type,
@@ -119,6 +121,7 @@ pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
     let mut acls = fetch_acls(call).await?;
     let topic = call.maybe_name("topic")?;
     acls.shared_sort_by(|one, other| acl_cells(one).cmp(&acl_cells(other)));
+
     // The search term is matched against both the principal and the resource.
     let meant = acls
         .iter()
@@ -131,6 +134,7 @@ pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
             )
         })
         .collect();
+
     let page = list::paginate(
         call,
         meant.iter().collect(),
@@ -141,6 +145,7 @@ pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
             )),
         },
     )?;
+
     Ok(page.answer(
         page.rows.iter().map(|(_, acl)| acl_row(acl)).collect(),
         acls.len(),
@@ -157,16 +162,19 @@ fn requested_acls(
         .iter()
         .map(|acl| parse_acl(acl, acl.text("pattern")?, acl.text("permission")?))
         .collect::<Result<Vec<_>>>()?;
+
     if acls.is_empty() || acls.len() > MAX_ACLS {
         return Err(invalid_field(
             "acls",
             &format!("a list of 1 to {MAX_ACLS} ACLs"),
         ));
     }
+
     let rows = acls
         .iter()
         .map(|acl| acl_cells(acl).map(str::to_owned).into())
         .collect();
+
     let commands: Vec<String> = acls
         .iter()
         .map(|acl| {
@@ -254,6 +262,7 @@ pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (acls, rows, command) = requested_acls(call, "--add")?;
     let existing = fetch_acls(call).await?;
     let admin = call.admin().await?;
+
     let is_first = acls
         .iter()
         .any(|acl| !existing.iter().any(|other| other.pattern == acl.pattern));
@@ -266,6 +275,7 @@ pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .any(|acl| acl.entry.permission_type == AclPermissionType::Deny)
             .then_some("DENY wins over every ALLOW"),
     ];
+
     let has_networks = matches_networks(admin, &acls).await?;
     let slips: Vec<String> = acls
         .iter()
@@ -289,6 +299,7 @@ pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
     if !acls.iter().all(|acl| existing.contains(acl)) {
         return Err(Cause::NotFound.because("there is no such ACL"));
     }
+
     let is_last = acls.iter().any(|acl| {
         existing
             .iter()
@@ -322,6 +333,7 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
     if asked.entry.operation == AclOperation::All {
         return Err(invalid_field("operation", "one operation, and not ALL"));
     }
+
     let [principal, _, resource_type, name, _, operation, _] = acl_cells(&asked);
     let acls = fetch_acls(call).await?;
     let admin = call.admin().await?;
@@ -329,6 +341,7 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
     let answer = explain_access(acls, has_networks, asked.clone(), &call.tool("kafka-acls"))?;
     let is_allowed = answer["allowed"] == true;
     let rule = &answer["decidedBy"];
+
     let cells = |acl: &Value| {
         [
             "principal",
@@ -341,6 +354,7 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
         ]
         .map(|it| str_or_empty(&acl[it]).to_owned())
     };
+
     let mut sentences = vec![format!(
         "{principal} {} {operation} {resource_type} {name}.",
         if is_allowed { "may" } else { "may not" }
@@ -357,6 +371,7 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
             .to_owned(),
         );
     }
+
     for miss in array_or_empty(&answer["nearMisses"]).iter().take(10) {
         let [
             principal,
@@ -367,12 +382,14 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
             operation,
             permission,
         ] = cells(&miss["acl"]);
+
         sentences.push(to_sentence(&format!(
             "{permission} {principal} {operation} on {resource_type} {pattern} {name} nearly \
              applies: {}",
             str_or_empty(&miss["reason"])
         )));
     }
+
     sentences.extend(
         (!is_allowed)
             .then(|| "Principals in the brokers' super.users may do everything.".to_owned()),
@@ -404,6 +421,7 @@ async fn credentials(call: &ApiCall) -> Result<BTreeMap<String, Vec<(&'static st
                 .collect(),
         );
     }
+
     Ok(users)
 }
 
@@ -431,6 +449,7 @@ async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Option<i32>, Str
         .flatten()
         .find(|(name, _)| *name == mechanism.name())
         .map(|(_, iterations)| *iterations);
+
     Ok((
         user,
         mechanism,
@@ -468,6 +487,7 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (user, mechanism, old, command) = credential(call).await?;
     let name = mechanism.name();
     let has_single_store = admin.has_single_user_store().await?;
+
     // With a single store, the old password must end for all mechanisms that the user has.
     let existing = if has_single_store {
         credentials(call).await?.remove(user).unwrap_or_default()
@@ -481,6 +501,7 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .filter(|(other, _)| *other != name)
             .filter_map(|(other, count)| Some((Mechanism::from_name(other)?, *count))),
     );
+
     let upsertions =
         changed.iter().map(
             |&(mechanism, iterations)| UserScramCredentialAlteration::Upsertion {
@@ -489,17 +510,20 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 password: password.clone(),
             },
         );
+
     let request = BTreeMap::from([(user.to_owned(), upsertions.collect())]);
     let apply = async move {
         single_result(admin.alter_user_scram_credentials(&request).await)
             .map(|()| format!("User '{user}' has the new password."))
     };
+
     // Omit the password from the CLI command, which then prompts for it.
     let configs: Vec<String> = changed
         .iter()
         .map(|(mechanism, count)| format!("{}=[iterations={count}]", mechanism.name()))
         .collect();
     let command = command + &flag("add-config", configs.join(","));
+
     if has_single_store {
         let warning = "The old password stops working on the brokers and all services, also in \
                        client files and profiles";
@@ -510,6 +534,7 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
         );
         return Ok(plan.warn((!existing.is_empty()).then_some(warning)));
     }
+
     let plan = ChangePlan::new(
         format!("User '{user}' will get a new password for {name}."),
         command,
@@ -529,6 +554,7 @@ pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     old.ok_or_else(|| {
         Cause::NotFound.because(format!("user '{user}' has no password for {name}"))
     })?;
+
     let mut mechanisms = vec![mechanism];
     let mut scope = name;
     let mut other = None;
@@ -542,6 +568,7 @@ pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     } else {
         other = other_mechanism_warning(call, user, mechanism).await?;
     }
+
     let deletions = mechanisms
         .into_iter()
         .map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism });
@@ -579,6 +606,7 @@ pub(crate) async fn quotas(call: &ApiCall) -> Result<Value> {
 pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let entity = call.pairs("entity")?;
     let admin = call.admin().await?;
+
     let mut ops = BTreeMap::new();
     for (name, value) in call.value("changes").as_object().into_iter().flatten() {
         ops.insert(
@@ -592,11 +620,13 @@ pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .transpose()?,
         );
     }
+
     if entity.is_empty() || ops.is_empty() {
         return Err(
             Cause::Invalid.because("a quota needs a user, a client id or an address, and a value")
         );
     }
+
     let mut command = format!("{} --alter", call.tool("kafka-configs"));
     let mut whom = Vec::new();
     for (kind, name) in &entity {
@@ -610,6 +640,7 @@ pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .map_or_else(|| format!("each {kind}"), |name| format!("{kind} '{name}'")),
         );
     }
+
     let added: Vec<String> = ops
         .iter()
         .filter_map(|(name, value)| Some(format!("{name}={}", (*value)?)))
@@ -622,6 +653,7 @@ pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
     command.extend((!added.is_empty()).then(|| flag("add-config", join_with_commas(&added))));
     command
         .extend((!removed.is_empty()).then(|| flag("delete-config", join_with_commas(&removed))));
+
     let changes: Vec<String> = added
         .into_iter()
         .chain(removed.iter().map(|name| format!("no {name}")))
@@ -633,6 +665,7 @@ pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
     );
     let request = [ClientQuotaAlteration { entity, ops }];
     single_result(admin.alter_client_quotas(&request, true).await)?;
+
     let apply = async move {
         single_result(admin.alter_client_quotas(&request, false).await)
             .map(|()| "The quotas were changed.".to_owned())

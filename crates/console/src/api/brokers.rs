@@ -25,6 +25,7 @@ fn quorum_json(info: &QuorumInfo) -> Value {
         .find(|voter| voter.replica_id == info.leader_id);
     let end = leader.map_or(info.high_watermark, |it| it.log_end_offset);
     let now_ms = leader.and_then(|it| it.last_fetch_timestamp);
+
     let node = |it: &QuorumReplica, role: &str| {
         let role = if it.replica_id == info.leader_id {
             "leader"
@@ -37,6 +38,7 @@ fn quorum_json(info: &QuorumInfo) -> Value {
         let lag = end.saturating_sub(it.log_end_offset.max(0)).max(0);
         json!({"id": it.replica_id, "role": role, "end": long_as_string(it.log_end_offset), "lag": long_as_string(lag), "lastFetchMs": silence})
     };
+
     let nodes: Value = info
         .voters
         .iter()
@@ -74,6 +76,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let mut features = None;
     let mut moves = None;
     let mut balancer = None;
+
     if view.stale.is_none() {
         let answers = tokio::join!(
             RegisteredBrokers::fetch(admin),
@@ -82,6 +85,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             admin.list_partition_reassignments(None),
             balancer_status(admin)
         );
+
         let mut note = |error: ottla_client::ClientError, what: &str| {
             gaps.push(Problem::from(error).of(&format!("{what} cannot be shown")))
         };
@@ -89,14 +93,17 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         voters = answers.1.map_err(|error| note(error, "the quorum")).ok();
         features = answers.2.map_err(|error| note(error, "features")).ok();
         moves = answers.3.map_err(|error| note(error, "moves")).ok();
+
         // Both requests need the same permission, so report only one failure.
         balancer = moves
             .as_ref()
             .and_then(|_| answers.4.map_err(|error| note(error, "the balancer")).ok());
     }
+
     if let Some(status) = &mut balancer {
         complete_balancer_advice(status, &call.clients().cli_flags());
     }
+
     // Per-broker partition counts: leaders, replicas and non-preferred leaders.
     let mut counts: BTreeMap<i32, [usize; 3]> = view
         .snapshot
@@ -110,6 +117,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .flat_map(RegisteredBrokers::all)
             .map(|broker| (broker.id, [0; 3])),
     );
+
     for partition in view
         .snapshot
         .topics
@@ -126,6 +134,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             ];
         }
     }
+
     let row = |(id, [leaders, replicas, not_preferred]): (i32, [usize; 3])| {
         let broker = registered
             .iter()
@@ -140,9 +149,11 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             "disks": disks.collect::<Value>(),
         })
     };
+
     let mut answer = view
         .add_freshness(json!({"quorum": voters.as_ref().map(quorum_json), "balancer": balancer}));
     answer["rows"] = counts.into_iter().map(row).collect();
+
     answer["features"] = Value::from_iter(features.iter().flat_map(|all| {
         all.supported.iter().map(|(name, it)| {
             let level = all.finalized.get(name).map(|it| it.max);
@@ -151,6 +162,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             json!({"name": name, "level": level, "min": it.min, "max": it.max, "releases": releases})
         })
     }));
+
     answer["moves"] = Value::from_iter(moves.iter().flatten().take(MAX_ROWS).map(|(at, it)| {
         json!({"topic": at.topic, "partition": at.partition, "replicas": it.replicas, "adding": it.adding_replicas, "removing": it.removing_replicas})
     }));
@@ -185,6 +197,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
     } else {
         ElectionType::Preferred
     };
+
     let topics = match (name, chosen) {
         (Some(name), Some(partition)) => describe_partition(call, name, partition)
             .await
@@ -200,6 +213,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .collect()
         }
     };
+
     let mut partitions = Vec::new();
     let mut rows = Vec::new();
     let mut has_others = false;
@@ -212,12 +226,15 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
             let Some(outlook) = predict_election(election, &it.clone().into()) else {
                 continue;
             };
+
             let partition = TopicPartition::new(&topic.name, it.partition);
+
             // Skip partitions that were not previewed: they could lose records unnoticed.
             if call.pinned(&partition, 0)?.is_none() {
                 has_others = true;
                 continue;
             }
+
             partitions.push(partition);
             rows.push(vec![
                 topic.name.clone(),
@@ -228,6 +245,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ]);
         }
     }
+
     let mut command = format!(
         "{} --election-type {word}",
         call.tool("kafka-leader-election")
@@ -237,11 +255,13 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
         |name| flag("topic", name),
     );
     command.extend(chosen.map(|partition| flag("partition", partition)));
+
     if partitions.is_empty() && has_others {
         let problem = Cause::NotFound
             .because("the partitions that need an election have changed since the preview");
         return Err(problem.advise("look at a new preview"));
     }
+
     if partitions.is_empty() {
         const NONE: &str = "No partition needs an election.";
         return Ok(ChangePlan::new(
@@ -251,6 +271,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
         )
         .pin_offsets(Vec::new()));
     }
+
     let effect = format!(
         "There will be {} election for {}.",
         if is_unclean {
@@ -260,10 +281,12 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
         },
         pluralize(partitions.len(), "partition")
     );
+
     let shown = partitions
         .iter()
         .map(|partition| (partition.clone(), 0))
         .collect();
+
     let apply = async move {
         let mut results = admin.elect_leaders(election, Some(&partitions)).await?;
         results.retain(|_, result| {
@@ -274,6 +297,7 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
         let count = pluralize(results.len(), "partition");
         require_all_ok(results).map(|()| format!("{count} got a new leader."))
     };
+
     let plan = ChangePlan::new(effect, command, Box::pin(apply))
         .with_table(&["Topic", "Partition", "Leader", "Election"], rows)
         .pin_offsets(shown);
@@ -286,14 +310,17 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let admin = call.admin().await?;
     let mut moves = Vec::new();
     let mut targets = BTreeMap::new();
+
     if call.items("moves")?.is_empty() || call.items("moves")?.len() > MAX_ROWS {
         return Err(invalid_field(
             "moves",
             &format!("a list of 1 to {MAX_ROWS} partitions"),
         ));
     }
+
     for wanted in call.items("moves")? {
         let partition = TopicPartition::new(wanted.name("topic")?, wanted.int("partition")?);
+
         // Only an explicit null cancels a reassignment. A missing field does not.
         let replicas = (wanted.get("replicas") != Some(&Value::Null))
             .then(|| wanted.ints("replicas"))
@@ -305,18 +332,21 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }) {
             return Err(invalid_field("replicas", "a list of distinct brokers"));
         }
+
         if targets
             .insert(partition.clone(), replicas.clone())
             .is_some()
         {
             return Err(Cause::Invalid.because(format!("{partition} is named twice")));
         }
+
         moves.push((
             partition.clone(),
             describe_partition(call, &partition.topic, partition.partition).await?,
             replicas,
         ));
     }
+
     let cancels = moves[0].2.is_none();
     if moves
         .iter()
@@ -324,6 +354,7 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     {
         return Err(Cause::Invalid.because("a request cannot both start and cancel reassignments"));
     }
+
     let mut warnings = check_moves(admin, &moves).await?;
     let shrinks = moves.iter().find(|(_, now, replicas)| {
         replicas
@@ -338,6 +369,7 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
             "The copy is not throttled; for that, add --throttle to the command".to_owned()
         }),
     );
+
     let entry = |(it, now, replicas): &(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)| json!({"topic": it.topic, "partition": it.partition, "replicas": replicas.as_ref().unwrap_or(&now.replicas)});
     let file =
         json!({"version": 1, "partitions": moves.iter().map(entry).collect::<Value>()}).to_string();
@@ -351,6 +383,7 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
         "printf '%s\\n' {} | {tool} --reassignment-json-file /dev/stdin {action}",
         shell_word(&file)
     );
+
     let then = |replicas: &Option<Vec<i32>>| {
         replicas
             .as_ref()
@@ -367,6 +400,7 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ]
         })
         .collect();
+
     let count = pluralize(moves.len(), "partition");
     let verb = if cancels { "cancelled" } else { "started" };
     let effect = format!("The move of {count} will be {verb}.");

@@ -54,6 +54,7 @@ fn resource(call: &ApiCall) -> Result<(ConfigResource, &'static str, ConfigSourc
             .name("name")
             .map(|_| (ConfigResourceType::Group, ConfigSource::DynamicGroupConfig))?,
     };
+
     Ok((ConfigResource::new(type_, name), noun, source))
 }
 
@@ -112,11 +113,13 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     if changes.is_empty() {
         return Err(invalid_field("changes", "at least one config"));
     }
+
     // A config provider reference in a value can read a file.
     let reaches_out = |(name, value): &(&String, &Option<String>)| {
         name.split('.').any(|word| UNSAFE_KEY_PARTS.contains(&word))
             || value.as_ref().is_some_and(|value| value.contains("${"))
     };
+
     if let Some((name, _)) = changes
         .iter()
         .find(reaches_out)
@@ -127,6 +130,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
         ));
         return Err(problem.advise("use kafka-configs"));
     }
+
     let entries = describe(call, &resource).await?;
     let name = call.text("name")?;
     let keeper = if noun == "topic" {
@@ -144,6 +148,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     } else {
         format!("{noun} '{}'", resource.name)
     };
+
     let planned = changes
         .iter()
         .filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)))
@@ -152,6 +157,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let mut added = Vec::new();
     let mut operations = Vec::new();
     let mut losses = Vec::new();
+
     for (name, value) in &changes {
         let old = entries.iter().find(|entry| entry.name == *name);
         let is_hidden = old.map_or_else(|| is_secret(name), |old| old.is_sensitive);
@@ -164,6 +170,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
             }
         });
         added.extend(shown.as_ref().map(|value| format!("{name}={value}")));
+
         rows.push(vec![
             name.clone(),
             if is_hidden {
@@ -174,6 +181,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .to_owned(),
             shown.unwrap_or_else(|| "(the default)".to_owned()),
         ]);
+
         losses.extend(data_loss_warning(name, old, value.as_deref(), &planned));
         let type_ = if value.is_some() {
             AlterConfigOpType::Set
@@ -186,6 +194,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
             value: value.clone(),
         });
     }
+
     let removed: Vec<&str> = changes
         .iter()
         .filter(|(_, value)| value.is_none())
@@ -202,6 +211,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .map(|(verb, configs)| call.short(verb, &[&entity[..], &configs[..]].concat(), ""))
         .collect::<Vec<_>>()
         .join("\n");
+
     let effect = format!(
         "{} of {what} will change: {}.",
         pluralize(changes.len(), "config"),
@@ -211,6 +221,7 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
         (!losses.is_empty()).then_some(if name.is_empty() { "all brokers" } else { name });
     let request = [(resource, operations)].into();
     single_result(admin.incremental_alter_configs(&request, true).await)?;
+
     let apply = async move {
         single_result(admin.incremental_alter_configs(&request, false).await)
             .map(|()| format!("The configs of {what} were changed."))

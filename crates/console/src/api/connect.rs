@@ -89,6 +89,7 @@ async fn mirror_delay(call: &ApiCall, snapshot: &Snapshot, config: &Value) -> Op
     .await
     .ok()?
     .ok()?;
+
     Some(
         snapshot
             .times
@@ -240,6 +241,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let names = names?;
     let expanded = expanded?;
     let progress = progress.unwrap_or_default();
+
     // Connect's expanded list omits connectors that have no status yet.
     let both = |name: &Value| {
         expanded
@@ -248,17 +250,21 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .cloned()
             .unwrap_or_else(|| json!({"info": {"name": name}}))
     };
+
     let mut all: Vec<Value> = array_or_empty(&names).iter().map(both).collect();
+
     // A user who may not read configs gets only the status, which has the name and type too.
     for both in all.iter_mut().filter(|both| both["info"].is_null()) {
         both["info"] = both["status"].clone();
     }
+
     all.shared_sort_by(|one, other| {
         str_or_empty(&one["info"]["name"]).cmp(str_or_empty(&other["info"]["name"]))
     });
     for both in &mut all {
         both["lag"] = sink_lag(&both["info"], snapshot.as_deref()).into();
     }
+
     let page = list::paginate(call, all.iter().collect(), |both, field| {
         Some(match field {
             "name" | "type" => SortKey::Text(str_or_empty(&both["info"][field])),
@@ -269,6 +275,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             _ => return None,
         })
     })?;
+
     let mut rows = Vec::new();
     for both in &page.rows {
         rows.push(
@@ -282,6 +289,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .await,
         );
     }
+
     Ok(page.answer(rows.into(), all.len()))
 }
 
@@ -330,6 +338,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         connector_path(call, "/topics")?,
         connector_path(call, "/offsets")?,
     ];
+
     let (info, status, topics, offsets, progress, snapshot) = tokio::join!(
         rest.get(&paths[0]),
         rest.get(&paths[1]),
@@ -338,6 +347,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         rest.get("/progress"),
         snapshot(call)
     );
+
     let info = info.or_else(|problem| {
         if problem.cause == Cause::Denied {
             status.clone()
@@ -345,6 +355,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
             Err(problem)
         }
     });
+
     let info = info?;
     let status = status.unwrap_or_default();
     let topics = topics.unwrap_or_default();
@@ -353,6 +364,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let mut config: Vec<(&String, &Value)> =
         info["config"].as_object().into_iter().flatten().collect();
     config.shared_sort_by_key(|(name, _)| *name);
+
     let config = config.into_iter().map(|(name, value)| {
         let shown = secrets.shown(name, str_or_empty(value));
         json!({"name": name, "isSecret": shown.is_none(), "value": shown})
@@ -405,6 +417,7 @@ impl ConfigEdit {
             .cloned()
             .unwrap_or_default();
         let mut config = old.clone();
+
         for (name, value) in &changes {
             match value {
                 Some(value) if value.contains(HIDDEN) => {
@@ -417,6 +430,7 @@ impl ConfigEdit {
                 None => config.remove(name),
             };
         }
+
         config.insert("name".to_owned(), call.name("connector")?.into());
         let config = Value::from(config);
         let secrets = SecretKeys::fetch(rest, stored.as_ref().unwrap_or(&config)).await;
@@ -430,6 +444,7 @@ impl ConfigEdit {
                     .flatten()
                     .any(|it| is_connection_key(name, str_or_empty(it)))
         };
+
         if let Some(((secret, _), address)) = old
             .iter()
             .find(is_kept_secret)
@@ -440,6 +455,7 @@ impl ConfigEdit {
             ));
             return Err(problem.advise("type that secret again"));
         }
+
         let class = Some(str_or_empty(&config[CLASS]).trim())
             .filter(|class| !class.is_empty())
             .ok_or_else(|| invalid_field(CLASS, "given"))?;
@@ -453,6 +469,7 @@ impl ConfigEdit {
                 Some(&config),
             )
             .await?;
+
         Ok(ConfigEdit {
             stored,
             config,
@@ -518,6 +535,7 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
         call.clients().write_access(rest).await?,
         connector_path(call, "/config")?,
     );
+
     match (&edit.stored, edit.errors().first()) {
         (Some(_), _) if is_new => {
             return Err(Cause::Failed
@@ -532,6 +550,7 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }
         _ => {}
     }
+
     let ConfigEdit {
         stored,
         config,
@@ -540,6 +559,7 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
     } = edit;
     let stored = stored.unwrap_or_default();
     let changed = call.pairs("changes")?.into_keys().collect::<Vec<_>>();
+
     let rows = changed
         .iter()
         .map(|key| {
@@ -550,6 +570,7 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ]
         })
         .collect();
+
     let shown: Value = config
         .as_object()
         .into_iter()
@@ -566,6 +587,7 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
         shell_word(&json!({"name": name, "config": shown}).to_string()),
         cli_command(call, rest, words)
     );
+
     let effect = match is_new {
         true => format!("Connector '{name}' will be created, and will start."),
         false => format!(
@@ -573,11 +595,13 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
             changed.join(", ")
         ),
     };
+
     let idle = if is_new {
         None
     } else {
         paused_warning(call, rest).await?
     };
+
     let apply = async move {
         match is_new {
             true => {
@@ -593,6 +617,7 @@ pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
         };
         Ok(format!("Connector '{name}' has the config."))
     };
+
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .with_table(&["Key", "Now", "Then"], rows)
         .warn(idle))
@@ -606,6 +631,7 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
     );
     let action = call.word("action", &["pause", "resume", "stop", "restart", "delete"])?;
     let write_access = call.clients().write_access(rest).await?;
+
     let (method, below, done) = match (action, task) {
         ("restart", Some(task)) => (Method::POST, format!("/tasks/{task}/restart"), "restarted"),
         (_, Some(_)) => return Err(invalid_field("action", "restart for a task")),
@@ -622,9 +648,11 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .require_connectors_allowed()
             .map(|()| (Method::DELETE, String::new(), "deleted"))?,
     };
+
     rest.get(&connector_path(call, "")?).await?;
     let path = connector_path(call, &below)?;
     let deletes = action == "delete";
+
     let (what, command) = match task {
         Some(task) => (
             format!("Task {task} of '{name}'"),
@@ -639,6 +667,7 @@ pub(crate) async fn change_state(call: &ApiCall) -> Result<ChangePlan<'_>> {
             cli_command(call, rest, &format!("{action} {}", shell_word(name))),
         ),
     };
+
     let effect = format!("{what} will be {done}.");
     let idle = if action == "restart" {
         paused_warning(call, rest).await?
@@ -678,6 +707,7 @@ pub(crate) async fn clear_ledger(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .into()
         })
         .collect();
+
     let path = connector_path(call, &format!("/ledger?table={}", encode_segment(table)))?;
     let command = cli_command(
         call,
@@ -750,6 +780,7 @@ pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
     for (partition, end) in &mut waiting.ends {
         *end = call.pinned(partition, *end)?.unwrap_or(0);
     }
+
     let shown = waiting.ends.clone().into_iter().collect();
     let mut resending = with_timeout(ResendJob::plan(waiting)).await?;
     let total = |resending: &ResendJob| {
@@ -762,20 +793,24 @@ pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
             "dead letter",
         )
     };
+
     let counts = resending.counts();
     let warnings = resending.warnings();
     let has_duplicates = resending.has_duplicates();
     if let (true, Some(unsendable)) = (counts.is_empty(), warnings.first()) {
         return Err(Cause::Failed.because(unsendable.clone()));
     }
+
     if counts.is_empty() {
         return Err(Cause::NotFound
             .because(format!("'{name}' has no pending dead letters"))
             .advise("all have been replayed"));
     }
+
     for (topic, _) in &counts {
         internal_topics::check_action(call, topic, TopicAction::Write).await?;
     }
+
     let words = format!(
         "resend {}{}",
         shell_word(name),
@@ -785,11 +820,13 @@ pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ""
         }
     );
+
     let effect = format!(
         "{} of '{name}' will be sent back, each once.",
         total(&resending)
     );
     let command = call.tool(&cli_command(call, rest, &words));
+
     let apply = async move {
         let producer = call
             .clients()
@@ -800,6 +837,7 @@ pub(crate) async fn replay(call: &ApiCall) -> Result<ChangePlan<'_>> {
         sent?;
         Ok(format!("Sent back {}.", total(&resending)))
     };
+
     let rows = counts
         .iter()
         .map(|(topic, count)| vec![topic.clone(), count.to_string()])

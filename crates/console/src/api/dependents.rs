@@ -25,6 +25,7 @@ const TOPIC_KEYS: [&str; 3] = ["topic", "topics", "kafka.topic"];
 fn sentence_with_names(beginning: &str, noun: &str, mut names: Vec<&str>) -> Option<String> {
     names.sort_unstable();
     names.dedup();
+
     let noun = match (names.len(), noun) {
         (0, _) => return None,
         (1, _) => noun.to_owned(),
@@ -55,6 +56,7 @@ async fn groups(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
         .filter(|group| group.reads(topic))
         .map(|group| group.name.as_str())
         .collect();
+
     let gap = match view.snapshot.gaps.first() {
         _ if view.snapshot.times.is_empty() => {
             Some("The offsets of the groups have not been read yet")
@@ -83,6 +85,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let mut writers = Vec::new();
     let mut queues = Vec::new();
     let mut unknown = Vec::new();
+
     for some in infos.chunks(CONCURRENCY) {
         // Also fetch each connector's active topics, which its config may not list.
         let ask = async |info: &Value| {
@@ -92,6 +95,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
             ))
             .await
         };
+
         for (info, used) in some
             .iter()
             .zip(join_all(some.iter().copied().map(&ask)).await)
@@ -107,6 +111,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
                     .split(',')
                     .any(|it| it.trim() == topic)
             });
+
             match info["type"] == "sink" {
                 true if dead_letter_topic(info).is_ok_and(|it| it == topic) => queues.push(name),
                 true if has_used || subscribes_to(info, topic) => readers.push(name),
@@ -116,6 +121,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
             }
         }
     }
+
     let sentences = [
         (format!("Topic '{topic}' is read by"), readers),
         (format!("Topic '{topic}' is written by"), writers),
@@ -125,6 +131,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
             unknown,
         ),
     ];
+
     Ok(sentences
         .into_iter()
         .filter_map(|(beginning, names)| sentence_with_names(&beginning, "connector", names))
@@ -138,6 +145,7 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
         rest.ask(Method::POST, "/ksql", &json!({"ksql": text}))
             .await
     };
+
     for (noun, list) in [("stream", "streams"), ("table", "tables")] {
         let all = ask(format!("SHOW {};", list.to_uppercase())).await?;
         let names: Vec<&str> = array_or_empty(&all[0][list])
@@ -148,12 +156,14 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
         for name in &names {
             described.push(ask(format!("DESCRIBE `{}`;", name.replace('`', "``"))).await?);
         }
+
         sentences.extend(sentence_with_names(
             &format!("Topic '{topic}' has the records of"),
             noun,
             names,
         ));
     }
+
     for (field, verb) in [("readQueries", "read"), ("writeQueries", "written")] {
         let queries = described
             .iter()
@@ -164,6 +174,7 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
             queries.map(|it| str_or_empty(&it["id"])).collect(),
         ));
     }
+
     Ok(sentences)
 }
 

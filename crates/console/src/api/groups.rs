@@ -65,6 +65,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .collect(),
         sort_key,
     )?;
+
     Ok(view.add_freshness(page.answer(
         page.rows.iter().map(|group| group.row()).collect(),
         groups().count(),
@@ -86,6 +87,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .group(name)
         .ok_or_else(|| view.stale.clone().unwrap_or_else(|| group_not_found(name)))?;
     let mut current = GroupStatus::clone(group);
+
     if view.stale.is_none() {
         let mut lookups = LookupLimits {
             timeout: LOOKUP_TIMEOUT,
@@ -96,6 +98,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
             .next_records(call.admin().await?, std::slice::from_mut(&mut current))
             .await;
     }
+
     let offset = |(partition, status): &(TopicPartition, PartitionStatus)| {
         let it = &status.position;
         json!({
@@ -104,6 +107,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
             "lagSeconds": it.committed.and(it.lag_ms(current.sampled_ms)).map(|ms| ms as f64 / 1000.0), "deleted": long_as_string(it.deleted()),
         })
     };
+
     let history = json!({"times": view.snapshot.times, "lags": group.lags.to_json(), "seconds": group.seconds.to_json()});
     let mut answer = json!({"group": group.row(), "history": history, "notes": current.notes()});
     answer["denied"] = if view.stale.is_none() {
@@ -149,6 +153,7 @@ async fn require_inactive_unless(
         .find(|group| group.group_id == name)
         .ok_or_else(missing)?;
     let kind = group.type_.unwrap_or(GroupType::Classic);
+
     if let Some(state) = group.state.filter(|state| {
         !exempt.contains(&kind) && !matches!(state, GroupState::Empty | GroupState::Dead)
     }) {
@@ -159,6 +164,7 @@ async fn require_inactive_unless(
             ))
             .advise("stop its members first"));
     }
+
     Ok(kind)
 }
 
@@ -181,6 +187,7 @@ fn cli_command(
 pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = call.name("group")?;
     let admin = call.admin().await?;
+
     let (to, target) = match call.word("to", &["earliest", "latest", "offset", "shift", "time"])? {
         "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
         "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
@@ -198,6 +205,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
             )
         })?,
     };
+
     let kind = require_inactive(call, name).await?;
     if kind == GroupType::Share && matches!(to, ResetTo::Offset(_) | ResetTo::ShiftBy(_)) {
         return Err(invalid_field(
@@ -205,12 +213,14 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
             "earliest, latest or time for a share group",
         ));
     }
+
     let noun = if kind == GroupType::Streams {
         "input-topic"
     } else {
         "topic"
     };
     let mut numbers = call.ints("partitions")?;
+
     let (named, scope) = match call.maybe_name("topic")? {
         None if numbers.is_empty() => (None, format!(" --all-{noun}s")),
         None => return Err(invalid_field("topic", "given with partitions")),
@@ -223,6 +233,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
                     format!("{topic}:{}", join_with_commas(&numbers))
                 },
             );
+
             if numbers.is_empty() {
                 numbers.extend(
                     call.topic(topic)
@@ -232,6 +243,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
                         .map(|it| it.partition),
                 );
             }
+
             (
                 Some(
                     numbers
@@ -243,12 +255,14 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
             )
         }
     };
+
     let OffsetResetPlan {
         old,
         new: planned,
         notices,
     } = plan_reset(admin, name, kind, named, to).await?;
     let (mut new, mut held) = (BTreeMap::<TopicPartition, i64>::new(), BTreeMap::new());
+
     for (partition, offset) in planned {
         let Some(pinned) = call.pinned(&partition, offset)? else {
             continue;
@@ -258,6 +272,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }
         new.insert(partition, pinned);
     }
+
     // Retention may have deleted the previewed offset, which would then be out of range.
     for (partition, listed) in admin
         .list_offsets(&held, IsolationLevel::ReadUncommitted)
@@ -267,12 +282,14 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         new.entry(partition)
             .and_modify(|offset| *offset = start.max(*offset));
     }
+
     let shown = new.clone().into_iter().collect();
     if new.is_empty() {
         return Err(Cause::Failed
             .because(format!("group '{name}' has no offsets"))
             .advise("name a topic"));
     }
+
     let shifts = || {
         new.iter()
             .filter_map(|(partition, offset)| Some(offset.saturating_sub(*old.get(partition)?)))
@@ -290,6 +307,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .into_iter()
         .filter(|(count, _)| *count > 0)
         .map(|(count, outcome)| format!("At most {} {outcome}", pluralize(count, "record")));
+
     let forgets = (kind == GroupType::Share).then_some(
         "All records from the new offsets on are delivered again, also acknowledged ones",
     );
@@ -297,6 +315,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         "The application keeps its state, so its counts and sums get these records twice; \
          kafka-streams-application-reset resets that state",
     );
+
     let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
     let rows = new
         .iter()
@@ -309,8 +328,10 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ]
         })
         .collect();
+
     let count = pluralize(new.len(), "partition");
     let effect = format!("Group '{name}' will get new offsets in {count}.");
+
     let apply = async move {
         require_all_ok(match kind {
             GroupType::Share => admin.alter_share_group_offsets(name, &new).await,
@@ -325,8 +346,10 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
                     .await
             }
         })?;
+
         Ok(format!("Group '{name}' has new offsets in {count}."))
     };
+
     let command = cli_command(
         call,
         kind,
@@ -334,6 +357,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         ["reset", "--reset-offsets"],
         &format!("{scope}{target} --execute"),
     );
+
     let plan = ChangePlan::new(effect, command, Box::pin(apply));
     Ok(plan
         .with_table(&["Topic", "Partition", "Offset", "New offset"], rows)
@@ -350,6 +374,7 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let admin = call.admin().await?;
     let consumer_types = [GroupType::Classic, GroupType::Consumer];
     let kind = require_inactive_unless(call, name, &consumer_types).await?;
+
     if consumer_types.contains(&kind) {
         let members =
             single_result(admin.describe_consumer_groups(&[name.to_owned()]).await)?.members;
@@ -363,6 +388,7 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .advise("stop those members first"));
         }
     }
+
     let offsets = committed_offsets(admin, name, kind)
         .await?
         .into_iter()
@@ -370,11 +396,13 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (rows, partitions): (Vec<_>, Vec<_>) = offsets
         .filter_map(|(at, it)| Some((vec![at.partition.to_string(), it?.offset.to_string()], at)))
         .unzip();
+
     if partitions.is_empty() {
         return Err(Cause::NotFound.because(format!(
             "group '{name}' has no offsets for the input topic '{topic}'"
         )));
     }
+
     let apply = async move {
         match kind {
             GroupType::Share => single_result(
@@ -388,6 +416,7 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
             "The offsets of group '{name}' for topic '{topic}' were deleted."
         ))
     };
+
     let scope = flag(
         if kind == GroupType::Streams {
             "input-topic"
@@ -396,6 +425,7 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
         },
         topic,
     );
+
     let command = cli_command(
         call,
         kind,
@@ -403,6 +433,7 @@ pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {
         ["delete-offsets", "--delete-offsets"],
         &scope,
     );
+
     Ok(ChangePlan::new(
         format!("The offsets of group '{name}' for topic '{topic}' will be deleted."),
         command,
@@ -431,6 +462,7 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
         command,
         Box::pin(apply),
     );
+
     let warning = match kind {
         GroupType::Share => {
             "If its members come back, they skip all unread records, unless the group's config \

@@ -50,10 +50,12 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
             "transactions" => link("transactions", ""),
             _ => link("brokers", ""),
         };
+
         if links.len() < MAX_LINKS && !links.contains(&link) {
             links.push(link);
         }
     }
+
     links
 }
 
@@ -74,12 +76,15 @@ fn from_health_check(check: &Value) -> Value {
         };
         let links = links(subject, array_or_empty(&it["items"]));
         let mut shown = json!({"severity": it["severity"], "message": message, "advice": advice, "commands": it["commands"], "links": links});
+
         // The message of the cause already tells of it.
         if it["isEffect"] == true {
             shown[EFFECT] = "".into();
         }
+
         shown
     };
+
     let mut shown = check.clone();
     shown["findings"] = array_or_empty(&check["findings"])
         .iter()
@@ -207,6 +212,7 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
             .map(|group| group.name.as_str())
             .collect()
     };
+
     // An inactive group is not listed, because consumers that run now and then leave one behind.
     let idle = names(|group| group.status() != Status::Inactive && group.idle_text().is_some());
     let facts: Vec<String> = idle
@@ -217,6 +223,7 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
             Some(format!("{}: {fact}.", ottla_cli::exit::excerpt(name)))
         })
         .collect();
+
     let mut not_checked: Vec<String> = snapshot
         .gaps
         .iter()
@@ -227,6 +234,7 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
         .iter()
         .filter(|group| group.may_be_stalled())
         .count();
+
     if snapshot.times.is_empty() {
         not_checked.push("Group offsets are still loading.".to_owned());
     } else if in_doubt > 0 {
@@ -235,6 +243,7 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
             pluralize(in_doubt, "group")
         ));
     }
+
     let mut check = check_result(
         "warning",
         "group",
@@ -243,6 +252,7 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
         ["behind without a recent commit", &facts.join(" ")],
         not_checked,
     );
+
     let blocked = names(|group| group.is_blocked_for_long());
     let transactions = blocked
         .iter()
@@ -252,6 +262,7 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
         "Check the producer of {}.",
         Vec::from_iter(transactions.collect_set()).join("; and of ")
     );
+
     let blocked = finding(
         "warning",
         "group",
@@ -266,6 +277,7 @@ fn groups_check(snapshot: &Snapshot, reported: &[String]) -> Value {
         finding
     });
     add_warning(&mut check, blocked);
+
     let losing = names(|group| group.is_losing_records());
     let words = [
         "with records that were deleted unread",
@@ -296,6 +308,7 @@ async fn connectors_check(call: &ApiCall) -> Value {
             .await
     })
     .await;
+
     let asked = asked.map_or_else(
         |_| Err("Kafka Connect has not answered in time.".to_owned()),
         |asked| asked.map_err(|problem| problem.message),
@@ -317,6 +330,7 @@ async fn connectors_check(call: &ApiCall) -> Value {
     } else {
         "Read their traces, remove the causes, and restart them."
     };
+
     let troubled: Vec<&str> = all
         .clone()
         .filter(|(_, it)| is_degraded(&it["status"]))
@@ -331,6 +345,7 @@ async fn connectors_check(call: &ApiCall) -> Value {
         .filter(|(_, it)| !ledger_entries(&it["status"]).is_empty())
         .map(|(name, _)| name.as_str())
         .collect();
+
     let mut check = check_result(
         "problem",
         "connector",
@@ -339,6 +354,7 @@ async fn connectors_check(call: &ApiCall) -> Value {
         ["failed", advice],
         asked.as_ref().err().cloned().into_iter().collect(),
     );
+
     let words = [
         "unassigned, or with an error in the last 2 minutes",
         "Look at the tasks and their last errors.",
@@ -368,6 +384,7 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
             .ask(Method::POST, "/ksql", &json!({"ksql": "SHOW QUERIES;"}))
             .await
     };
+
     let (answer, not_checked) = match timeout(SERVICE_TIMEOUT, ask).await {
         Ok(Ok(answer)) => (answer, Vec::new()),
         Ok(Err(problem)) if matches!(problem.cause, Cause::Absent | Cause::Denied) => return None,
@@ -377,6 +394,7 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
             vec!["The SQL server has not answered in time.".to_owned()],
         ),
     };
+
     let all = Some(array_or_empty(&answer[0]["queries"]))
         .filter(|all| !all.is_empty() || !not_checked.is_empty())?;
     let has_failed = |it: &&Value| {
@@ -389,6 +407,7 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
         .filter(has_failed)
         .map(|it| str_or_empty(&it["id"]))
         .collect();
+
     let mut check = check_result(
         "problem",
         "query",
@@ -398,6 +417,7 @@ async fn queries_check(call: &ApiCall) -> Option<(Value, Vec<String>)> {
         not_checked,
     );
     check["name"] = "queries".into();
+
     let has_error = |it: &Value| it["statusCount"]["ERROR"].as_u64() > Some(0);
     mark_effect(&mut check, !all.iter().any(has_error));
     Some((check, failed.into_iter().map(str::to_owned).collect()))
@@ -417,6 +437,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     let (queries, reported) = queries.unzip();
     let view = view?;
     let snapshot = &*view.snapshot;
+
     let unchecked = |reason: &str| {
         vec![
             json!({"name": "cluster", "status": "unknown", "summary": null, "findings": [], "notChecked": [reason]}),
@@ -431,6 +452,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         Some(Err(problem)) => unchecked(&problem.message),
         None => unchecked("Waiting for the brokers."),
     };
+
     checks.extend(
         [groups_check(snapshot, &reported.unwrap_or_default())]
             .into_iter()
@@ -438,6 +460,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
             .chain(queries),
     );
     merge_effects(&mut checks);
+
     let status = STATUSES
         .into_iter()
         .rfind(|status| checks.iter().any(|check| check["status"] == *status));
@@ -457,12 +480,14 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
             topic.records(),
         ))
     });
+
     let mut groups: Vec<&Group> = snapshot
         .groups
         .iter()
         .filter(|group| group.lag() > Some(0))
         .collect();
     groups.shared_sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
+
     let mut answer = view.add_freshness(json!({
         "status": status, "clusterId": snapshot.cluster_id, "checks": checks, "brokers": snapshot.brokers.len(), "topics": count,
         "partitions": partitions, "groups": own_groups(snapshot), "bytes": snapshot.disks.values().flatten().map(|disk| disk.bytes).reduce(i64::saturating_add),
@@ -475,6 +500,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
         .sum::<usize>()
         - partitions)
         .into();
+
     answer["busiest"] = topics
         .into_iter()
         .take(TOP_LIST_LEN)
@@ -488,6 +514,7 @@ pub(crate) async fn overview(call: &ApiCall) -> Result<Value> {
     if health.is_none() {
         answer["isPartial"] = true.into();
     }
+
     Ok(answer)
 }
 
@@ -516,6 +543,7 @@ pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
             .iter()
             .map(|group| ("group", group.name.as_str())),
     );
+
     names.extend(subjects.iter().map(|name| ("subject", name.as_str())));
     names.extend(
         array_or_empty(&connectors)
@@ -523,11 +551,13 @@ pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
             .map(|name| ("connector", str_or_empty(name))),
     );
     names.extend(brokers.iter().map(|id| ("broker", id.as_str())));
+
     let is_internal = |page, name| match page {
         "topic" => snapshot.topic(name).is_some_and(Topic::is_internal),
         "group" => snapshot.group(name).is_some_and(Group::is_internal),
         _ => false,
     };
+
     let rank = |(page, name): (&'static str, _)| {
         Some((
             (
@@ -539,6 +569,7 @@ pub(crate) async fn find(call: &ApiCall) -> Result<Value> {
             name,
         ))
     };
+
     let mut hits: Vec<_> = names.into_iter().filter_map(rank).collect();
     hits.shared_sort_by_key(|(rank, ..)| *rank);
     Ok(

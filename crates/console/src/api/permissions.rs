@@ -40,6 +40,7 @@ pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
         include_topic_authorized_operations: true,
         ..Default::default()
     };
+
     let allowed = async {
         let connection = call
             .admin()
@@ -49,6 +50,7 @@ pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
             .any_connection()
             .await
             .ok()?;
+
         // Later versions lack the operations on the cluster, whose administrator may delete any
         // topic.
         let response = connection
@@ -62,12 +64,14 @@ pub(super) async fn denied_on_topic(call: &ApiCall, name: &str) -> Value {
             )
             .await
             .ok()?;
+
         let is_admin = response.cluster_authorized_operations & (1 << Alter.code()) != 0;
         Some(
             response.topics.first()?.topic_authorized_operations
                 | (i32::from(is_admin) << Delete.code()),
         )
     };
+
     denied(&[Write, Delete, Alter], allowed).await
 }
 
@@ -77,6 +81,7 @@ pub(super) async fn denied_on_group(call: &ApiCall, name: &str) -> Value {
         include_authorized_operations: true,
         ..Default::default()
     };
+
     let allowed = async {
         let cluster = call.admin().await.ok()?.cluster();
         let connection = cluster
@@ -89,12 +94,14 @@ pub(super) async fn denied_on_group(call: &ApiCall, name: &str) -> Value {
             )
             .await
             .ok()?;
+
         // Later versions answer only for classic groups.
         let version = connection
             .version_of::<DescribeGroupsRequest>()
             .ok()
             .filter(|it| *it >= 3)?
             .min(5);
+
         Some(
             connection
                 .send_at(&request, version)
@@ -105,5 +112,6 @@ pub(super) async fn denied_on_group(call: &ApiCall, name: &str) -> Value {
                 .authorized_operations,
         )
     };
+
     denied(&[Read, Delete], allowed).await
 }

@@ -65,6 +65,7 @@ fn encode_without_registry(field: &str, input: &Value, text: &str) -> Result<Vec
             .map_err(|error| invalid_field(field, &format!("JSON: {error}")))?;
         return Ok(readable::render(json.get().as_bytes(), Layout::OneLine).into());
     }
+
     let format = Format::read(input, "as", Format::TEXT)?;
     if format == Format::PROTOBUF {
         let (schema, message) =
@@ -78,6 +79,7 @@ fn encode_without_registry(field: &str, input: &Value, text: &str) -> Result<Vec
         Encoder::new(&*schema, &options)?.encode(text, &mut bytes)?;
         return Ok(bytes);
     }
+
     let expected = if format == Format::HEX {
         "pairs of hexadecimal digits".to_owned()
     } else {
@@ -99,11 +101,14 @@ async fn encode_key_or_value(
     if input.is_null() {
         return Ok(None);
     }
+
     let text = input.text("text")?;
     if input["as"] != "schema" {
         return Ok(Some(encode_without_registry(field, input, text)?.into()));
     }
+
     let mut message = None;
+
     // Encode an edited record with its original schema version, falling back to the latest.
     if let Some((original, bytes)) =
         original.and_then(|it| Some((it, key_or_value(it, typed.part)?)))
@@ -119,6 +124,7 @@ async fn encode_key_or_value(
         }
         message = writer.message.filter(|_| !is_foreign);
     }
+
     typed
         .writer(message)
         .await?
@@ -163,10 +169,12 @@ fn to_cli_input(record: &ParsedRecord) -> Option<(&str, String)> {
             .ok()
             .filter(|text| !text.is_empty() && !text.contains(char::is_control))
     }
+
     let mut flags = String::new();
     if let Some(key) = &record.key {
         flags += &flag("key", text(key)?);
     }
+
     for header in &record.headers {
         let name = text(&header.key).filter(|name| !name.contains([':', '=']))?;
         flags += &flag(
@@ -174,6 +182,7 @@ fn to_cli_input(record: &ParsedRecord) -> Option<(&str, String)> {
             format!("{name}:{}", text(header.value.as_deref()?)?),
         );
     }
+
     flags.extend(
         record
             .partition
@@ -193,12 +202,14 @@ fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String 
             producer_command(call, topic, &flags)
         );
     }
+
     let bytes = |bytes: Option<&[u8]>| {
         bytes.map(|bytes| {
             str::from_utf8(bytes)
                 .map_or_else(|_| json!({"base64": STANDARD.encode(bytes)}), Value::from)
         })
     };
+
     let line = |record: &ParsedRecord| {
         let mut line =
             json!({"key": bytes(record.key.as_deref()), "value": bytes(record.value.as_deref())});
@@ -214,6 +225,7 @@ fn cli_command(call: &ApiCall, topic: &str, records: &[ParsedRecord]) -> String 
         }
         shell_word(&line.to_string())
     };
+
     match records.iter().map(line).collect::<Vec<_>>().join(" ") {
         lines if lines.len() > MAX_QUOTED_BYTES => format!(
             "{} < record.jsonl",
@@ -250,6 +262,7 @@ async fn plan_produce<'a>(
     };
     let metadata = call.topic(topic).await?;
     let keeper = internal_topics::check_action(call, topic, TopicAction::Write).await?;
+
     if let Some(partition) = records
         .iter()
         .filter_map(|record| record.partition)
@@ -259,11 +272,13 @@ async fn plan_produce<'a>(
             .because(format!("topic '{topic}' has no partition {partition}"))
             .advise("let the keys choose the partitions"));
     }
+
     let mut warnings = if call.flag("preview")? {
         typed::warnings(parts, &records).await
     } else {
         Vec::new()
     };
+
     warnings.extend(
         match records
             .iter()
@@ -280,6 +295,7 @@ async fn plan_produce<'a>(
             )),
         },
     );
+
     let outdated = || {
         Cause::NotFound
             .because("the previewed partitions are no longer valid")
@@ -290,6 +306,7 @@ async fn plan_produce<'a>(
         None => Placement::find(call, &metadata, &records, home).await,
     };
     warnings.append(&mut placement.warnings);
+
     let differs = placement.differs && import.is_some();
     warnings.extend(
         differs.then(|| "The command below partitions all keys like the Java producer".to_owned()),
@@ -334,6 +351,7 @@ async fn write(call: &ApiCall, topic: &str, records: Vec<ParsedRecord>) -> Resul
             value: value.as_deref(),
             headers,
         };
+
         match producer.send(record).await {
             Ok(delivery) => deliveries.push(delivery),
             Err(error) => {
@@ -342,6 +360,7 @@ async fn write(call: &ApiCall, topic: &str, records: Vec<ParsedRecord>) -> Resul
             }
         }
     }
+
     let mut stored = Vec::new();
     for delivery in deliveries {
         match delivery.wait().await {
@@ -349,6 +368,7 @@ async fn write(call: &ApiCall, topic: &str, records: Vec<ParsedRecord>) -> Resul
             Err(error) => _ = failure.get_or_insert(error),
         }
     }
+
     producer.cluster().close();
     match (failure.map(Problem::from), &stored[..]) {
         (Some(problem), []) => Err(problem),
@@ -419,6 +439,7 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
     if secrets::hidden(call.admin().await?.topic_owner(from).await?, &read).is_some() {
         return Err(secrets::copy_denied(&read));
     }
+
     let to = call.maybe_name("to")?.unwrap_or(from);
     let keeps_bytes = call.flag("keepsBytes")?;
     let original = ParsedRecord {
@@ -433,6 +454,7 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
     if !call.value("headers").is_null() {
         record.headers = headers(call, &original.headers)?;
     }
+
     for typed in &parts {
         if call.body.get(typed.part.name()).is_some() {
             replace(
@@ -460,14 +482,17 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
             warnings.extend(losses::decoding_warning(typed, &original).await);
         }
     }
+
     let copy = if record == original {
         "A copy"
     } else {
         "A changed copy"
     };
+
     // Remember the original partition, because the key may now hash to a different one.
     let home = (to == from && record.key == original.key).then_some(partition);
     record.partition = home.filter(|_| record.key.is_none());
+
     let others = [
         matches!(outcome, TxnOutcome::Aborted | TxnOutcome::Open)
             .then_some("Its transaction was not committed, but all consumers will get the copy"),
@@ -476,6 +501,7 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .is_some()
             .then_some("The copy becomes the latest record of its key"),
     ];
+
     let what = format!("{copy} of the record at offset {offset} of {from}-{partition}");
     Ok(plan_produce(
         call,
@@ -503,16 +529,19 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
     );
     let (mut records, are_json): (Vec<_>, Vec<_>) =
         read.map_err(import_problem)?.into_iter().unzip();
+
     if records.is_empty() {
         return Err(Cause::Invalid
             .because("the file has no records")
             .advise("choose a file that was exported"));
     }
+
     let mut command = producer_command(call, topic, JSON_INPUT);
     let mut what = pluralize(records.len(), "record");
     let mut subjects = Vec::new();
     let mut warnings = Vec::new();
     let is_preview = call.flag("preview")?;
+
     for (at, typed) in parts.iter().enumerate() {
         let is_json = |(number, record): &(usize, &mut ParsedRecord)| {
             are_json[*number][at] && key_or_value(record, typed.part).is_some()
@@ -521,6 +550,7 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
         if to_encode.peek().is_none() {
             continue;
         }
+
         let writer = typed.writer(None).await?;
         let PartSchema { part, subject, .. } = typed;
         let mut comparison = Comparison::new(typed);
@@ -534,18 +564,21 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 ));
                 problem.advise("correct the file, or import it without the topic's schemas")
             };
+
             let bytes = key_or_value(record, *part)
                 .map(|json| writer.encode(json))
                 .transpose()
                 .map_err(misfit)?;
             let original = (is_preview && rounded.is_none()).then(|| record.clone());
             replace(record, *part, bytes);
+
             if let Some(mut original) = original {
                 // JSON from the file is not schema-encoded, whatever its headers say.
                 original.headers.clear();
                 rounded = comparison.losses(&original, record).await?;
             }
         }
+
         warnings.extend(rounded);
         warnings.extend(if is_preview {
             losses::file_schema_warning(typed, call.text("lines")?).await
@@ -561,15 +594,18 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
         );
         subjects.push(format!("'{subject}'"));
     }
+
     if !subjects.is_empty() {
         command += &flag("schema-registry", call.clients().registry()?.url());
         what += &format!(", encoded by {},", subjects.join(" and "));
     }
+
     command += if keeps_partitions {
         " < records.jsonl"
     } else {
         " --repartition < records.jsonl"
     };
+
     if !keeps_partitions {
         merge_by_timestamp(&mut records, |record| (record.partition, record.timestamp));
         let spread = order_spread_keys(&mut records);
@@ -585,6 +621,7 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .iter_mut()
             .for_each(|record| record.partition = None);
     }
+
     let has_times = records.iter().any(|record| record.timestamp.is_some());
     Ok(plan_produce(
         call,

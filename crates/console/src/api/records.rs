@@ -61,6 +61,7 @@ async fn open_scan<'a>(
             since.insert(partition.partition, listed?.offset);
         }
     }
+
     for (partition, OffsetBounds { offsets, stable }) in &mut bounds {
         offsets.end = if is_committed { *stable } else { offsets.end };
         let start = match from {
@@ -74,11 +75,13 @@ async fn open_scan<'a>(
         };
         offsets.start = start.clamp(offsets.start, offsets.end);
     }
+
     let mut scan = Scan::new(admin, topic, from == "newest", bounds, limit);
     scan.notes.extend(note);
     if let Some(cursor) = call.maybe_text("cursor")? {
         scan.resume(cursor)?;
     }
+
     Ok(scan)
 }
 
@@ -91,11 +94,13 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
     if call.maybe_text("from")? == Some("live") {
         return tail_topic(call, events, &topic, judge).await;
     }
+
     let mut scan = open_scan(call, &topic, limit, false).await?;
     let began = Instant::now();
     let mut told = Instant::now();
     let mut rows = Vec::new();
     let mut taken = 0;
+
     loop {
         while taken < limit
             && let Some(row) = scan.take(!judge.filters())
@@ -103,6 +108,7 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
             rows.push(row.text);
             taken += 1;
         }
+
         let is_last = taken == limit || scan.is_over() || began.elapsed() > SCAN_TIME_LIMIT;
         if is_last || told.elapsed() > EVENT_INTERVAL {
             let notes = [
@@ -118,6 +124,7 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
             events.send(event).await?;
             told = Instant::now();
         }
+
         if is_last {
             return Ok(());
         }
@@ -151,6 +158,7 @@ async fn tail_topic(
 ) -> Result<()> {
     let admin = call.admin().await?;
     let chosen = call.maybe_int("partition")?;
+
     // The scanned offset range of each partition.
     let mut covered: BTreeMap<i32, std::ops::Range<i64>> = BTreeMap::new();
     let mut scanned = 0;
@@ -160,11 +168,13 @@ async fn tail_topic(
         rows: LIVE_ROWS_PER_SEC,
         at: Instant::now(),
     };
+
     for round in 1_u64.. {
         let began = Instant::now();
         if round % 10 == 0 {
             admin.cluster().expire_topic(&first.name);
         }
+
         let topic = admin
             .cluster()
             .topic(&first.name, AutoCreate::Never)
@@ -174,6 +184,7 @@ async fn tail_topic(
                 .because("the topic was deleted and created again")
                 .advise("start the live view again"));
         }
+
         let (mut bounds, note) = fetch::bounds(admin, &topic, chosen).await?;
         for (partition, OffsetBounds { offsets, .. }) in &mut bounds {
             let start = if first.partition(*partition).is_some() {
@@ -185,8 +196,10 @@ async fn tail_topic(
             offsets.start =
                 std::mem::replace(&mut covered.end, offsets.end).clamp(offsets.start, offsets.end);
         }
+
         let is_backward = !judge.filters();
         let mut rows = VecDeque::<Row>::new();
+
         let mut room = allowance.after(0);
         let mut scan = Scan::new(
             admin,
@@ -200,6 +213,7 @@ async fn tail_topic(
             },
         );
         scan.notes.extend(note);
+
         loop {
             while !(is_backward && rows.len() == room)
                 && let Some(row) = scan.take(is_backward)
@@ -214,8 +228,10 @@ async fn tail_topic(
                     skipped += 1;
                 }
             }
+
             let is_over = scan.is_over() || (is_backward && rows.len() == room);
             skipped += if is_over { scan.left() } else { 0 };
+
             // Send occasional keep-alive events for an idle topic, so proxies do not close the
             // stream.
             let pause = if rows.is_empty() && scan.scanned == 0 {
@@ -223,6 +239,7 @@ async fn tail_topic(
             } else {
                 EVENT_INTERVAL / 2
             };
+
             if (is_over && !rows.is_empty())
                 || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause))
             {
@@ -236,14 +253,17 @@ async fn tail_topic(
                 events.send(event).await?;
                 told = Some(Instant::now());
             }
+
             if is_over {
                 break;
             }
             scan.read(&mut judge, None).await?;
         }
+
         scanned += scan.scanned;
         tokio::time::sleep(EVENT_INTERVAL.saturating_sub(began.elapsed())).await;
     }
+
     Ok(())
 }
 
@@ -260,6 +280,7 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
     bounds
         .values_mut()
         .for_each(|bounds| bounds.offsets.end = bounds.stable);
+
     let mut scan = Scan::new(admin, &topic, false, bounds, limit);
     scan.notes.extend(note);
     let mut latest = BTreeMap::<(Box<[u8]>, i32), i64>::new();
@@ -268,6 +289,7 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
     let event = |scan: &Scan<'_>, keys: usize| json!({"records": [], "keys": keys, "scanned": long_as_string(scan.scanned), "left": long_as_string(scan.left()), "notes": scan.notes, "isLast": false});
     let began = Instant::now();
     let mut told = Instant::now();
+
     while !scan.is_over() {
         let mut observe = |record: &ConsumerRecord, outcome: TxnOutcome, is_hit: bool| {
             keyless |= record.key.is_none();
@@ -278,6 +300,7 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
             else {
                 return;
             };
+
             let entry = (Box::from(key), record.partition);
             let size = key.len() + KEY_OVERHEAD;
             if is_hit && record.value.is_some() {
@@ -291,6 +314,7 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
             }
         };
         scan.read(&mut judge, Some(&mut observe)).await?;
+
         if bytes > MAX_TABLE_BYTES || began.elapsed() > SCAN_TIME_LIMIT {
             let problem = Cause::Limit.because(format!(
                 "the topic is too large for a table: it has {} keys so far",
@@ -300,11 +324,13 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
                 problem.advise("add a filter, or search for one key among the newest records")
             );
         }
+
         if told.elapsed() > EVENT_INTERVAL {
             events.send(event(&scan, latest.len())).await?;
             told = Instant::now();
         }
     }
+
     let mut rows = Vec::new();
     for (&(_, partition), &offset) in latest.iter().skip(first).take(limit) {
         let (found, _) = fetch::first_record(
@@ -318,11 +344,13 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
             },
         )
         .await?;
+
         // The record may have been compacted away since the scan.
         if let Some((record, outcome)) = found.filter(|(record, _)| record.offset == offset) {
             rows.push(judge.row(&record, outcome).await);
         }
     }
+
     scan.notes.extend(judge.remarks());
     scan.notes
         .extend(keyless.then(|| "Records without a key are left out.".to_owned()));
@@ -353,23 +381,27 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
         Matcher::read(call, call.name("topic")?).await?,
         call.count("limit", MAX_EXPORTED_RECORDS, MAX_EXPORTED_RECORDS)?,
     );
+
     if call.maybe_text("from")? == Some("live") {
         return Err(invalid_field(
             "from",
             "newest, oldest, offset or time in an export",
         ));
     }
+
     let (export, ending, heading) = match call.choice("as", &["stored", "decoded", "csv"])? {
         "stored" => (ExportFormat::Stored, "jsonl", ""),
         "decoded" => (ExportFormat::Decoded, "decoded.jsonl", ""),
         _ => (ExportFormat::Csv, "csv", csv::HEADER_ROW),
     };
     judge.export = Some(export);
+
     let topic = call.topic(call.name("topic")?).await?;
     let mut scan = open_scan(call, &topic, limit, true).await?;
     let began = Instant::now();
     let mut rows = Vec::new();
     let mut bytes = 0;
+
     while rows.len() < limit
         && bytes <= MAX_EXPORTED_BYTES
         && !scan.is_over()
@@ -383,18 +415,22 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
             None => scan.read(&mut judge, None).await?,
         }
     }
+
     if let Some(note) = scan.notes.first() {
         return Err(Cause::Failed
             .because(note)
             .of("the file would be incomplete"));
     }
+
     let is_too_large = bytes > MAX_EXPORTED_BYTES && rows.len() > 1;
     rows.truncate(rows.len() - usize::from(is_too_large));
+
     // Sort by offset, so that importing the file preserves the order of each key's records.
     rows.shared_sort_by_key(|row| (row.partition, row.offset));
     crate::records::order::merge_by_timestamp(&mut rows, |row| {
         (Some(row.partition), Some(row.time))
     });
+
     let content = [heading]
         .into_iter()
         .chain(rows.iter().map(|row| row.text.as_str()))

@@ -23,6 +23,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let registry = call.clients().registry()?;
     let mut names = registry.subjects(None, false).await?;
     names.shared_sort();
+
     let page = list::paginate(call, names.iter().collect(), |name, field| {
         (field == "name").then_some(SortKey::Text(name))
     })?;
@@ -41,6 +42,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             rows.push(json!({"name": name, "type": schema_type, "version": version, "id": id}));
         }
     }
+
     let mut answer = page.answer(rows.into(), names.len());
     answer["level"] = registry
         .config(None, true)
@@ -49,6 +51,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         .flatten()
         .unwrap_or_default()["compatibilityLevel"]
         .clone();
+
     Ok(answer)
 }
 
@@ -60,6 +63,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let mut versions = registry.versions(subject, false).await?;
     let found = registry.version(subject, version, false).await?;
     versions.sort_unstable();
+
     let pretty = registry
         .resolve(found.clone())
         .await
@@ -75,6 +79,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .ok()
         .flatten()
         .is_some_and(|config| config["compatibilityLevel"].is_string());
+
     let level = level_of_subject(registry, subject).await.ok();
     let referrers = registry
         .referenced_by(subject, version)
@@ -157,6 +162,7 @@ pub(crate) async fn register(call: &ApiCall) -> Result<ChangePlan<'_>> {
         call.name("subject")?,
     );
     let (schema, verdict) = check_compatibility(call).await?;
+
     let (effect, warnings) = match verdict {
         SchemaVerdict::Accepted(warnings) => (
             format!("The schema will become the latest version of '{subject}'."),
@@ -173,6 +179,7 @@ pub(crate) async fn register(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .advise("change the schema, or the subject's compatibility level"));
         }
     };
+
     let mut words = format!(
         "register schema.txt{}{}",
         flag("format", call.text("type")?.to_lowercase()),
@@ -184,6 +191,7 @@ pub(crate) async fn register(call: &ApiCall) -> Result<ChangePlan<'_>> {
             format!("{}={}@{}", it.name, it.subject, it.version),
         )
     }));
+
     let apply = async move {
         let registered = schema
             .publish(registry, subject, PublishMode::Register, false)
@@ -221,6 +229,7 @@ pub(crate) async fn set_level(call: &ApiCall) -> Result<ChangePlan<'_>> {
         )
     })?;
     reject_alias(call, subject).await?;
+
     // Check that the subject exists, since the registry would store a level for any name.
     registry.versions(subject, false).await?;
     let old = level_of_subject(registry, subject).await?;
@@ -252,6 +261,7 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
         call.maybe_int("version")?,
     );
     reject_alias(call, subject).await?;
+
     let rows = preview_schema_deletion(registry, subject, version)
         .await?
         .into_iter()
@@ -261,6 +271,7 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
         || format!("Subject '{subject}'"),
         |version| format!("Version {version} of '{subject}'"),
     );
+
     let command = cli_command(
         call,
         &format!(
@@ -271,6 +282,7 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .unwrap_or_default()
         ),
     )?;
+
     let effect = format!("{what} will be soft deleted.");
     let apply = async move {
         match version {
@@ -279,6 +291,7 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }
         Ok(format!("{what} was soft deleted."))
     };
+
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .with_table(&["Consequence"], rows)
         .warn(["Producers no longer find the schema"])

@@ -64,6 +64,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         // The topic may be unlisted because access is denied. Describe it to get the real error.
         call.topic(name).await?;
     }
+
     let view = call
         .sampler
         .view_with(|snapshot| snapshot.topic(name).is_some())
@@ -80,6 +81,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
             "bytes": log.bytes, "remoteBytes": log.remote_bytes, "pending": long_as_string(log.pending),
         })
     });
+
     let largest = topic
         .partitions
         .iter()
@@ -95,6 +97,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     } else {
         json!([])
     };
+
     answer["query"] = super::sql::preview_query(name).into();
     answer["groups"] = snapshot
         .groups
@@ -103,6 +106,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
         .take(MAX_ROWS)
         .map(Group::row)
         .collect();
+
     Ok(view.add_freshness(answer))
 }
 
@@ -115,6 +119,7 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
         .filter(|it| it.leader.is_some())
         .map(|it| TopicPartition::new(&topic.name, it.partition));
     let mut producers = Vec::new();
+
     for (partition, states) in call
         .admin()
         .await?
@@ -127,6 +132,7 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
                 .map(|state| (partition.partition, state)),
         );
     }
+
     producers.shared_sort_by_key(|(_, state)| std::cmp::Reverse(state.last_timestamp));
     let rows = producers.iter().take(MAX_PRODUCERS).map(|(partition, it)| {
         json!({
@@ -153,11 +159,13 @@ pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let mut flags = String::new();
     flags.extend(partitions.map(|count| flag("partitions", count)));
     flags.extend(replicas.map(|count| flag("replication-factor", count)));
+
     flags.extend(
         configs
             .iter()
             .map(|(key, value)| flag("config", format!("{key}={value}"))),
     );
+
     let command = call.short("topics create", &[name], &flags);
     let topics = [NewTopic {
         name: name.to_owned(),
@@ -166,6 +174,7 @@ pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
         configs,
         ..NewTopic::default()
     }];
+
     let checked = single_result(admin.create_topics(&topics, true).await)?;
     let size = checked
         .num_partitions
@@ -178,6 +187,7 @@ pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
             pluralize(replicas, "replica")
         )
     });
+
     let apply = async move {
         single_result(admin.create_topics(&topics, false).await)
             .map(|_| format!("Topic '{name}' was created."))
@@ -197,6 +207,7 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let total_count = call.int("partitions")?;
     let admin = call.admin().await?;
     let now = call.topic(name).await?.partitions.len();
+
     let wanted = [(
         name.to_owned(),
         NewPartitions {
@@ -205,6 +216,7 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
         },
     )]
     .into();
+
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     single_result(admin.create_partitions(&wanted, true).await)?;
     let increase = PartitionIncrease {
@@ -223,6 +235,7 @@ pub(crate) async fn add_partitions(call: &ApiCall) -> Result<ChangePlan<'_>> {
         "Many keys will go to another partition, so their new records may be read before their old \
          ones",
     ];
+
     Ok(ChangePlan::new(
         format!("Topic '{name}' will have {total_count} partitions instead of {now}."),
         command,
@@ -243,6 +256,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .maybe_long("before")?
         .map(|_| call.offset("before"))
         .transpose()?;
+
     let numbers = chosen.map_or(
         call.topic(name)
             .await?
@@ -252,11 +266,13 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .collect(),
         |chosen| vec![chosen],
     );
+
     let wanted = numbers
         .into_iter()
         .map(|partition| (TopicPartition::new(name, partition), before.unwrap_or(-1)))
         .collect();
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
+
     let mut doomed = Vec::new();
     for (partition, offsets) in ottla_tools::internal::plan_deletion(admin, wanted).await? {
         doomed.extend(
@@ -264,6 +280,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .map(|end| (partition, offsets.start..end)),
         );
     }
+
     let ends = doomed
         .iter()
         .map(|(partition, offsets)| (partition.clone(), offsets.end))
@@ -276,6 +293,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .fold(0, i64::saturating_add),
         "record",
     );
+
     let rows = doomed.iter().map(|(it, offsets)| {
         [
             it.partition.into(),
@@ -284,6 +302,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
             size(offsets),
         ]
     });
+
     let rows = rows
         .map(|row: [i64; 4]| row.map(|number| number.to_string()).into())
         .collect();
@@ -297,6 +316,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         || " --all".to_owned(),
         |offset| flag("before-offset", offset),
     );
+
     let effect = format!("At most {count} of topic '{name}' will be deleted.");
     let apply = async move {
         require_all_ok(
@@ -311,6 +331,7 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         )?;
         Ok(format!("At most {count} were deleted."))
     };
+
     let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(
         &["Partition", "First offset", "New first offset", "Records"],
         rows,
@@ -326,12 +347,14 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
 pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = call.name("topic")?;
     let admin = call.admin().await?;
+
     let topic = call.topic(name).await?;
     if topic.is_internal {
         return Err(Cause::Failed
             .because(format!("the brokers keep their own state in '{name}'"))
             .advise("leave it"));
     }
+
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     let effect = format!(
         "Topic '{name}' will be deleted, with all records in its {}.",

@@ -40,6 +40,7 @@ async fn find_open_in_partitions(
         .await?
         .snapshot;
     let mut filled = Vec::new();
+
     for topic in &snapshot.topics {
         let logs = (0..)
             .zip(&topic.partitions)
@@ -48,6 +49,7 @@ async fn find_open_in_partitions(
             logs.map(|(partition, log)| (TopicPartition::new(topic.name(), partition), log.end)),
         );
     }
+
     let mut held = named;
     let mut failure = None;
     for some in filled.chunks(BATCH_SIZE) {
@@ -58,6 +60,7 @@ async fn find_open_in_partitions(
         let mut stables = admin
             .list_offsets(&specs, IsolationLevel::ReadCommitted)
             .await;
+
         for (partition, end) in some {
             match stables.remove(partition) {
                 Some(Ok(stable)) if Some(stable.offset) < *end => held.push(partition.clone()),
@@ -66,8 +69,10 @@ async fn find_open_in_partitions(
             }
         }
     }
+
     held.shared_sort();
     held.dedup();
+
     let mut open = Vec::new();
     for (partition, states) in admin.describe_producers(&held).await {
         let states = states
@@ -80,6 +85,7 @@ async fn find_open_in_partitions(
                 .map(|state| (partition.clone(), state)),
         );
     }
+
     gaps.extend(failure.map(|error| Problem::from(error).of("some partitions were not checked")));
     Ok(open)
 }
@@ -102,6 +108,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             Err(error) => gaps = vec![Problem::from(error).of("transactions may be missing")],
         }
     }
+
     let described = admin
         .describe_transactions(&ids)
         .await
@@ -110,6 +117,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let described: Vec<_> = described
         .filter(|(_, it)| OPEN_STATES.contains(&it.state))
         .collect();
+
     let open = find_open_in_partitions(
         call,
         admin,
@@ -120,6 +128,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         &mut gaps,
     )
     .await?;
+
     let ends = admin
         .list_offsets(
             &open
@@ -129,6 +138,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             IsolationLevel::ReadUncommitted,
         )
         .await;
+
     let held = |(partition, state): &(TopicPartition, ProducerState)| {
         let start = state.current_transaction_start_offset;
         let end = ends.get(partition).and_then(|end| end.as_ref().ok());
@@ -141,6 +151,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             .or_default()
             .push(open)
     });
+
     let now_ms = now_ms();
     let mut rows = Vec::new();
     for (id, it) in &described {
@@ -157,12 +168,14 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             "isHanging": false, "partitions": partitions,
         }));
     }
+
     let rest: Vec<_> = by_producer.into_values().flatten().collect();
     let rest = if rest.is_empty() {
         Ok(rest)
     } else {
         filter_hanging(admin, rest).await
     };
+
     for open @ (_, state) in &rest
         .map_err(|error| gaps.push(Problem::from(error).of("hanging transactions may be missing")))
         .unwrap_or_default()
@@ -173,6 +186,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
             "isHanging": age > HANGING_TXN_AGE_MS, "partitions": [held(open)],
         }));
     }
+
     rows.shared_sort_by_key(|row| std::cmp::Reverse(row["ageMs"].as_i64()));
     rows.truncate(MAX_ROWS);
     Ok(json!({"rows": rows, "gaps": gaps.iter().map(Problem::to_json).collect::<Value>()}))
@@ -180,6 +194,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
 
 pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
     const DONE: &str = "The transaction was aborted.";
+
     let admin = call.admin().await?;
     let tool = call.tool("kafka-transactions");
     if let Some(id) = call.maybe_name("id")? {
@@ -189,6 +204,7 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
                 .because(format!("'{id}' has no open transaction"))
                 .advise("the transaction has already ended"));
         }
+
         // A transaction in PrepareCommit cannot be aborted. Fencing would just wait for the commit.
         if described.state == TransactionState::PrepareCommit {
             let problem = Cause::Failed.because(format!(
@@ -199,6 +215,7 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
                  replicas",
             ));
         }
+
         let began = described.transaction_start_time_ms.unwrap_or(-1);
         if call
             .value("pinned")
@@ -210,6 +227,7 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ));
             return Err(problem.advise("its records show whether it was committed"));
         }
+
         let effect = format!(
             "The transaction of '{id}' will be aborted in {}.",
             pluralize(described.topic_partitions.len(), "partition")
@@ -226,11 +244,13 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
         };
         let plan = ChangePlan::new(effect, command, Box::pin(apply))
             .warn(["Its producer is fenced, and has to start again"]);
+
         // The start time distinguishes this transaction from the next with the same id.
         return Ok(plan
             .require_confirmation(id)
             .pin_value("began", long_as_string(began)));
     }
+
     let topic = call.name("topic")?;
     let partition = call.int("partition")?;
     let start = call.offset("start")?;
@@ -248,6 +268,7 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
             "no open transaction starts at offset {start} of {topic_partition}"
         ))
     })?;
+
     // Aborting a live transaction in one partition would break its atomicity.
     if filter_hanging(admin, vec![(topic_partition.clone(), state.clone())])
         .await?
@@ -257,6 +278,7 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .because("the transaction does not hang: its coordinator knows it")
             .advise("abort it by its transactional id"));
     }
+
     let effect = format!(
         "The transaction of producer {} that starts at offset {start} of {topic_partition} will be \
          aborted.",
@@ -282,6 +304,7 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .await
             .map(|()| DONE.to_owned())?)
     };
+
     let warning = "If it was committed in other partitions, its records in this one are lost";
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .warn([warning])

@@ -46,6 +46,7 @@ pub(crate) fn line(record: &PrintableRecord<'_>, formats: Formats) -> String {
                 _ => quote_csv_text(&String::from_utf8_lossy(json)),
             },
         });
+
     let header = |it: &ottla_client::RecordHeader| json!({"key": text(&it.key, Format::AUTO), "value": it.value.as_ref().map(|value| text(value, formats.headers))});
     let headers = (!record.headers.is_empty()).then(|| {
         quote_csv_text(
@@ -57,6 +58,7 @@ pub(crate) fn line(record: &PrintableRecord<'_>, formats: Formats) -> String {
                 .to_string(),
         )
     });
+
     let time = (record.timestamp >= 0).then(|| TimeFormat::Utc.text(record.timestamp));
     format!(
         "{},{},{},{key},{value},{}\r\n",

@@ -28,6 +28,7 @@ impl Cursor {
                 return None;
             }
         }
+
         Some(Cursor {
             topic_id: topic_id.to_owned(),
             places,

@@ -64,6 +64,7 @@ pub(crate) async fn bounds(
             topic.name
         )));
     }
+
     let partitions = || {
         topic
             .partitions
@@ -81,6 +82,7 @@ pub(crate) async fn bounds(
         list(OffsetSpec::Latest, IsolationLevel::ReadCommitted),
         list(OffsetSpec::Latest, IsolationLevel::ReadUncommitted),
     );
+
     let mut bounds = BTreeMap::new();
     for (partition, end) in &ends {
         if let (Some(Ok(start)), Some(Ok(stable)), Ok(end)) =
@@ -96,10 +98,12 @@ pub(crate) async fn bounds(
             );
         }
     }
+
     let missing: Vec<i32> = partitions()
         .map(|it| it.partition)
         .filter(|partition| !bounds.contains_key(partition))
         .collect();
+
     if bounds.is_empty() {
         let leaderless = || {
             Cause::Unreachable
@@ -111,6 +115,7 @@ pub(crate) async fn bounds(
             .find_map(|end| end.err())
             .map_or_else(leaderless, Problem::from));
     }
+
     let note = missing.first().map(|first| match missing.len() {
         1 => format!("Partition {first} has no reachable leader, so its records are missing."),
         count => format!(
@@ -154,6 +159,7 @@ pub(crate) async fn fetch(
         .collect();
     let mut requests = BTreeMap::<(i32, bool), Vec<FetchPartition>>::new();
     let mut answers = Vec::new();
+
     for (
         &FetchSpec {
             partition,
@@ -178,6 +184,7 @@ pub(crate) async fn fetch(
             Err(error) => answers.push((partition, Err(error))),
         }
     }
+
     let sending = requests
         .into_iter()
         .map(|((broker, is_stable), partitions)| async move {
@@ -194,6 +201,7 @@ pub(crate) async fn fetch(
     if answers.iter().any(|(_, answer)| answer.is_err()) {
         cluster.expire_topic(topic);
     }
+
     answers
 }
 
@@ -219,11 +227,13 @@ async fn send(
         }],
         ..Default::default()
     };
+
     let connection = cluster
         .connection(broker, ottla_client::pool::Use::Fetch)
         .await?;
     let response = ottla_client::internal::fetch_existing(cluster, &connection, &request).await?;
     ApiError::check(response.error_code, None)?;
+
     let mut sent: HashMap<_, _> = response
         .responses
         .into_iter()
@@ -231,6 +241,7 @@ async fn send(
         .map(|it| (it.partition_index, it))
         .collect();
     let topic: Arc<str> = topic.into();
+
     let answer = |(place, partition): (usize, i32)| {
         let data = sent.remove(&partition).unwrap_or_default();
         let bytes = data
@@ -245,6 +256,7 @@ async fn send(
             bytes,
             aborted: is_stable.then(|| data.aborted_transactions.unwrap_or_default()),
         };
+
         let answer = ApiError::check(data.error_code, None).and_then(|()| {
             match place == 0 && fetched.batch_at(0).is_none() {
                 true => Err(ApiError::new(
@@ -257,6 +269,7 @@ async fn send(
         });
         (partition, answer)
     };
+
     Ok(asked.into_iter().enumerate().map(answer).collect())
 }
 
@@ -290,6 +303,7 @@ impl FetchedPartition {
             }
             Err(_) => return None,
         };
+
         Some(Batch {
             fetched: self,
             content,
@@ -322,6 +336,7 @@ fn apply_aborted_list(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction])
         .map(|it| (it.first_offset, it.producer_id))
         .collect();
     aborted.sort_unstable();
+
     let mut aborted = aborted.into_iter().peekable();
     let mut aborting = HashSet::new();
     for batch in batches {
@@ -333,9 +348,11 @@ fn apply_aborted_list(batches: &mut [Batch<'_>], aborted: &[AbortedTransaction])
         {
             aborting.insert(producer);
         }
+
         if marker == Some(TxnOutcome::Aborted) {
             aborting.remove(&producer);
         }
+
         batch.txn_outcome = if aborting.contains(&producer) {
             TxnOutcome::Aborted
         } else {
@@ -394,6 +411,7 @@ impl Batch<'_> {
             ),
             BatchContent::Old(_) => (TimestampType::CreateTime, None),
         };
+
         let topic = &self.fetched.topic;
         let partition = self.fetched.partition;
         self.open()
@@ -406,6 +424,7 @@ impl Batch<'_> {
                     value,
                     headers,
                 } = record?;
+
                 Ok(ConsumerRecord {
                     topic: Arc::clone(topic),
                     partition,
@@ -466,6 +485,7 @@ pub(crate) async fn first_record_before(
     for _ in 0..MAX_FETCHES_PER_RECORD {
         let fetched = single_result(fetch(cluster, topic, &[wanted]).await.into_iter().collect())?;
         bytes += fetched.bytes.len();
+
         for batch in fetched.batches() {
             for record in batch.records() {
                 let record = record.map_err(|error| {
@@ -477,11 +497,13 @@ pub(crate) async fn first_record_before(
             }
             wanted.offset = wanted.offset.max(batch.next_offset);
         }
+
         if wanted.offset >= end {
             break;
         }
         wanted.max_bytes *= 4;
     }
+
     Ok((None, bytes))
 }
 
@@ -499,6 +521,7 @@ pub(crate) async fn record_at(
             ))
             .advise(advice)
     };
+
     let bounds = bounds
         .get(&partition)
         .filter(|bounds| bounds.offsets.contains(&offset));

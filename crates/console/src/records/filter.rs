@@ -35,6 +35,7 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         .split('.')
         .filter(|step| !step.is_empty());
     let text = field.text("value")?;
+
     let step = |step: &str| match (step.parse::<u32>(), split_indexes(step), Value::from(step)) {
         (Ok(index), _, name) => {
             format!(r#" | if type == "array" then .[{index}] else .[{name}] end | ."#)
@@ -51,6 +52,7 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         }
         (.., name) => format!("[{name}]"),
     };
+
     let string = Value::from(text);
     let typed = serde_json::from_str::<Value>(text);
     let literal = match &typed {
@@ -59,6 +61,7 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         Ok(value) => value.to_string(),
         Err(_) => string.to_string(),
     };
+
     let test = match (
         field.word("is", &["==", "!=", "<", "<=", ">", ">=", "contains"])?,
         typed,
@@ -74,6 +77,7 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         // Exclude missing fields, because jq orders null before every string.
         (is, _) => format!(". != null and . {is} {literal}"),
     };
+
     let steps: Vec<&str> = steps.collect();
     let (first, last) = steps.split_at(steps.len().saturating_sub(MAX_DOTTED_STEPS));
     let mut rest = ".".to_owned();
@@ -86,6 +90,7 @@ fn to_jq_condition(field: &Value) -> Result<String> {
             step(next)
         );
     }
+
     Ok(format!(
         ".{} | {rest} | {test}",
         first.iter().map(|it| step(it)).collect::<String>()
@@ -119,6 +124,7 @@ pub(crate) fn parse_searches(filter: &Value, key_format: Format) -> Result<Vec<S
             "an object with text, regex, key, field or where",
         ));
     }
+
     if filter.to_string().len() > MAX_FILTER_BYTES {
         return Err(Cause::Limit
             .because(format!(
@@ -126,6 +132,7 @@ pub(crate) fn parse_searches(filter: &Value, key_format: Format) -> Result<Vec<S
             ))
             .advise("shorten it"));
     }
+
     let given = |part| {
         filter
             .maybe_text(part)
@@ -141,6 +148,7 @@ pub(crate) fn parse_searches(filter: &Value, key_format: Format) -> Result<Vec<S
         field.as_deref().map(Search::from_condition),
         given("where")?.map(Search::from_condition),
     ];
+
     searches
         .into_iter()
         .flatten()

@@ -98,6 +98,7 @@ pub(crate) fn read_proto(proto: &Value) -> Result<Option<(Arc<dyn Schema>, Strin
         .filter(|(path, _)| path.len() == 1)
         .map(|(_, name)| name)
         .collect();
+
     match (proto.maybe_name("message")?, &names[..]) {
         (Some(name), _) => Ok(Some((schema, name.to_owned()))),
         (None, [only]) => Ok(Some((schema, only.clone()))),

@@ -77,6 +77,7 @@ impl<'a> Comparison<'a> {
         else {
             return Ok(None);
         };
+
         let before = self.typed.decode(decoder, original).await;
         let after = self.typed.decode(decoder, copy).await;
         let parsed = |json: &[u8]| serde_json::from_slice::<Box<RawValue>>(json).ok();
@@ -86,12 +87,14 @@ impl<'a> Comparison<'a> {
         ) else {
             return Ok(None);
         };
+
         let mut changes = Vec::new();
         compare(&old, &new, "", &mut changes);
         let part = self.typed.part.name();
         let subject = &self.typed.subject;
         let mut renamed = None;
         let mut rounded = None;
+
         for change in changes {
             match change {
                 // Schemaless JSON is assumed to use the target's notation for bytes.
@@ -128,6 +131,7 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
+
         Ok(rounded
             .into_iter()
             .chain(renamed)
@@ -146,16 +150,19 @@ pub(crate) async fn file_schema_warning(typed: &PartSchema<'_>, file: &str) -> O
             .parse()
             .ok()
     };
+
     let mut ids: BTreeSet<Option<i32>> = BTreeSet::new();
     ids.extend(
         file.split(&format!("\"{part}SchemaId\""))
             .skip(1)
             .map(id_at),
     );
+
     let mut is_own = ids.len() <= MAX_SCHEMA_LOOKUPS;
     for id in ids {
         is_own = is_own && typed.has_id(id).await;
     }
+
     let risk = "A field of bytes keeps its value only if both schemas have the same format and \
                 give it that type";
     (!is_own).then(|| {
@@ -181,6 +188,7 @@ fn compare(before: &RawValue, after: &RawValue, field: &str, changes: &mut Vec<C
                     Some((names.split(FIELD_NAME_SEPARATOR).nth(at)?, member))
                 }));
             }
+
             for (names, member) in &old {
                 let name = names.split(FIELD_NAME_SEPARATOR).next().unwrap_or(names);
                 match by_name.get(name) {
@@ -287,6 +295,7 @@ mod tests {
         ] {
             assert_eq!(changes(before, after), 1, "{before}");
         }
+
         for (before, after) in [
             ("3", "3.0"),
             ("-0.0", "0"),

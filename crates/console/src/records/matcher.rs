@@ -62,6 +62,7 @@ impl Matcher {
             call.value("filter"),
             Format::read(call, "keyFormat", Format::AUTO)?,
         )?;
+
         let protos = [
             read_proto(call.value("keyProto"))?,
             read_proto(call.value("valueProto"))?,
@@ -72,6 +73,7 @@ impl Matcher {
                 search,
                 formats.parts.map(Format::deserializer),
             );
+
             for (at, proto) in protos
                 .iter()
                 .enumerate()
@@ -84,8 +86,10 @@ impl Matcher {
                         .map(|(schema, message)| (&**schema, message.as_str())),
                 )?;
             }
+
             Ok(lens)
         };
+
         Ok(Matcher {
             lenses: searches
                 .iter()
@@ -137,6 +141,7 @@ impl Matcher {
                 return false;
             }
         }
+
         self.export.is_none() || txn_outcome != TxnOutcome::Aborted
     }
 
@@ -147,11 +152,13 @@ impl Matcher {
         if self.export != Some(ExportFormat::Stored) {
             decode(&mut self.viewer, record).await;
         }
+
         let Some(export) = self.export else {
             let mut row = show::row(record, txn_outcome, &self.viewer, self.formats);
             row["hidesSecrets"] = shown.is_some().into();
             return row.to_string();
         };
+
         let outage = self.viewer.outage().map(|why| {
             Cause::Unreachable
                 .because(why)
@@ -164,6 +171,7 @@ impl Matcher {
             .take()
             .or_else(|| shown.as_ref().map(copy_denied))
             .or(outage);
+
         let seen = if export == ExportFormat::Stored {
             record.into()
         } else {
@@ -173,9 +181,11 @@ impl Matcher {
         if export != ExportFormat::Stored && self.viewer.problem().is_some() {
             self.undecoded.insert((record.partition, record.offset));
         }
+
         if export == ExportFormat::Csv {
             return csv::line(&seen, self.formats);
         }
+
         write_line(&mut line, &seen);
         String::from_utf8(line).unwrap_or_default()
     }

@@ -17,6 +17,7 @@ pub(crate) fn merge_by_timestamp<T>(
     {
         return;
     }
+
     let mut latest = HashMap::new();
     let timed = |record| {
         let (partition, time) = place(&record);
@@ -44,11 +45,13 @@ pub(crate) fn order_spread_keys(records: &mut [ParsedRecord]) -> usize {
     {
         places.entry(record.key.clone()).or_default().push(at);
     }
+
     places.retain(|_, places| {
         places
             .iter()
             .any(|at| records[*at].partition != records[places[0]].partition)
     });
+
     for places in places.values() {
         let mut of_key: Vec<_> = places
             .iter()
@@ -60,5 +63,6 @@ pub(crate) fn order_spread_keys(records: &mut [ParsedRecord]) -> usize {
             .zip(of_key)
             .for_each(|(at, record)| records[*at] = record);
     }
+
     places.len()
 }

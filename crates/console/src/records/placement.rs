@@ -70,6 +70,7 @@ impl KeySearch {
         else {
             return;
         };
+
         // Do not sample tombstones, which may themselves be in the wrong partition.
         if self.sampled < SAMPLE_SIZE && record.value.is_some() && !key.is_empty() {
             self.sampled += 1;
@@ -80,6 +81,7 @@ impl KeySearch {
                     *fits &= hash.partition(key, partitions) == record.partition
                 });
         }
+
         // Skip redacted keys, or a match would confirm a guessed secret.
         let Some(places) = self
             .found
@@ -88,6 +90,7 @@ impl KeySearch {
         else {
             return;
         };
+
         let seen = NewestRecord {
             offset: record.offset,
             time: record.timestamp,
@@ -177,6 +180,7 @@ impl Placement {
         let deletes = records
             .iter()
             .any(|record| record.key.is_some() && record.value.is_none());
+
         if found.is_empty() || (count == 1 && !deletes) {
             return Placement {
                 partitions: records
@@ -186,12 +190,14 @@ impl Placement {
                 ..Placement::default()
             };
         }
+
         let mut survey = KeySearch {
             found,
             sampled: 0,
             fitting: [true; 3],
             scanned: 0,
         };
+
         let read = timeout(
             if deletes {
                 TOMBSTONE_TIMEOUT
@@ -201,6 +207,7 @@ impl Placement {
             survey.read(call, topic),
         )
         .await;
+
         let gap = match read {
             Ok(read) => read.err().map(|problem| {
                 problem
@@ -217,6 +224,7 @@ impl Placement {
                 pluralize(survey.scanned, "record")
             )),
         };
+
         Placement::from_search(&survey, count, records, home, gap)
     }
 
@@ -232,6 +240,7 @@ impl Placement {
             <[AffectedKeys<'_>; 5]>::default();
         let mut placement = Placement::default();
         let mut written = HashSet::new();
+
         for ParsedRecord {
             key,
             value,
@@ -243,8 +252,10 @@ impl Placement {
                 placement.partitions.push(Vec::from_iter(*partition));
                 continue;
             };
+
             let places = survey.places(key);
             let by_java = partition_for_key(key, count);
+
             // Ignore the original's partition if the key was found in several.
             let home = home.filter(|_| {
                 survey
@@ -258,6 +269,7 @@ impl Placement {
                 (None, Some(newest)) => vec![*newest],
                 (None, None) => vec![home.unwrap_or_else(|| hash.partition(key, count))],
             };
+
             match (partition, &places[..]) {
                 (Some(partition), _) if places.iter().any(|it| it != partition) => {
                     astray.add(key, &places)
@@ -267,14 +279,17 @@ impl Placement {
                 (None, [only]) if *only != by_java => moved.add(key, &places),
                 _ => {}
             }
+
             if value.is_some() {
                 written.insert(key);
             } else if places.is_empty() && !written.contains(key) {
                 idle.add(key, &chosen);
             }
+
             placement.differs |= partition.is_none() && chosen != [by_java];
             placement.partitions.push(chosen);
         }
+
         let is_single = records.len() == 1;
         let tell = |AffectedKeys(keys, places): AffectedKeys<'_>, one: &str, many: &str| {
             let places = format!(
@@ -289,6 +304,7 @@ impl Placement {
             };
             (!keys.is_empty()).then_some(text)
         };
+
         let unusual = match survey.hash(count) {
             None => Some(
                 "The topic's keys do not match the Java producer's partitioner, so its producers \
@@ -302,6 +318,7 @@ impl Placement {
                 )
             }),
         };
+
         let warnings = [
             tell(
                 moved,

@@ -35,6 +35,7 @@ impl RecordType {
                 .unwrap_or_default(),
             SchemaId::Guid(_) => Vec::new(),
         };
+
         let message = messages
             .into_iter()
             .find(|(at, _)| Some(at) == path.as_ref())
@@ -64,6 +65,7 @@ pub(crate) fn sample(resolved: &ResolvedSchema, message: Option<&str>) -> anyhow
     let schema = resolved.parse()?;
     let mut bytes = Vec::new();
     let mut json = Vec::new();
+
     let codec = schema.codec(&CodecOptions {
         plain_json: true,
         message: message.map(str::to_owned),
@@ -84,6 +86,7 @@ pub(crate) fn sample(resolved: &ResolvedSchema, message: Option<&str>) -> anyhow
             &mut bytes,
         )?;
     }
+
     codec.decode(&[], &bytes, &mut json)?;
     Ok(readable::render(&json, Layout::Indented))
 }

@@ -117,19 +117,23 @@ impl PartitionScan {
             rows: VecDeque::new(),
             has_dropped_rows: false,
         });
+
         if reading.has_dropped_rows {
             chunk.rows.clear();
         }
+
         reading
             .rows
             .into_iter()
             .for_each(|row| chunk.rows.push_front(row));
+
         let mut fitting = 0;
         let mut bytes = 0;
         while fitting < chunk.rows.len().min(self.keep) && bytes < MAX_BYTES_PER_FETCH {
             bytes = bytes + chunk.rows[fitting].text.len();
             fitting = fitting + 1;
         }
+
         chunk.has_dropped_rows |= reading.has_dropped_rows || fitting < chunk.rows.len();
         chunk.rows.truncate(fitting);
         let advanced = reading.position - chunk.at;
@@ -139,6 +143,7 @@ impl PartitionScan {
             reading.position,
             chunk.bytes + reading.bytes,
         );
+
         if remaining <= 0 {
             let growth = (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0);
             self.span = (((self.unread.end - chunk.from) as f64 * growth) as i64).max(1);
@@ -207,6 +212,7 @@ impl<'a> Scan<'a> {
                 .count()
                 .max(1))
         .clamp(1, max_kept);
+
         let lane = |OffsetBounds { offsets, stable }| PartitionScan {
             whole: offsets.clone(),
             unread: offsets,
@@ -220,6 +226,7 @@ impl<'a> Scan<'a> {
             readings: 0,
             failures: 0,
         };
+
         let lanes = bounds
             .into_iter()
             .map(|(partition, bounds)| (partition, lane(bounds)))
@@ -264,6 +271,7 @@ impl<'a> Scan<'a> {
                 .because("the cursor belongs to another topic, or the topic was recreated")
                 .advise("start a new search"));
         }
+
         let mut lanes = BTreeMap::new();
         for (partition, [start, edge, end]) in places {
             // If the partition were skipped, the next cursor would treat its records as scanned.
@@ -276,11 +284,13 @@ impl<'a> Scan<'a> {
             } else {
                 edge..end
             };
+
             // Clamp the end in case the log was truncated. The first fetch handles retention.
             lane.unread = unread.start..unread.end.min(lane.whole.end).max(unread.start);
             lane.whole = start..end;
             lanes.insert(partition, lane);
         }
+
         self.lanes = lanes;
         Ok(())
     }
@@ -347,6 +357,7 @@ impl<'a> Scan<'a> {
             .filter(|(_, lane)| lane.needs_fetch())
             .collect();
         hungry.shared_sort_by_key(|(_, lane)| lane.readings);
+
         let mut wanted = Vec::new();
         let mut asked = 0;
         for (&partition, lane) in hungry {
@@ -363,6 +374,7 @@ impl<'a> Scan<'a> {
                 break;
             }
         }
+
         let mut has_failed = false;
         for (partition, answer) in fetch(self.admin.cluster(), &self.topic.name, &wanted).await {
             let Some(mut lane) = self.lanes.remove(&partition) else {
@@ -380,9 +392,11 @@ impl<'a> Scan<'a> {
             }
             self.lanes.insert(partition, lane);
         }
+
         if has_failed {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
+
         if self
             .lanes
             .values()
@@ -395,6 +409,7 @@ impl<'a> Scan<'a> {
                 .because("the records of all partitions together are too large")
                 .advise("choose one partition"));
         }
+
         judge
             .incomplete_reason()
             .into_iter()
@@ -410,6 +425,7 @@ impl<'a> Scan<'a> {
     ) -> Result<()> {
         lane.failures = lane.failures + 1;
         lane.chunk = None;
+
         if error.is(ErrorCode::OffsetOutOfRange) {
             let spec = [(
                 TopicPartition::new(&self.topic.name, partition),
@@ -422,6 +438,7 @@ impl<'a> Scan<'a> {
                     .await,
             )?
             .offset;
+
             if start > lane.unread.start {
                 lane.unread.start = start.min(lane.unread.end);
                 lane.failures = 0;
@@ -430,16 +447,19 @@ impl<'a> Scan<'a> {
                 ));
             }
         }
+
         let problem = Problem::from(error);
         if matches!(problem.cause, Cause::Denied | Cause::NotFound) {
             return Err(problem);
         }
+
         if lane.failures >= MAX_ATTEMPTS {
             self.note(format!(
                 "Partition {partition} was not read to its end. {}",
                 problem.message
             ));
         }
+
         Ok(())
     }
 
@@ -455,11 +475,13 @@ impl<'a> Scan<'a> {
             lane.batch_bytes = (lane.batch_bytes * 8).min(ROUND_BYTES);
             return;
         };
+
         lane.readings = lane.readings + 1;
         lane.failures = 0;
         lane.batch_bytes = first.bytes.max(FIRST_CHUNK_SIZE);
         lane.keep = lane.keep.min(self.max_kept);
         let offset = lane.next_offset(self.is_backward);
+
         // Extend a new chunk back to the start of its first batch, which was fetched anyway.
         let offsets = if self.is_backward && lane.chunk.is_none() {
             lane.unread.start
@@ -473,6 +495,7 @@ impl<'a> Scan<'a> {
             position: offset,
             bytes: 0,
         };
+
         let mut found = VecDeque::<(ConsumerRecord, TxnOutcome)>::new();
         let mut found_bytes = 0;
         let mut effort = 0;
@@ -491,12 +514,15 @@ impl<'a> Scan<'a> {
                     }
                 };
                 effort += 1 + record_memory_bytes(&record) / 256;
+
                 if effort > YIELD_AFTER_RECORDS {
                     effort = 0;
                     tokio::task::yield_now().await;
                 }
+
                 self.scanned += 1;
                 reading.first_offset = reading.first_offset.min(record.offset);
+
                 let is_hit = judge.matches_search(&record, batch.txn_outcome).await;
                 if let Some(observe) = observer {
                     observe(&record, batch.txn_outcome, is_hit);
@@ -504,6 +530,7 @@ impl<'a> Scan<'a> {
                     let next = record.offset + 1;
                     found_bytes += record_memory_bytes(&record);
                     found.push_back((record, batch.txn_outcome));
+
                     if !self.is_backward
                         && (found.len() >= lane.keep || found_bytes > MAX_BYTES_PER_FETCH)
                     {
@@ -511,6 +538,7 @@ impl<'a> Scan<'a> {
                         lane.keep = lane.keep * 4;
                         break 'batches;
                     }
+
                     while found.len() > lane.keep
                         || (found_bytes > MAX_BYTES_PER_FETCH && found.len() > 1)
                     {
@@ -521,6 +549,7 @@ impl<'a> Scan<'a> {
                     }
                 }
             }
+
             (reading.position, reading.bytes) = (
                 batch.next_offset.max(reading.position),
                 reading.bytes + batch.bytes,
@@ -529,6 +558,7 @@ impl<'a> Scan<'a> {
                 break;
             }
         }
+
         for (record, txn_outcome) in found {
             let text = judge.row(&record, txn_outcome).await;
             reading.rows.push(Row {
@@ -538,12 +568,14 @@ impl<'a> Scan<'a> {
                 text,
             });
         }
+
         lane.failures = if reading.position > offset {
             0
         } else {
             MAX_ATTEMPTS
         };
         lane.chunk_bytes = (lane.chunk_bytes * 4).min(MAX_CHUNK_SIZE);
+
         if self.is_backward {
             lane.add_backward(reading);
         } else {
@@ -573,6 +605,7 @@ mod tests {
             value: None,
             headers,
         };
+
         let header = |bytes: usize| RecordHeader {
             key: Bytes::new(),
             value: Some(Bytes::from(vec![0_u8; bytes])),

@@ -34,6 +34,7 @@ impl TextSpans {
             kind: "text",
         };
         let beginning = &bytes[..bytes.len().min(room + 4)];
+
         if format == Format::TEXT {
             pieces.add(
                 "plain",
@@ -53,6 +54,7 @@ impl TextSpans {
             } else {
                 text.floor_char_boundary(room + 4)
             };
+
             readable::render_tokens(&bytes[..end], layout, &mut |kind, text| {
                 let name = match kind {
                     TokenKind::Name => "name",
@@ -74,6 +76,7 @@ impl TextSpans {
             pieces.kind = "hex";
             pieces.add("hex", &String::from_utf8_lossy(&digits));
         }
+
         pieces
     }
 
@@ -126,6 +129,7 @@ fn headers(
         });
         json!({"name": TextSpans::from_bytes(key, Format::TEXT, Layout::OneLine, MAX_LIST_BYTES).text(), "value": value})
     };
+
     record
         .headers
         .iter()
@@ -156,6 +160,7 @@ pub(crate) fn row(
             .map(|(bytes, stored)| render_part(&pieces(bytes), stored, seen.shown[at], format))
             .into();
     }
+
     row["headers"] = headers(record, formats.headers, Layout::OneLine, |_| MAX_LIST_BYTES);
     row["transaction"] = match txn_outcome {
         TxnOutcome::Plain => Value::Null,
@@ -171,6 +176,7 @@ fn editable_text(seen: &PrintableRecord<'_>, at: usize, format: Format) -> Value
     let Some(bytes) = [seen.key, seen.value][at] else {
         return json!({"text": "", "as": "null"});
     };
+
     // The key input is single-line, and the value input converts `\r` to `\n`.
     let kept: &[char] = if at == 0 { &[] } else { &['\n', '\t'] };
     let plain = readable::as_text(bytes)
@@ -214,6 +220,7 @@ fn editable_text(seen: &PrintableRecord<'_>, at: usize, format: Format) -> Value
             Format::HEX.name(),
         ),
     };
+
     json!({"text": text, "as": format})
 }
 
@@ -233,6 +240,7 @@ pub(crate) fn detail(
         || array_or_empty(&headers)
             .iter()
             .any(|it| it["value"]["isCut"] == true);
+
     for (at, bytes) in [seen.key, seen.value].into_iter().enumerate() {
         let pieces = bytes.map(|bytes| {
             TextSpans::from_bytes(bytes, formats.parts[at], Layout::Indented, MAX_DETAIL_BYTES)
@@ -245,6 +253,7 @@ pub(crate) fn detail(
             format => editable_text(&seen, at, format),
         };
     }
+
     detail["draft"]["hasAllHeaders"] = (record.headers.len() <= MAX_HEADERS).into();
     detail["record"]["headers"] = headers;
     detail["isCut"] = is_cut.into();

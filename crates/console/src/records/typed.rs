@@ -141,12 +141,14 @@ impl<'a> PartSchema<'a> {
             .ok()
             .flatten()
             .unwrap_or_default();
+
         let of = async |part: Part| {
             let subject = format!("{topic}-{}", part.name());
             let registry = call.clients().registry();
             let newest_type = key_or_value(&newest, part)
                 .filter(|it| has_schema_id(part, &newest.headers, it))
                 .map(|_| RecordType::default());
+
             let mut typed = PartSchema {
                 topic,
                 part,
@@ -157,6 +159,7 @@ impl<'a> PartSchema<'a> {
                 newest: newest_type,
                 write_warning: OnceLock::new(),
             };
+
             let late = |_| {
                 Err(Cause::Unreachable
                     .because("the schema registry has not answered in time")
@@ -167,6 +170,7 @@ impl<'a> PartSchema<'a> {
                 .unwrap_or_else(late);
             typed
         };
+
         tokio::join!(of(Part::Key), of(Part::Value)).into()
     }
 
@@ -179,13 +183,16 @@ impl<'a> PartSchema<'a> {
         let Ok(registry) = self.registry.clone() else {
             return Ok(None);
         };
+
         let input = call.value(self.part.name());
         let found = self.type_of(newest).await.unwrap_or_default();
         let pinned = call.value("pinned").get(self.part.name());
         let chosen = pinned.unwrap_or(input);
         let named = chosen.maybe_name("subject")?;
         self.subject = named.unwrap_or(&self.subject).to_owned();
+
         let mut latest = registry.latest(&self.subject).await?;
+
         // Imports and copies do not adopt another subject, because a topic such as a dead letter
         // queue has the records of many.
         if let (None, None, Some(other)) = (
@@ -199,6 +206,7 @@ impl<'a> PartSchema<'a> {
             latest = registry.latest(other).await?;
             self.subject = other.clone();
         }
+
         self.message = chosen.maybe_name("message")?.map(str::to_owned);
         if let (Some(latest), None, None) = (&latest, &self.message, pinned) {
             let all = messages(registry, latest.clone()).await?;
@@ -207,9 +215,11 @@ impl<'a> PartSchema<'a> {
                 .clone()
                 .filter(|name| all.iter().any(|it| it.1 == *name));
         }
+
         if self.newest.is_some() || !found.subjects.is_empty() {
             self.newest = Some(found);
         }
+
         Ok(latest)
     }
 
@@ -229,6 +239,7 @@ impl<'a> PartSchema<'a> {
         let Ok(registry) = self.registry.clone() else {
             return Ok(Vec::new());
         };
+
         let mut subjects = Vec::from_iter(self.latest.clone()?.map(|_| self.subject.clone()));
         subjects.extend(
             self.newest
@@ -236,6 +247,7 @@ impl<'a> PartSchema<'a> {
                 .filter(|it| !it.subjects.contains(&self.subject))
                 .filter_map(|it| it.subjects.first().cloned()),
         );
+
         let mut choices = Vec::new();
         for subject in subjects {
             let Some(latest) = registry.latest(&subject).await? else {
@@ -247,6 +259,7 @@ impl<'a> PartSchema<'a> {
                 .map(|(_, name)| Some(name))
                 .collect();
             names.resize(names.len().max(1), None);
+
             let used = names
                 .iter()
                 .position(|name| self.newest.as_ref().is_some_and(|it| it.message == *name));
@@ -257,6 +270,7 @@ impl<'a> PartSchema<'a> {
                     .map(|message| json!({"subject": subject, "message": message})),
             );
         }
+
         Ok(choices)
     }
 
@@ -271,6 +285,7 @@ impl<'a> PartSchema<'a> {
             .type_of(record)
             .await
             .filter(|own| own.subjects.contains(&self.subject))?;
+
         match (own.message, &self.newest) {
             (
                 Some(own),
@@ -435,6 +450,7 @@ impl<'a> PartSchema<'a> {
             .await
             .map(|_| true),
         };
+
         Ok(found.or_else(|error| {
             if error.is_not_found() {
                 Ok(false)
@@ -451,12 +467,14 @@ impl<'a> PartSchema<'a> {
         else {
             return Ok(0);
         };
+
         let mut known: HashMap<SchemaId, bool> = latest
             .id
             .map(|id| (SchemaId::Id(id), true))
             .into_iter()
             .collect();
         let mut count_mismatches = 0;
+
         for record in records {
             let Some(bytes) = key_or_value(record, self.part) else {
                 continue;
@@ -469,6 +487,7 @@ impl<'a> PartSchema<'a> {
             count_mismatches +=
                 usize::from(!is_own || self.decode(&mut decoder, record).await.is_none());
         }
+
         Ok(count_mismatches)
     }
 }
@@ -500,6 +519,7 @@ async fn newest_record(call: &ApiCall, topic: &str) -> Option<ParsedRecord> {
             max_bytes: 256 << 10,
             is_stable: it.stable == it.offsets.end,
         });
+
     let mut newest = None;
     for fetched in fetch::fetch(admin.cluster(), topic, &wanted.collect::<Vec<_>>())
         .await
@@ -522,6 +542,7 @@ async fn newest_record(call: &ApiCall, topic: &str) -> Option<ParsedRecord> {
                 .max_by_key(|record| (record.timestamp, record.offset));
         }
     }
+
     let record = newest?;
     Some(ParsedRecord {
         key: record.key,
@@ -546,6 +567,7 @@ pub(crate) async fn warnings(parts: &[PartSchema<'_>; 2], records: &[ParsedRecor
         {
             warnings.extend(typed.type_warning(record).await);
         }
+
         let names = |record: &ParsedRecord| {
             key_or_value(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes))
         };
@@ -575,6 +597,7 @@ pub(crate) async fn warnings(parts: &[PartSchema<'_>; 2], records: &[ParsedRecor
                 continue;
             }
         };
+
         let which = match (records.len(), count) {
             (_, 0) => continue,
             (1, _) => format!("The {} is", part.name()),
@@ -588,5 +611,6 @@ pub(crate) async fn warnings(parts: &[PartSchema<'_>; 2], records: &[ParsedRecor
             "{which} not written by {schema}. Consumers that expect one will fail there"
         ));
     }
+
     warnings
 }

@@ -30,6 +30,7 @@ pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
     let began = Instant::now();
     let mut listings = admin.list_topics().await?;
     listings.shared_sort_by(|one, other| one.name.cmp(&other.name));
+
     let metadata = admin.cluster().metadata();
     let exists = |name: &str| metadata.topic(name).is_some();
     let topics = listings
@@ -45,6 +46,7 @@ pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
             rates: Series::default(),
             readers: 0,
         });
+
     let (groups, error) = load::list(admin).await;
     let gaps = Vec::from_iter(error.map(|error| Problem::from(error).of("groups may be missing")));
     Ok(Snapshot {
@@ -81,19 +83,23 @@ pub(super) async fn full_snapshot(
     if let Some(old) = old.filter(|_| !follows_change) {
         new.denials = old.denials.at(new.began);
     }
+
     // Fetch committed offsets before end offsets, so that lag is never negative.
     let mut groups: Vec<GroupStatus> = new.groups.drain(..).map(|group| group.current).collect();
     if let Err(error) = load::load_members_and_offsets(admin, &mut groups).await {
         new.gaps
             .push(Problem::from(error).of("failed to load the members or lag of some groups"));
     }
+
     for name in groups.iter().flat_map(GroupStatus::topics) {
         if let Ok(at) = new.topics.binary_search_by(|topic| topic.name().cmp(name)) {
             new.topics[at].readers += 1;
         }
     }
+
     add_offsets(admin, &mut new).await;
     update_groups(admin, &mut groups, &mut new, old).await;
+
     let same = |topic: &Topic| {
         old?.topic(topic.name())
             .filter(|old| old.metadata.id == topic.metadata.id)
@@ -110,6 +116,7 @@ pub(super) async fn full_snapshot(
             new.detailed = old.detailed;
             new.disks = old.disks.clone();
             new.detail_gaps = old.detail_gaps.clone();
+
             for topic in &mut new.topics {
                 let Some(old) = same(topic) else { continue };
                 topic.retention_ms = old.retention_ms;
@@ -132,6 +139,7 @@ pub(super) async fn full_snapshot(
             new.detailed = Some(Instant::now());
         }
     }
+
     let (old_times, seconds) = old.map_or((&[][..], 1.0), |old| {
         (
             &old.times,
@@ -146,6 +154,7 @@ pub(super) async fn full_snapshot(
         .filter_map(|(time, is_kept)| is_kept.then_some(*time))
         .chain([now_ms])
         .collect();
+
     for topic in &mut new.topics {
         let old = same(topic);
         let written = old.and_then(|old| {
@@ -161,6 +170,7 @@ pub(super) async fn full_snapshot(
             written.map(|records| records as f64 / seconds),
         );
     }
+
     let rate = new
         .topics
         .iter()
@@ -172,6 +182,7 @@ pub(super) async fn full_snapshot(
         &kept,
         (!old_times.is_empty()).then_some(rate),
     );
+
     for current in groups {
         let old = old.and_then(|old| old.group(&current.name));
         let lags = Series::next(
@@ -190,6 +201,7 @@ pub(super) async fn full_snapshot(
             seconds,
         });
     }
+
     Ok(new)
 }
 
@@ -205,6 +217,7 @@ async fn update_groups(
         end: it.end,
     };
     let read = new.topics.iter().filter(|topic| topic.readers > 0);
+
     let logs = read
         .map(|topic| {
             (
@@ -213,6 +226,7 @@ async fn update_groups(
             )
         })
         .collect();
+
     let previous: Vec<&GroupStatus> = old
         .iter()
         .flat_map(|old| &old.groups)
@@ -247,6 +261,7 @@ async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
             .until(tokio::time::Instant::now() + 2 * admin.cluster().call_timeout()),
     );
     let mut failure = None;
+
     for &(spec, isolation, _) in load::ALL_OFFSETS {
         let is_stable = isolation == IsolationLevel::ReadCommitted;
         for topics in new.topics.chunks_mut(TOPICS_PER_REQUEST) {
@@ -262,6 +277,7 @@ async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
                     .filter(|it| it.leader.is_some());
                 specs.extend(led.map(|it| (TopicPartition::new(topic.name(), it.partition), spec)));
             }
+
             for (partition, listed) in admin.list_offsets(&specs, isolation).await {
                 match (listed, partition_mut(topics, &partition)) {
                     (Ok(listed), Some(partition)) if is_stable => {
@@ -278,10 +294,12 @@ async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
                 }
             }
         }
+
         if spec == OffsetSpec::Latest && !is_stable {
             new.sampled = Instant::now();
         }
     }
+
     new.gaps.extend(
         failure
             .map(|error| Problem::from(error).of("failed to load the offsets of some partitions")),
@@ -301,6 +319,7 @@ async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
         new.detail_gaps.push(denial.clone());
         return;
     }
+
     let mut failure = None;
     for (broker, directories) in admin.describe_log_dirs(&new.brokers, None).await {
         for (path, directory) in directories
@@ -312,6 +331,7 @@ async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
                     partition.bytes = partition.bytes.max(Some(replica.size));
                 }
             }
+
             new.disks.entry(broker).or_default().push(Disk {
                 path,
                 bytes: sum(directory
@@ -325,6 +345,7 @@ async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
             });
         }
     }
+
     let gap = failure.map(|error| Problem::from(error).of("sizes are missing"));
     new.denials.sizes = gap
         .clone()
@@ -345,15 +366,18 @@ async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
             )
         }));
     }
+
     if specs.is_empty() {
         return;
     }
+
     let names: Vec<TopicPartition> = if new.denials.sizes.is_none() {
         specs.keys().cloned().collect()
     } else {
         Vec::new()
     };
     let sizes = ottla_tools::internal::tier_sizes(admin, &names).await;
+
     for (name, highest) in admin
         .list_offsets(&specs, IsolationLevel::ReadUncommitted)
         .await
@@ -381,6 +405,7 @@ async fn add_configs(admin: &Admin, new: &mut Snapshot) {
         .iter_mut()
         .filter(|topic| !new.denials.configs.contains(topic.name()))
         .collect();
+
     for topics in allowed.chunks_mut(TOPICS_PER_REQUEST) {
         let resources: Vec<ConfigResource> = topics
             .iter()
@@ -389,6 +414,7 @@ async fn add_configs(admin: &Admin, new: &mut Snapshot) {
         let mut described = admin
             .describe_configs(&resources, Some(&keys), false, false)
             .await;
+
         for (topic, resource) in topics.iter_mut().zip(&resources) {
             match described.remove(resource) {
                 Some(Ok(entries)) => {
@@ -416,6 +442,7 @@ async fn add_configs(admin: &Admin, new: &mut Snapshot) {
             }
         }
     }
+
     new.detail_gaps
         .extend(failure.or_else(|| new.denials.of_configs.clone()));
 }

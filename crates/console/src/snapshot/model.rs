@@ -294,6 +294,7 @@ mod tests {
                 .collect();
             assert!(times.len() <= 150, "{}", times.len());
         }
+
         assert!(times[times.len() - 1] - times[0] > HISTORY_MS - 2 * DOWNSAMPLE_INTERVAL_MS);
         assert!(
             times

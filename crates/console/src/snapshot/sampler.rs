@@ -123,6 +123,7 @@ impl Sampler {
             self.wait_for_refresh(Instant::now() - PROPAGATION_DELAY, DETAILS_TIMEOUT)
                 .await;
         }
+
         let state = states
             .wait_for(|state| state.snapshot.is_some() || state.failure.is_some())
             .await
@@ -201,6 +202,7 @@ impl Sampler {
         if old.is_none() {
             publish(gather::names_snapshot(admin).await?);
         }
+
         publish(
             gather::full_snapshot(
                 admin,
@@ -209,6 +211,7 @@ impl Sampler {
             )
             .await?,
         );
+
         Ok(())
     }
 
@@ -244,6 +247,7 @@ impl Sampler {
             .await?)
         }
         .await;
+
         // Back off after an authorization failure, because the brokers log each one.
         let pause = if found
             .as_ref()

@@ -84,6 +84,7 @@ impl Display for JavaDisplay<'_> {
                     .iter()
                     .zip(fields.values())
                     .filter(|(_, value)| !value.is_null());
+
                 for (index, (field, value)) in present.enumerate() {
                     write!(
                         f,
@@ -93,6 +94,7 @@ impl Display for JavaDisplay<'_> {
                         inner(value)
                     )?;
                 }
+
                 f.write_str("}")
             }
         }

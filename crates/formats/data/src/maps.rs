@@ -52,6 +52,7 @@ pub fn dedup_keys(entries: Entries) -> Entries {
         };
         (std::mem::discriminant(key), text)
     }
+
     let is_unique = if entries.len() <= 24 {
         entries
             .iter()
@@ -64,6 +65,7 @@ pub fn dedup_keys(entries: Entries) -> Entries {
     if is_unique {
         return entries;
     }
+
     let mut kept = Entries::new();
     let mut places = HashMap::new();
     for (key, value) in entries {
@@ -76,6 +78,7 @@ pub fn dedup_keys(entries: Entries) -> Entries {
             None => kept.push((key, value)),
         }
     }
+
     kept
 }
 

@@ -126,6 +126,7 @@ mod tests {
             )
         };
         assert_eq!(checked(Value::Date(1)), Ok(()));
+
         let null = "Invalid value: null used for required element of array field: \"days\", schema \
                     type: INT32";
         assert_eq!(checked(Value::Null), Err(ConnectError::data(null)));

@@ -114,6 +114,7 @@ impl<'a> Annotations<'a> {
             Some(end) => (end.digits().cast_signed() - end.fractional_digit_count()).min(whole),
             None => whole,
         };
+
         let places = scale.min(match self.object("range", &["min", "max"])? {
             Some(range) => {
                 MAX_DECIMAL_DIGITS
@@ -122,6 +123,7 @@ impl<'a> Annotations<'a> {
             }
             None => DEFAULT_SCALE,
         });
+
         let largest = 10_i64.pow((whole + places).min(MAX_DECIMAL_DIGITS) as u32) - 1;
         self.multiples(
             unit_for_scale(places),
@@ -141,6 +143,7 @@ impl<'a> Annotations<'a> {
             let [min, max] = [usual.0, usual.1].map(|end| end.clamp(bounds.0, bounds.1));
             return Ok(Template::Number(SteppedRange { unit, min, max }));
         };
+
         let limits = |name: &str, bound: i64, is_exclusive: bool| {
             let of_type = RangeBound {
                 value: BigDecimal::from(bound) * &unit,
@@ -156,6 +159,7 @@ impl<'a> Annotations<'a> {
                     .chain([of_type]),
             ))
         };
+
         let lower = limits("min", bounds.0, false)?;
         let upper = limits("max", bounds.1, true)?;
         SteppedRange::from_bounds(unit, &lower, &upper)
@@ -167,6 +171,7 @@ impl<'a> Annotations<'a> {
         if let Some(counter) = self.counter(None)? {
             return Ok(Template::Counter(Box::new(counter)));
         }
+
         let Some(range) = self.object("range", &["min", "max"])? else {
             return Ok(Template::Real {
                 min: 0.0,
@@ -174,11 +179,13 @@ impl<'a> Annotations<'a> {
                 is_float,
             });
         };
+
         let largest = if is_float { f32::MAX.into() } else { f64::MAX };
         let end =
             |name: &str| Ok::<_, String>(number_member(range, name)?.and_then(|end| end.to_f64()));
         let min = end("min")?.unwrap_or(f64::MIN).max(-largest);
         let max = end("max")?.unwrap_or(f64::MAX).min(largest);
+
         if min < max {
             Ok(Template::Real { min, max, is_float })
         } else {
@@ -192,6 +199,7 @@ impl<'a> Annotations<'a> {
         else {
             return Ok(None);
         };
+
         let member = |name: &str| {
             let value = number_member(iteration, name)?;
             let fits = |value: &BigDecimal, (min, max): (i64, i64)| {
@@ -205,6 +213,7 @@ impl<'a> Annotations<'a> {
                 (value, None) => Ok(value),
             }
         };
+
         let start = member("start")?.ok_or("the iteration needs a start")?;
         let restart = member("restart")?;
         let falls = restart.as_ref().is_some_and(|restart| *restart < start);
@@ -218,6 +227,7 @@ impl<'a> Annotations<'a> {
                 "the step of the iteration must lead from its start to its restart".to_owned(),
             );
         }
+
         // Without `restart`, an integer wraps around at the limit of its type.
         let end = bounds.map(|(min, max)| {
             if step.is_negative() {
@@ -226,6 +236,7 @@ impl<'a> Annotations<'a> {
                 (i128::from(max) + 1).into()
             }
         });
+
         let initial = member("initial")?.unwrap_or_else(|| start.clone());
         Ok(Some(Counter {
             start,
@@ -249,6 +260,7 @@ impl<'a> Annotations<'a> {
                 ..counter
             })));
         }
+
         let (regex, usual_length) = self.text("regex")?.map_or(usual, |regex| (regex, None));
         if has_interval(regex) {
             return Err(
@@ -257,6 +269,7 @@ impl<'a> Annotations<'a> {
                     .to_owned(),
             );
         }
+
         let text = StringTemplate {
             affixes,
             ..StringTemplate::new(regex, self.length()?.or(usual_length))?
@@ -267,6 +280,7 @@ impl<'a> Annotations<'a> {
         {
             return Err("the regex matches no string of the requested length".to_owned());
         }
+
         Ok(Template::Text(Box::new(text)))
     }
 

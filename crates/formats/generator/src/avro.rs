@@ -151,6 +151,7 @@ impl<'a> SchemaCompiler<'a> {
         if let Some((precision, scale)) = decimal_type(node) {
             return annotations.decimal(precision.into(), scale);
         }
+
         let logical = node.text_property("logicalType");
         Ok(match &node.kind {
             Kind::Null | Kind::Pending(_) => Template::null(),
@@ -234,6 +235,7 @@ impl<'a> SchemaCompiler<'a> {
         let names_branches = self.unions == UnionEncoding::Named
             && branches.iter().filter(|branch| is_value(**branch)).count() > 1;
         let mut ids = Vec::new();
+
         for &branch in branches {
             let shape = self.template_id(branch, field);
             let named = || {
@@ -249,6 +251,7 @@ impl<'a> SchemaCompiler<'a> {
                 shape
             });
         }
+
         Template::OneOf(ids)
     }
 }

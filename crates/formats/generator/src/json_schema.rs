@@ -63,6 +63,7 @@ pub(crate) fn compile_templates(
         waiting: Vec::new(),
         steps: MAX_STEPS,
     };
+
     reader.template_id(
         vec![Subschema {
             json: &root,
@@ -70,10 +71,12 @@ pub(crate) fn compile_templates(
         }],
         Vec::new(),
     )?;
+
     while let Some((id, all)) = reader.waiting.pop() {
         let shape = reader.shape(&all)?;
         reader.shapes.set(id, shape);
     }
+
     Ok(reader.shapes)
 }
 
@@ -127,6 +130,7 @@ impl<'a> AllOf<'a> {
                     .chain(array_items(place.json).iter().filter_map(Json::as_str)),
             )
         };
+
         let lists: Vec<Vec<&str>> = self.keyword_values("type").map(listed).collect();
         if lists.is_empty() {
             return vec![
@@ -136,6 +140,7 @@ impl<'a> AllOf<'a> {
                     .map_or("string", |hint| hint.1),
             ];
         }
+
         let allows = |list: &Vec<&str>, name: &str| {
             list.contains(&name) || (name == "integer" && list.contains(&"number"))
         };
@@ -164,6 +169,7 @@ impl<'a> AllOf<'a> {
             .max
             .max(least.saturating_add(usual.max - usual.min))
             .min(most);
+
         LengthRange {
             min: if max < usual.max {
                 least.max(1).min(max)
@@ -209,6 +215,7 @@ impl<'a> AllOf<'a> {
             &lower,
             &upper,
         );
+
         multiples
             .filter(|multiples| !is_free || multiples.min < multiples.max)
             .map(Template::Number)
@@ -232,6 +239,7 @@ impl<'a> AllOf<'a> {
                 .map(|(_, text)| *text)
         };
         let size = self.size(["minLength", "maxLength"], LengthRange::OF_TEXT);
+
         match (
             self.text("pattern").or(of_format(&FORMATS)),
             of_format(&TIME_FORMATS),
@@ -242,6 +250,7 @@ impl<'a> AllOf<'a> {
                     .filter_map(|it| usize::try_from(it.json.as_long()?).ok())
                     .min();
                 let text = StringTemplate::new(regex, None)?;
+
                 // Prefer the default length, and fall back to any allowed length.
                 let lengths = [
                     size,
@@ -280,11 +289,13 @@ impl<'a> SchemaCompiler<'a> {
     ) -> Result<Id, String> {
         let mut parts = IndexMap::new();
         unseen.reverse();
+
         while let Some(place) = unseen.pop() {
             self.steps = self
                 .steps
                 .checked_sub(1)
                 .ok_or("the schema has too many combinations of subschemas")?;
+
             if parts.insert(place.json.address(), place).is_none() {
                 let reference = place.json["$ref"]
                     .as_str()
@@ -299,6 +310,7 @@ impl<'a> SchemaCompiler<'a> {
                 );
             }
         }
+
         Ok(*self
             .known
             .entry((parts.keys().copied().collect(), decided.clone()))
@@ -336,6 +348,7 @@ impl<'a> SchemaCompiler<'a> {
         } else {
             other.map(|other| &other.1)
         };
+
         let step = |json: &'a Json<'a>, name: &str| {
             json.get(&name.replace("~1", "/").replace("~0", "~"))
                 .or_else(|| array_items(json).get(name.parse::<usize>().ok()?))
@@ -359,6 +372,7 @@ impl<'a> SchemaCompiler<'a> {
         if let Some(constant) = all.keyword_values("const").next() {
             return Ok(Template::Literals(vec![constant.json.to_string()]));
         }
+
         if let Some(values) = all
             .keyword_values("enum")
             .map(|it| array_items(it.json))
@@ -369,6 +383,7 @@ impl<'a> SchemaCompiler<'a> {
                 values.iter().map(Json::to_string).collect(),
             ));
         }
+
         let is_open = |list: &Subschema<'_>| {
             !array_items(list.json).is_empty() && !all.decided.contains(&list.json.address())
         };
@@ -386,10 +401,12 @@ impl<'a> SchemaCompiler<'a> {
             }
             return Ok(Template::OneOf(branches));
         }
+
         let mut typed = Vec::new();
         for name in all.types() {
             typed.extend(self.compile_type(name, all)?);
         }
+
         if typed.len() > 1 {
             return Ok(Template::OneOf(
                 typed
@@ -398,6 +415,7 @@ impl<'a> SchemaCompiler<'a> {
                     .collect(),
             ));
         }
+
         // If no type is possible, generate null and let the validator report the error location.
         Ok(typed.pop().unwrap_or_else(Template::null))
     }
@@ -429,6 +447,7 @@ impl<'a> SchemaCompiler<'a> {
             .filter(|it| !is_list(it))
             .chain(tuple.and_then(|_| all.keyword_values("additionalItems").next()))
             .collect();
+
         let usual = if first.is_empty() {
             LengthRange::OF_LIST
         } else {
@@ -453,6 +472,7 @@ impl<'a> SchemaCompiler<'a> {
                     .push(Subschema { json, ..place });
             }
         }
+
         for name in all
             .keyword_values("required")
             .flat_map(Subschema::items)
@@ -460,6 +480,7 @@ impl<'a> SchemaCompiler<'a> {
         {
             properties.entry(name).or_default().1 = true;
         }
+
         let others: Vec<_> = all.keyword_values("additionalProperties").collect();
         if properties.is_empty() && others.iter().any(|it| it.json.members().is_some()) {
             let names = AllOf {
@@ -474,6 +495,7 @@ impl<'a> SchemaCompiler<'a> {
                 size: all.size(["minProperties", "maxProperties"], LengthRange::OF_LIST),
             });
         }
+
         let mut members = Vec::new();
         for (name, (parts, is_required)) in properties {
             if !parts.iter().any(|part| part.is_false()) {
@@ -492,6 +514,7 @@ impl<'a> SchemaCompiler<'a> {
                 });
             }
         }
+
         Ok(Template::Object(members))
     }
 }

@@ -95,6 +95,7 @@ impl Generator {
             validate: true,
             ..CodecOptions::default()
         });
+
         // If the sample itself violates the schema, let the encoder report the error later.
         let Some(codec) = codec.ok().filter(|codec| {
             codec
@@ -103,6 +104,7 @@ impl Generator {
         }) else {
             return Ok(varied);
         };
+
         // Some strings, such as enum symbols, must not be randomized.
         let mut random = Random::new(0);
         let fits = (0..TRIAL_RECORD_COUNT).all(|_| {
@@ -110,6 +112,7 @@ impl Generator {
                 .record(&mut random)
                 .is_ok_and(|record| codec.encode(&record, &mut Vec::new()).is_ok())
         });
+
         Generator::new(
             if fits {
                 varied.shapes

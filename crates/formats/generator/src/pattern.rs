@@ -47,11 +47,13 @@ impl Pattern {
                 excerpt_with_limit(regex, 80)
             )
         };
+
         if regex.len() > MAX_BYTES {
             return Err(unsupported(&format!(
                 "the pattern has more than {MAX_BYTES} bytes"
             )));
         }
+
         let hir = ParserBuilder::new()
             .nest_limit(50)
             .build()
@@ -67,6 +69,7 @@ impl Pattern {
                         .trim_start_matches("error: "),
                 )
             })?;
+
         Pattern::from_hir(&hir).map_err(unsupported)
     }
 
@@ -77,6 +80,7 @@ impl Pattern {
                 .map(Pattern::from_hir)
                 .collect::<Result<Vec<_>, _>>()
         };
+
         Ok(match hir.kind() {
             HirKind::Empty
             | HirKind::Look(Look::Start | Look::End | Look::StartLF | Look::EndLF) => {
@@ -188,6 +192,7 @@ impl Pattern {
                         sums.1 + part.longest as u128,
                     )
                 });
+
                 parts.iter().try_fold(0, |written, part| {
                     rest = (
                         rest.0 - part.shortest as u128,

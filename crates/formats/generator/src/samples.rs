@@ -63,6 +63,7 @@ fn add_inferred(
             .or_default()
             .push(*value);
     }
+
     let shape = if kinds.len() > 1 {
         // Each JSON type keeps the frequency that it has in the samples.
         let mut branches = Vec::new();
@@ -104,6 +105,7 @@ fn number_template(values: &[&Json<'_>]) -> Option<Template> {
         .map(BigDecimal::fractional_digit_count)
         .max()?
         .max(0);
+
     let min = numbers.iter().min()?.clone();
     let max = numbers.iter().max()?.clone();
     let (min, max) = match &numbers[..] {
@@ -125,6 +127,7 @@ fn number_template(values: &[&Json<'_>]) -> Option<Template> {
         [lone] => (0.into(), lone.double().max(10.into())),
         _ => (min, max),
     };
+
     let [lower, upper] = [min, max].map(|value| {
         [RangeBound {
             value,
@@ -164,6 +167,7 @@ fn datetime_template(text: &str) -> Option<Template> {
         .ok()?
         .timestamp()
         .as_second();
+
     let is_time = |time: &str| time.matches(':').count() == 2 && time.parse::<Time>().is_ok();
     let (time, rest) = match rest.split_at_checked("T12:00:00".len()) {
         Some((time, rest)) if time.strip_prefix(['T', ' ']).is_some_and(is_time) => {
@@ -197,11 +201,13 @@ fn randomize_last_number(text: &str) -> Result<Template, String> {
     let is_in_date = before
         .strip_suffix(['/', '-'])
         .is_some_and(|rest| rest.ends_with(|c: char| c.is_ascii_digit()));
+
     if number.is_empty() || before.ends_with(['.', ':']) || is_in_date {
         return Ok(Template::Literals(vec![
             Json::String(text.into()).to_string(),
         ]));
     }
+
     let first = if number.starts_with('0') { '0' } else { '1' };
     let digits = StringTemplate::new(&format!("[{first}-9][0-9]{{{}}}", number.len() - 1), None)?;
     Ok(Template::Text(Box::new(StringTemplate {

@@ -103,6 +103,7 @@ impl SteppedRange {
             } else {
                 0
             };
+
             whole
                 .to_i128()
                 .unwrap_or(if whole.is_negative() {
@@ -112,6 +113,7 @@ impl SteppedRange {
                 })
                 .saturating_add(step.into())
         };
+
         let min = lower
             .iter()
             .map(|limit| factor(limit, RoundingMode::Ceiling, 1))

@@ -72,6 +72,7 @@ fn every_quickstart_fits_its_schema_and_has_its_key() {
             quickstart.name
         );
     }
+
     assert_eq!(
         quickstarts::find("Stock_Trades").map(|it| it.name),
         Ok("stock_trades")
@@ -143,6 +144,7 @@ fn annotations_restrict_the_generated_values() {
             "{schema}"
         );
     }
+
     let reals = generate_avro(
         &annotated_schema("double", json!({"range": {"min": 1.5, "max": 2}})),
         100,
@@ -209,6 +211,7 @@ fn every_avro_type_works_without_annotations() {
         logical("int", "time-millis"),
         logical("string", "uuid"),
     ]);
+
     types.extend(
         [
             "time-micros",
@@ -218,6 +221,7 @@ fn every_avro_type_works_without_annotations() {
         ]
         .map(|name| logical("long", name)),
     );
+
     types.extend([
         json!({"type": "fixed", "name": "F", "size": 3}),
         json!({"type": "fixed", "name": "U", "size": 16, "logicalType": "uuid"}),
@@ -228,6 +232,7 @@ fn every_avro_type_works_without_annotations() {
         json!({"type": "array", "items": "Tree"}),
         json!(["int", "long", "E", "string"]),
     ]);
+
     let fields: Vec<_> = types
         .iter()
         .enumerate()
@@ -238,6 +243,7 @@ fn every_avro_type_works_without_annotations() {
         2,
     );
     assert_ne!(all[0], all[1]);
+
     let branches = generate_avro(r#"["int", "long"]"#, 20);
     assert!(
         branches.iter().any(|it| it["int"].is_number())
@@ -329,6 +335,7 @@ fn an_invalid_annotation_fails_and_an_unused_one_warns() {
             .expect(&schema);
         assert!(error.contains(reason), "{error}");
     }
+
     let fields = json!([
         {"name": "a", "type": {"type": "int", "arg.properties": {"regex": "a"}}},
         {"name": "b", "type": "int", "arg.properties": {"options": [1]}},
@@ -385,6 +392,7 @@ fn json_schemas_give_varied_records() {
         json!({"type": "object", "properties": {"a": {"type": "boolean"}}, "oneOf": [{"required": ["a"]}, {"required": ["b"]}]}),
         json!({"type": "object", "properties": {"n": {"$ref": "#/definitions/n"}, "more": {"items": {"$ref": "#"}}}, "definitions": {"n": {"type": "integer"}}}),
     ];
+
     let formats = [
         "uuid",
         "email",
@@ -397,11 +405,13 @@ fn json_schemas_give_varied_records() {
         "time",
     ];
     schemas.extend(formats.map(|format| json!({"type": "string", "format": format})));
+
     for schema in schemas.iter().map(Value::to_string) {
         let mut generator =
             generator(SchemaType::Json, &schema, UnionEncoding::Bare).expect(&schema);
         assert!(distinct(&records(&mut generator, 10)).len() > 1, "{schema}");
     }
+
     let impossible = json!({"properties": {"a": {"type": "integer", "minimum": 2, "maximum": 1}}, "required": ["a"]});
     assert!(
         generator(

@@ -63,8 +63,10 @@ impl<'a> Writer<'a> {
                  case"
             ));
         }
+
         let shapes = self.shapes;
         let start = self.out.len();
+
         let inner = depth + 1;
         let is_deep = depth > SHRINK_DEPTH;
         match &shapes[id] {
@@ -118,6 +120,7 @@ impl<'a> Writer<'a> {
                 return self.value(*branch, inner);
             }
         }
+
         // A string's characters were already charged to the budget.
         self.charge_budget(if matches!(shapes[id], Template::Text(_)) {
             2
@@ -201,6 +204,7 @@ impl<'a> Writer<'a> {
                 random: self.random,
                 steps: &mut self.steps,
             };
+
             if (min..=max).contains(
                 &text
                     .pattern
@@ -211,6 +215,7 @@ impl<'a> Writer<'a> {
                 return Ok(());
             }
         }
+
         Err(format!(
             "a regular expression gives no text of {min} to {max} characters; allow other lengths"
         ))

@@ -35,24 +35,28 @@ pub fn parse_with_limits(text: &str, max_digits: usize, max_scale: u64) -> Optio
             max_scale,
         );
     }
+
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let unsigned = number.strip_prefix(['+', '-']).unwrap_or(number);
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let scale = fraction.len() as i64 - i64::from(exponent.parse::<i32>().ok()?);
     let count = whole.len() + fraction.len();
     let digits = || whole.bytes().chain(fraction.bytes());
+
     if !(1..=max_digits).contains(&count)
         || scale.unsigned_abs() > max_scale
         || !digits().all(|byte| byte.is_ascii_digit())
     {
         return None;
     }
+
     let unscaled: BigInt = match count {
         ..=18 => digits()
             .fold(0, |sum, byte| sum * 10 + i64::from(byte - b'0'))
             .into(),
         _ => [whole, fraction].concat().parse().ok()?,
     };
+
     Some(BigDecimal::new(
         if number.starts_with('-') {
             -unscaled

@@ -51,6 +51,7 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
     } else {
         stored | 1 << FRACTION_BITS
     };
+
     // The value is `mantissa * 2^step`, and its highest bit is `2^top`.
     let step = biased.max(1) - 1075;
     let top = step + mantissa.ilog2() as i32;
@@ -65,6 +66,7 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
         let unit = 10u128.pow(dropped);
         return with_point((value as u128 + unit / 2) / unit, dropped as i32);
     }
+
     let leading = mantissa as f64 / (1u64 << mantissa.ilog2()) as f64;
     #[allow(
         clippy::approx_constant,
@@ -73,6 +75,7 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
     let estimate =
         ((leading - 1.5) * 0.289_529_654 + 0.176_091_259 + f64::from(top) * 0.301_029_995_663_981)
             .floor() as i32;
+
     // The remainder, the next digit's unit and the error margin are all in quarter ULPs. At a power
     // of two, Java uses the narrower margin on both sides.
     let power = |base: u8, exponent: i32| BigUint::from(base).pow(exponent.max(0) as u32);
@@ -80,6 +83,7 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
     let mut rest = &quarter * mantissa * 4u8;
     let unit = power(2, 2 - step) * power(10, estimate);
     let mut margin = quarter * if mantissa.is_power_of_two() { 1u8 } else { 2 };
+
     // In its 64-bit code path, Java excludes a result that is exactly on the margin.
     let common = [&rest, &unit, &margin]
         .iter()
@@ -89,10 +93,12 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
     let is_narrow = rest.bits().max((&unit * 10u8).bits()) < 63 + common;
     let mut whole = 0u128;
     let mut last = estimate + 1;
+
     loop {
         whole = whole * 10 + u128::try_from(&rest / &unit).unwrap_or(0);
         rest = rest % &unit;
         last = last - 1;
+
         let reach = (&rest + &margin).cmp(&unit);
         let is_low = rest < margin;
         let is_high = reach.is_gt() || (reach.is_eq() && !is_narrow);
@@ -106,6 +112,7 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
                 last,
             );
         }
+
         rest = rest * 10u8;
         margin = margin * 10u8;
     }

@@ -22,11 +22,13 @@ impl Guid {
     ) -> Guid {
         let mut md5 = Md5::new();
         md5.update(text);
+
         for reference in references {
             md5.update(&reference.name);
             md5.update(&reference.subject);
             md5.update(reference.version.to_be_bytes());
         }
+
         if let Some(metadata) = metadata {
             md5.update([1]);
             for path in sort_like_java(metadata.tags.keys()) {
@@ -36,6 +38,7 @@ impl Guid {
             digest_map(&mut md5, &metadata.properties);
             digest_set(&mut md5, &metadata.sensitive);
         }
+
         if let Some(rule_set) = rule_set {
             md5.update([1]);
             for rule in rule_set.rules() {
@@ -53,6 +56,7 @@ impl Guid {
             }
             md5.update(rule_set.enable_at.unwrap_or_default());
         }
+
         Guid(md5.finalize().into())
     }
 

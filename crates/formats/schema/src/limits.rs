@@ -75,6 +75,7 @@ pub(crate) fn check_size(text: &str, dependencies: &[Dependency]) -> Result<(), 
             .iter()
             .map(|dependency| dependency.text.len())
             .sum::<usize>();
+
     let excess = if text.len() > TEXT_BYTES {
         format!(
             "the schema has {} bytes, and the limit is {TEXT_BYTES}",
@@ -90,5 +91,6 @@ pub(crate) fn check_size(text: &str, dependencies: &[Dependency]) -> Result<(), 
     } else {
         return Ok(());
     };
+
     Err(SchemaError::TooLarge(excess))
 }

@@ -119,16 +119,19 @@ impl RegistryConfig {
             None
         };
         warnings.extend(tls.iter().flat_map(|tls| tls.warnings()));
+
         let mut instances = Vec::new();
         for url in urls {
             let login = properties.login(&url)?;
             instances.push((url, login));
         }
+
         let millis = |key, default| {
             properties
                 .number(key, default)
                 .map(|millis| Duration::from_millis(millis.into()))
         };
+
         // As in Java, zero means no timeout.
         let timeout = |key, default| {
             millis(key, default).map(|limit| {
@@ -139,6 +142,7 @@ impl RegistryConfig {
                 }
             })
         };
+
         Ok(RegistryConfig {
             instances,
             tls,
@@ -262,6 +266,7 @@ impl Properties<'_> {
             Some(source) => return Err(unsupported(BEARER_SOURCE, source, "STATIC_TOKEN")),
             None => self.text(TOKEN),
         };
+
         let of_url = url.user_info.as_ref().map(|secret| secret.expose());
         let user_info = match self.text(BASIC_SOURCE) {
             Some(source) if source.eq_ignore_ascii_case("USER_INFO") => {
@@ -271,6 +276,7 @@ impl Properties<'_> {
             Some(source) => return Err(unsupported(BASIC_SOURCE, source, "USER_INFO or URL")),
             None => self.text(USER_INFO).or(of_url),
         };
+
         let mut headers = HeaderMap::new();
         let mut add = |key, name, value: &str| {
             let mut value = HeaderValue::from_str(value)
@@ -279,6 +285,7 @@ impl Properties<'_> {
             headers.insert::<HeaderName>(name, value);
             Ok::<(), SettingError>(())
         };
+
         match (user_info, token) {
             (Some(_), Some(_)) => {
                 return Err(self.error(TOKEN, "there is also a password; give only one of them"));
@@ -299,11 +306,13 @@ impl Properties<'_> {
             (None, Some(token)) => add(TOKEN, AUTHORIZATION, &format!("Bearer {token}"))?,
             (None, None) => {}
         }
+
         for (key, header) in TOKEN_HEADERS {
             if let Some(value) = self.text(key) {
                 add(key, HeaderName::from_static(header), value)?;
             }
         }
+
         Ok(headers)
     }
 }

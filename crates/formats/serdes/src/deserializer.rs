@@ -132,6 +132,7 @@ impl<T> Deserializer<T> {
                 part.header()
             ))
         };
+
         let framed = Framed::read(part, headers, bytes).ok_or_else(unnamed)?;
         let writer = match self.core.cached(topic, framed.id) {
             Some(writer) => writer?,

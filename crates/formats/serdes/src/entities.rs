@@ -78,6 +78,7 @@ impl RegisteredSchema {
                 .map(Reference::from_exact_json)
                 .collect::<Option<_>>()?,
         };
+
         let subject = take("subject").as_str().map(str::to_owned);
         let guid = take("guid").as_str().and_then(Guid::parse);
         let version = as_i32(&take("version"));

@@ -129,9 +129,11 @@ impl LocalSchema {
                 },
                 None => None,
             };
+
             placement
                 .versions
                 .push(version.map(|version| (own_subject, version)));
+
             if version.is_none() && missing.iter().all(|(other, _)| *other != subject) {
                 let dependencies = dependencies(&self.registered, &import.needs, &self.imports);
                 let parsed = ottla_schema::parse(
@@ -143,6 +145,7 @@ impl LocalSchema {
                 missing.push((subject, parsed.map_err(invalid_schema)?));
             }
         }
+
         Ok(missing)
     }
 
@@ -157,6 +160,7 @@ impl LocalSchema {
         Box::pin(async move {
             const ORDER_INVARIANT: &str =
                 "each import is published before the schemas that need it";
+
             let mut placement = ImportPublisher::new(self, registry, subject, normalize).await?;
             for import in &self.imports {
                 let schema = placement
@@ -171,6 +175,7 @@ impl LocalSchema {
                     normalize,
                 )
                 .await?;
+
                 let unnumbered = || {
                     SerdesError::Protocol(excerpt(&format!(
                         "the registry returned no version for {subject}"
@@ -179,6 +184,7 @@ impl LocalSchema {
                 let version = published.version.ok_or_else(unnumbered)?;
                 placement.versions.push(Some((subject, version)));
             }
+
             let mut schema = placement
                 .text(&self.text, &self.needs)
                 .expect(ORDER_INVARIANT);
@@ -251,6 +257,7 @@ impl<'a> ImportPublisher<'a> {
                     .cloned(),
             });
         }
+
         Some(SchemaText {
             schema_type: self.schema.parsed.schema_type(),
             text: Arc::clone(text),
@@ -270,18 +277,22 @@ impl<'a> ImportPublisher<'a> {
         if self.schema.parsed.schema_type() != SchemaType::Json {
             return Ok(subject.clone());
         }
+
         if self.in_use.is_none() {
             self.in_use = Some(self.references_in_use().await?);
         }
+
         let in_use = self.in_use.as_deref().unwrap_or_default();
         let mut choices: Vec<&String> = in_use
             .iter()
             .filter(|used| used.name == *name)
             .map(|used| &used.subject)
             .collect();
+
         // Prefer the import's own subject, because two files can have the same name and content.
         choices.shared_sort_by_key(|choice| (*choice != subject, *choice));
         choices.dedup();
+
         let unshared = absolute_path(subject)
             .is_none()
             .then(|| format!("{}:{subject}", without_context(self.subject)));
@@ -290,6 +301,7 @@ impl<'a> ImportPublisher<'a> {
                 choices.push(choice);
             }
         }
+
         if let Some(schema) = schema.filter(|_| choices.len() > 1) {
             for choice in choices {
                 if none_if_inaccessible(
@@ -307,6 +319,7 @@ impl<'a> ImportPublisher<'a> {
                 }
             }
         }
+
         let is_shared = self.schema.imports.iter().any(|other| {
             other.subject != *subject && (other.name == *name || other.subject == *name)
         });
@@ -317,6 +330,7 @@ impl<'a> ImportPublisher<'a> {
         if !is_shared && is_used(name) {
             return Ok(name.clone());
         }
+
         let Some(unshared) = unshared else {
             return Ok(subject.clone());
         };
@@ -341,6 +355,7 @@ impl<'a> ImportPublisher<'a> {
             .unwrap_or_default();
         let mut in_use = Vec::new();
         let mut fetched = HashSet::new();
+
         while let Some(reference) = waiting.pop() {
             if fetched.len() < limits::DEPENDENCIES && fetched.insert(reference.subject.clone()) {
                 let subject = qualify_reference(&self.home, &reference.subject);
@@ -357,6 +372,7 @@ impl<'a> ImportPublisher<'a> {
             }
             in_use.push(reference);
         }
+
         Ok(in_use)
     }
 }

@@ -77,12 +77,14 @@ impl Notices {
         if told.len() > most || !told.insert(notice.text.clone()) {
             return;
         }
+
         if told.len() > most {
             notice.text = format!(
                 "there are more than {most} notices about schemas and records; the others are not \
                  shown"
             );
         }
+
         if self.0.is_logged {
             tracing::warn!(target: LOGGER, "{}", notice.text);
         } else {

@@ -272,6 +272,7 @@ impl Registry {
             let Some(other) = found.subject.clone().filter(is_foreign) else {
                 return Ok(found);
             };
+
             // An alias or URL context also changes the name. Check the version list, which has no
             // fallback.
             if let Some(number) = self.versions(subject, true).await?.pop()
@@ -284,6 +285,7 @@ impl Registry {
             {
                 return Ok(found);
             }
+
             Err(SerdesError::Registry {
                 status: 404,
                 error_code: 40403,
@@ -315,6 +317,7 @@ impl Registry {
                 // Older registries return only the id, so look up the version.
                 _ => self.look_up(subject, schema, normalize).await?,
             };
+
             Ok(RegisteredSchema {
                 id: Some(id),
                 subject: registered.subject.or_else(|| Some(subject.to_owned())),
@@ -345,6 +348,7 @@ impl Registry {
                 query_flag("normalize", normalize),
             ],
         );
+
         let answer = self
             .0
             .transport
@@ -357,6 +361,7 @@ impl Registry {
             .filter_map(Value::as_str)
             .map(str::to_owned)
             .collect();
+
         Ok(CompatibilityResult {
             is_compatible: self.expect_valid(answer["is_compatible"].as_bool())?,
             messages,
@@ -482,6 +487,7 @@ impl Registry {
             let mut names = HashSet::new();
             let mut bytes = 0;
             let mut roots = direct.clone().into_iter();
+
             // The traversal stack: each schema with its unvisited references.
             let mut path: Vec<(Reference, Arc<str>, std::vec::IntoIter<Reference>)> = Vec::new();
             loop {
@@ -502,6 +508,7 @@ impl Registry {
                     });
                     continue;
                 };
+
                 reference.subject = qualify_reference(referrer, &reference.subject);
                 let place = || {
                     excerpt(&format!(
@@ -509,6 +516,7 @@ impl Registry {
                         reference.version, reference.subject
                     ))
                 };
+
                 if path.iter().any(|(above, ..)| {
                     above.version == reference.version && above.subject == reference.subject
                 }) {
@@ -517,14 +525,17 @@ impl Registry {
                         place()
                     )));
                 }
+
                 if !names.insert(reference.name.clone()) {
                     continue;
                 }
+
                 let schema = self
                     .referenced(&reference)
                     .await
                     .map_err(|error| error.about(place()))?;
                 bytes += cache_weight(&schema);
+
                 if names.len() > limits::DEPENDENCIES || bytes > limits::TOTAL_BYTES {
                     let limit = format!(
                         "{} schemas or {} bytes",

@@ -107,9 +107,11 @@ impl NoWriteRules {
             if registry.ignores_rules() {
                 return Ok(NoWriteRules::without_registry());
             }
+
             let config = none_if_unreadable(registry.config(subject, true).await)?
                 .flatten()
                 .unwrap_or_default();
+
             let latest = match subject {
                 Some(subject) => none_if_unreadable(
                     registry
@@ -118,6 +120,7 @@ impl NoWriteRules {
                 )?,
                 None => None,
             };
+
             let layers = [
                 &config["defaultRuleSet"],
                 latest.as_ref().map_or(&Value::Null, rule_set),

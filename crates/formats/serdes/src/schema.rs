@@ -138,6 +138,7 @@ fn build_import(file: &FileDescriptor, imports: &mut Vec<Import>) -> Result<Impo
                 .position(|known| known.name == dependency.name()),
         });
     }
+
     Ok(Import::named(
         file.name(),
         protobuf::descriptor_text(file)

@@ -229,6 +229,7 @@ impl UntypedCore {
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref())?;
         let permit =
             NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT).await?;
+
         let (registered, schema) = match self.choice {
             SchemaChoice::Latest => {
                 let latest = self
@@ -239,6 +240,7 @@ impl UntypedCore {
                             .await?,
                     )
                     .await?;
+
                 let parsed = latest
                     .parse()
                     .and_then(|parsed| self.check_latest(&*parsed).map(|()| parsed));
@@ -262,6 +264,7 @@ impl UntypedCore {
                 )
             }
         };
+
         let (path, finish) = match (schema.schema_type(), &self.avro) {
             // Use the registry's text, because normalizing can change a message's index.
             (SchemaType::Protobuf, _) if self.normalize && self.choice != SchemaChoice::Latest => (
@@ -298,6 +301,7 @@ impl UntypedCore {
             }
             (SchemaType::Avro, _) => (Vec::new(), PostProcessing::Keep),
         };
+
         let place = if self.is_id_in_header {
             IdLocation::Header(self.part)
         } else {
@@ -348,6 +352,7 @@ impl TopicEncoding {
                 .decode(&[], data, &mut Vec::new())
                 .map_err(invalid_record)?,
         }
+
         Ok(Serialized {
             bytes,
             headers: self.frame.header.iter().cloned().collect(),

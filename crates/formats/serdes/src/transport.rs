@@ -73,6 +73,7 @@ impl Transport {
             longest_wait,
             ..
         } = &self.config;
+
         let pauses = Backoff::new(*first_wait, *longest_wait);
         let mut retries = 0;
         let began = tokio::time::Instant::now();
@@ -105,9 +106,11 @@ impl Transport {
                 }
                 failures.push(error);
             }
+
             if retries == *max_retries || !failures.iter().any(SerdesError::is_retriable) {
                 return Err(combine_errors(failures));
             }
+
             let pause = pauses.spread(retries, &mut Random::from_entropy());
             report_retry(
                 RetryKind::Other,
@@ -195,6 +198,7 @@ fn parse_response(
             json.map_err(foreign)
         };
     }
+
     if status.is_redirection() {
         // Strip the query string, because a login redirect may contain a token.
         let target = response
@@ -207,6 +211,7 @@ fn parse_response(
             excerpt(target)
         )));
     }
+
     let json = json.unwrap_or_default();
     let error_code = json["error_code"]
         .as_i64()
@@ -227,6 +232,7 @@ fn parse_response(
         (_, Some(message)) => excerpt(message),
         (_, None) => format!("the schema registry at {url} returned {status}"),
     };
+
     Err(SerdesError::Registry {
         status: status.as_u16(),
         error_code: error_code.unwrap_or(status.as_u16().into()),

@@ -48,12 +48,14 @@ impl RegistryUrl {
             }
             None => return Err(URL_FORMAT_ERROR),
         };
+
         let (user_info, rest) = rest
             .rsplit_once('@')
             .map_or((None, rest), |(user_info, rest)| (Some(user_info), rest));
         if user_info.is_some_and(|user_info| user_info.contains('/')) {
             return Err("write a slash in the password as %2F, and an @ in the path as %40");
         }
+
         let shown = format!("{scheme}://{}", rest.trim_end_matches('/'));
         let url: Uri = shown.parse().map_err(|_| URL_FORMAT_ERROR)?;
         let authority = url
@@ -70,6 +72,7 @@ impl RegistryUrl {
         if !(is_secure || scheme == "http") || rest.contains(['?', '#']) {
             return Err(URL_FORMAT_ERROR);
         }
+
         Ok(RegistryUrl {
             is_secure,
             address: format!("{}:{port}", authority.host().to_ascii_lowercase()),

@@ -151,6 +151,7 @@ mod tests {
             writers.get("t", SchemaId::Id(200)).is_none(),
             "a new id is still looked up"
         );
+
         tokio::time::advance(FAILURE_CACHE_TTL).await;
         assert_eq!(
             count_requests(&mut writers, [7, 128].into_iter(), &unknown),

@@ -62,6 +62,7 @@ impl Config {
     ) -> anyhow::Result<Config> {
         let mut warnings = config_providers::resolve_strictly(&mut properties, |_| true)?;
         properties.retain(|key, _| !key.starts_with("config.providers"));
+
         let mut keys = Keys(properties);
         let host_port: Option<u16> = keys.number("host.port")?;
         let host = match listeners::default_port(&keys, DEFAULT_PORT) {
@@ -73,9 +74,11 @@ impl Config {
             ),
             None => "localhost".to_owned(),
         };
+
         let listeners = listeners::read(&mut keys, &host, DEFAULT_PORT, &mut warnings)?;
         let inter_instance = inter_instance_listener(&mut keys, &listeners)?;
         let own = &listeners[inter_instance];
+
         let settings = settings(&mut keys)?;
         let group = GroupSettings::new(
             settings.group_id.clone(),
@@ -88,6 +91,7 @@ impl Config {
                 "kafkagroup.heartbeat.interval.ms must be less than kafkagroup.session.timeout.ms"
             );
         }
+
         let was_eligible = keys.boolean("master.eligibility")?;
         let host_name = keys.text("host.name").unwrap_or_else(|| {
             if own.is_on_all_addresses() {
@@ -100,11 +104,13 @@ impl Config {
                 own.host.clone()
             }
         });
+
         let names = listeners
             .iter()
             .map(|listener| listener.host.clone())
             .chain([host_name.clone()])
             .collect();
+
         let mut config = Config {
             host_name,
             host_port,
@@ -146,6 +152,7 @@ impl Config {
             settings,
             warnings,
         };
+
         config.warnings.extend(
             config
                 .client
@@ -153,6 +160,7 @@ impl Config {
                 .iter()
                 .map(|warning| format!("kafkastore: {warning}")),
         );
+
         config.warnings.extend(unused_keys::check_unused(keys)?);
         Ok(config)
     }
@@ -164,6 +172,7 @@ fn inter_instance_listener(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::R
         "inter.instance.protocol",
         "schema.registry.inter.instance.protocol",
     );
+
     if let Some(name) = keys.text("inter.instance.listener.name") {
         let found = listeners
             .iter()
@@ -172,11 +181,13 @@ fn inter_instance_listener(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::R
             format!("inter.instance.listener.name is {name:?}, but no listener has that name")
         });
     }
+
     let with = |scheme: &str| {
         listeners
             .iter()
             .rposition(|listener| listener.scheme().eq_ignore_ascii_case(scheme))
     };
+
     match scheme {
         Some(scheme) => with(&scheme).with_context(|| {
             format!("inter.instance.protocol is {scheme:?}, but no listener uses that protocol")
@@ -195,12 +206,14 @@ fn http_config(
     limits.read_timeout = keys
         .number("idle.timeout.ms")?
         .map_or(limits.read_timeout, Duration::from_millis);
+
     if keys.boolean("size.limit.filter.enabled")? == Some(true) {
         limits.body_bytes = keys
             .number("size.limit.filter.max.request.body.size")?
             .unwrap_or(1 << 20);
         limits.all_bodies_bytes = limits.all_bodies_bytes.max(limits.body_bytes);
     }
+
     let name = "schema-registry";
     let names = AllowedHosts {
         own,
@@ -231,6 +244,7 @@ fn client_config(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
         }
         None => vec!["localhost:9092".to_owned()],
     };
+
     let addresses = servers
         .iter()
         .filter_map(|server| match server.split_once("://") {
@@ -238,12 +252,14 @@ fn client_config(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
             None => Some(server.as_str()),
         });
     let addresses = addresses.collect::<Vec<_>>().join(",");
+
     if addresses.is_empty() {
         bail!(
             "{BOOTSTRAP_SERVERS} has no address for {protocol}; set kafkastore.security.protocol \
              to the protocol of its addresses"
         );
     }
+
     let of_registry = [
         "checkpoint.",
         "connection.url",
@@ -253,6 +269,7 @@ fn client_config(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
         "write.max.retries",
         "zk.",
     ];
+
     let properties = keys.take(&|key| {
         key.strip_prefix("kafkastore.")
             .filter(|key| !of_registry.iter().any(|own| key.starts_with(own)))
@@ -274,6 +291,7 @@ fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
                 )
             })?;
     }
+
     for (key, setting) in [
         ("mode.mutability", &mut settings.mode_mutability),
         ("schema.validate.fields", &mut settings.validate_fields),
@@ -292,6 +310,7 @@ fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
     ] {
         *setting = keys.boolean(key)?.unwrap_or(*setting);
     }
+
     for (name, SearchLimits { default, max }) in [
         ("schema", &mut settings.schema_search),
         ("subject", &mut settings.subject_search),
@@ -305,6 +324,7 @@ fn settings(keys: &mut Keys) -> anyhow::Result<Settings> {
             .number(&format!("{name}.search.max.limit"))?
             .unwrap_or(*max);
     }
+
     settings.cache_size = keys
         .number("schema.cache.size")?
         .unwrap_or(settings.cache_size);

@@ -99,6 +99,7 @@ pub(super) fn visible_version_with_id<'a>(
         .context_of(&version.subject)
         .into_iter()
         .flat_map(|context| context.versions_holding_id(version.id));
+
     let why = || {
         let caller = &call.caller;
         let id = version.id;
@@ -113,6 +114,7 @@ pub(super) fn visible_version_with_id<'a>(
              log names"
         )
     };
+
     [version]
         .into_iter()
         .chain(others)
@@ -124,11 +126,13 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
     if call.caller.is_unrestricted() {
         return Ok(());
     }
+
     let on_cluster = |operation| {
         call.caller
             .require(operation, Resource::CLUSTER)
             .map_err(forbidden_error)
     };
+
     match need {
         Permission::Nothing => Ok(()),
         Permission::Cluster(operation) => on_cluster(operation),
@@ -146,12 +150,15 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
         Permission::Subject(operation) => {
             let subject = call.subject(store);
             require(store, call, operation, &subject)?;
+
             // Ignore a malformed body here. The handler rejects it later.
             let body = call.json().unwrap_or_default();
+
             if operation == AclOperation::Write && call.flag("force") {
                 // Bypassing the subject's compatibility check requires AlterConfigs.
                 require_on_topic(call, AclOperation::AlterConfigs, &subject)?;
             }
+
             let id = Fields::from_value(&body, "the body")
                 .and_then(|fields| fields.int("id"))
                 .unwrap_or_default();
@@ -160,6 +167,7 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
                 // registrations.
                 on_cluster(AclOperation::AlterConfigs)?;
             }
+
             let references = Fields::from_value(&body, "the body")
                 .and_then(|fields| fields.list("references"))
                 .unwrap_or_default();

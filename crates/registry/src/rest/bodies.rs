@@ -46,10 +46,12 @@ pub(super) fn add_matching_tags(
     if wanted.is_empty() {
         return Ok(body);
     }
+
     let mut found = tags::version_tags(schemas, version)?;
     found.retain(|tagged| {
         wanted.contains("*") || tagged.tags.iter().any(|tag| wanted.contains(tag.as_str()))
     });
+
     if let Some(fields) = body.as_object_mut().filter(|_| !found.is_empty()) {
         let place = fields
             .keys()
@@ -61,6 +63,7 @@ pub(super) fn add_matching_tags(
             found.iter().map(EntityTags::to_json).collect(),
         );
     }
+
     Ok(body)
 }
 
@@ -116,6 +119,7 @@ pub(super) fn schema(
     } else {
         Vec::new()
     };
+
     let [schema_type, references, metadata, rule_set, text] = content.to_fields();
     fields.extend([
         ("guid", version.guid.to_string().into()),
@@ -126,6 +130,7 @@ pub(super) fn schema(
         rule_set,
         ("maxId", json!(max_id)),
     ]);
+
     fields.extend(state_fields(version));
     object_without_empty(fields)
 }

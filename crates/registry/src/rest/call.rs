@@ -28,6 +28,7 @@ impl ApiRequest {
             caller,
             ..ApiRequest::default()
         };
+
         // Some clients send two leading slashes if the registry URL ends in one.
         let path = uri.path().trim_start_matches('/');
         if path.contains("//") {
@@ -35,10 +36,12 @@ impl ApiRequest {
                 "The path has an empty segment".to_owned(),
             ));
         }
+
         call.path = path
             .split_terminator('/')
             .map(percent_decode_utf8)
             .collect::<Result<_>>()?;
+
         for pair in uri
             .query()
             .unwrap_or_default()
@@ -50,6 +53,7 @@ impl ApiRequest {
             call.query
                 .push((percent_decode_utf8(name)?, percent_decode_utf8(value)?));
         }
+
         if let [first, name, rest @ ..] = call.path.as_slice()
             && first == "contexts"
         {
@@ -63,6 +67,7 @@ impl ApiRequest {
             }
             call.context = Some(context);
         }
+
         Ok(call)
     }
 

@@ -33,6 +33,7 @@ fn parse_registration(
         propagates: fields.flag("propagateSchemaTags") == Ok(Some(true)),
     };
     let version = fields.int("version").map_err(ApiError::bad_request)?;
+
     let registration = Registration {
         subject: call.subject(store),
         content: SchemaContent::from_json(fields).map_err(ApiError::bad_request)?,
@@ -75,9 +76,11 @@ pub(super) fn register_fast_path(store: &Store, call: &ApiRequest) -> Option<Str
     else {
         return None;
     };
+
     if tagging.edits() || tagging.source(store, &subject).is_some() {
         return None;
     }
+
     let version = reads::find_identical_version(store, call, &subject, &content)
         .filter(|_| !store.config(&subject).adds_metadata_or_rules())?;
     Some(bodies::serialize(&bodies::registration_response(
@@ -164,6 +167,7 @@ pub(super) fn edit_tags(
         .map(Box::new),
         ..SchemaContent::clone(&original.content)
     };
+
     let mut registration = Registration {
         subject,
         content,
@@ -187,6 +191,7 @@ fn edited_rules(fields: Fields<'_>, latest: Option<&SchemaContent>) -> Result<Op
             .transpose()
             .map_err(ApiError::bad_request)
     };
+
     let whole = rule_set("ruleSet")?;
     let merged = rule_set("rulesToMerge")?;
     if merged.is_none() && fields.get("rulesToRemove").is_none() {
@@ -196,6 +201,7 @@ fn edited_rules(fields: Fields<'_>, latest: Option<&SchemaContent>) -> Result<Op
             "ruleSet should be omitted if specifying rulesToMerge or rulesToRemove".to_owned(),
         ));
     }
+
     let removed = fields
         .text_set("rulesToRemove")
         .map_err(ApiError::bad_request)?;
@@ -204,6 +210,7 @@ fn edited_rules(fields: Fields<'_>, latest: Option<&SchemaContent>) -> Result<Op
     if let Some(rules) = &mut rules {
         rules.remove(&removed);
     }
+
     Ok(rules)
 }
 

@@ -22,6 +22,7 @@ pub(super) fn negotiate(headers: &HeaderMap) -> Result<&'static str> {
     if ranges.peek().is_none() {
         return Ok(TYPES[0]);
     }
+
     let offers = ranges.filter_map(|range| {
         let mut parts = range.split(';').map(str::trim);
         let name = parts.next()?;
@@ -34,6 +35,7 @@ pub(super) fn negotiate(headers: &HeaderMap) -> Result<&'static str> {
         let index = exact.or(["*", "*/*", "application/*"].contains(&name).then_some(0))?;
         (weight > 0.0).then_some((-(weight * 1000.0) as i32, index))
     });
+
     offers
         .min()
         .map(|(_, index)| TYPES[index])

@@ -80,6 +80,7 @@ impl Router {
                 .unwrap_or_else(|error| error_response(&error)),
             Err(error) => error_response(error),
         };
+
         if response.status() != StatusCode::NO_CONTENT {
             response
                 .headers_mut()
@@ -88,6 +89,7 @@ impl Router {
                     media_type.unwrap_or(media::TYPES[0]),
                 ));
         }
+
         response
     }
 }
@@ -135,6 +137,7 @@ impl Api {
                 ),
             ));
         }
+
         let call = Arc::new(ApiRequest::new(&head.uri, body, caller)?);
         let (route, need) = match routes::find(&head.method, &call)? {
             RouteMatch::Route(route) => route,
@@ -144,9 +147,11 @@ impl Api {
                 }));
             }
         };
+
         if matches!(head.method.as_str(), "POST" | "PUT") {
             media::check_content_type(&head.headers)?;
         }
+
         let needs_latest = match route {
             Handler::Constant(_) | Handler::ClusterId | Handler::Change(_) => false,
             Handler::ById(_) => !reads::has_requested_id(&self.schemas().read(), &call),
@@ -155,6 +160,7 @@ impl Api {
         if needs_latest {
             self.backend.catch_up().await;
         }
+
         authorization::check(&self.schemas().read(), &call, need)?;
         let is_small = call.body.len() <= MAX_FAST_PATH_BYTES;
         let quickly = |answer: fn(&Store, &ApiRequest) -> Option<String>| {
@@ -162,6 +168,7 @@ impl Api {
                 .then(|| answer(&self.schemas().read(), &call))
                 .flatten()
         };
+
         Ok(success(match route {
             Handler::Constant(body) => body.to_owned(),
             Handler::ClusterId => self.cluster_id(),
@@ -192,6 +199,7 @@ impl Api {
                             "POST a new version of {}: {outcome}",
                             call.subject(&self.schemas().read())
                         );
+
                         if (400..500).contains(&outcome) {
                             call.caller.refused(&outcome.to_string())
                         } else {
@@ -247,6 +255,7 @@ impl Api {
                     let body = change(schemas, call, &mut plan)?;
                     Ok((body, plan.into_records(&schemas.read())))
                 });
+
                 let (body, records) = planned.await?;
                 match if records.is_empty() {
                     Ok(())
@@ -259,8 +268,10 @@ impl Api {
             }
             Err(error) => error,
         };
+
         // Release the permit first: the request comes back here if this instance becomes leader.
         drop(own_turn);
+
         Err(match error {
             WriteError::NotLeader(url) if !head.headers.contains_key(FORWARDED_HEADER) => {
                 return self.forward(&url, head, call.body.clone()).await;

@@ -70,6 +70,7 @@ pub(super) fn versions(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String
     {
         return Err(ApiError::subject_not_found(&subject));
     }
+
     let is_listed = deleted_filter(call);
     let as_negative = call.flag("deletedAsNegative");
     let versions = store
@@ -229,6 +230,7 @@ pub(super) fn compatibility(schemas: Schemas<'_>, call: &ApiRequest) -> Result<S
                 .clone(),
         ],
     };
+
     drop(store);
     let parsed = schemas.canonicalize(
         &subject,
@@ -246,6 +248,7 @@ pub(super) fn compatibility(schemas: Schemas<'_>, call: &ApiRequest) -> Result<S
     if call.flag("verbose") {
         body["messages"] = reasons.into();
     }
+
     Ok(body.to_string())
 }
 
@@ -383,13 +386,16 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
     {
         return Err(ApiError::unsupported("associations"));
     }
+
     let prefix = call.qualify(call.text("subjectPrefix").unwrap_or_default());
     let store = schemas.read();
+
     // If an alias matches the prefix, include its target subject too.
     let mut subjects: BTreeMap<String, Vec<String>> = store
         .subjects(&prefix)
         .map(|(subject, _)| (subject.to_string(), Vec::new()))
         .collect_map();
+
     for (alias, subject) in call
         .flag("aliases")
         .then(|| store.aliases())
@@ -403,12 +409,14 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
             subjects.entry(subject).or_default().push(alias.to_owned());
         }
     }
+
     subjects.retain(|subject, _| authorization::can_see_subject(&store, call, subject));
     let with_deleted = call.flag("deleted");
     let latest_only = call.flag("latestOnly");
     let rule_type = call
         .text("ruleType")
         .filter(|rule_type| !rule_type.is_empty());
+
     let versions = subjects.keys().flat_map(|subject| {
         let mut versions = store
             .versions(subject)
@@ -418,6 +426,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
             .take(if latest_only { 0 } else { usize::MAX })
             .chain(latest)
     });
+
     let has_rule = |version: &&Arc<Version>| {
         rule_type.is_none_or(|rule_type| {
             version
@@ -427,6 +436,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
                 .is_some_and(|rules| rules.has_rule_of_type(rule_type))
         })
     };
+
     let page: Vec<_> = call
         .page(
             versions
@@ -436,6 +446,7 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
         )?
         .cloned()
         .collect();
+
     drop(store);
     let entries = page.iter().map(|version| {
         bodies::serialize(&bodies::version(

@@ -308,6 +308,7 @@ pub(super) fn find(method: &Method, call: &ApiRequest) -> Result<RouteMatch> {
     {
         return Err(ApiError::unsupported("the format 'logical'"));
     }
+
     match routes::find(ROUTES, method, &call.path) {
         Ok(route) => Ok(RouteMatch::Route(route.handler)),
         Err(NoRoute::Method(methods)) => Ok(RouteMatch::Methods(methods)),

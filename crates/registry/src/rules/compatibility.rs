@@ -40,6 +40,7 @@ pub(crate) fn find_incompatibilities(
         .validate_fields
         .unwrap_or(store.settings().validate_fields);
     drop(store);
+
     let level = config.level.unwrap_or_default();
     let policy = parse_policy(config.policy.as_deref())?;
 
@@ -59,11 +60,13 @@ pub(crate) fn find_incompatibilities(
     } else {
         usize::from(level.is_backward() || level.is_forward())
     };
+
     for old in earlier.iter().rev().filter(is_in_group).take(count) {
         if old.content.schema_type != new.content.schema_type {
             reasons.push("Incompatible because of different schema type".to_owned());
             break;
         }
+
         let old_schema = schemas.parse_stored(old)?;
         let compare = |reader: &dyn Schema,
                        writer: &dyn Schema,
@@ -80,6 +83,7 @@ pub(crate) fn find_incompatibilities(
             };
             Ok(found.iter().map(word).collect())
         };
+
         let forward = if level.is_forward() {
             compare(&*old_schema, &*new.schema, ["old", "new"])?
         } else {
@@ -93,9 +97,11 @@ pub(crate) fn find_incompatibilities(
         if forward.is_empty() && backward.is_empty() {
             continue;
         }
+
         // Under FULL, Confluent reports the old version only for backward incompatibilities.
         let names_version = !backward.is_empty() || !level.is_backward();
         reasons.extend(forward.into_iter().chain(backward));
+
         if names_version {
             let text = old_schema.canonical();
             reasons.push(format!("{{oldSchemaVersion: {}}}", old.number));
@@ -106,12 +112,14 @@ pub(crate) fn find_incompatibilities(
         }
         break;
     }
+
     if !reasons.is_empty() {
         reasons.push(format!(
             "{{validateFields: '{validate_fields}', compatibility: '{}'}}",
             level.name()
         ));
     }
+
     Ok(reasons)
 }
 

@@ -23,12 +23,14 @@ pub(crate) fn version(
         lookup::not_found_error(store, subject, true, ApiError::version_not_found(number))
     })?;
     let name = format!("Subject '{subject}' Version {}", version.number);
+
     if version.deleted && !permanent {
         return Err(ApiError::new(
             40406,
             format!("{name} was soft deleted.Set permanent=true to delete permanently"),
         ));
     }
+
     scopes::check_writable(store, subject)?;
     if store
         .referrers(version)
@@ -36,6 +38,7 @@ pub(crate) fn version(
     {
         return Err(ApiError::referenced(version));
     }
+
     if !permanent {
         plan.put_version(
             store,
@@ -55,6 +58,7 @@ pub(crate) fn version(
             format!("{name} was not deleted first before being permanently deleted"),
         ));
     }
+
     Ok(version.number)
 }
 
@@ -69,6 +73,7 @@ pub(crate) fn subject(
         .versions(subject)
         .next_back()
         .ok_or_else(|| ApiError::subject_not_found(subject))?;
+
     let versions: Vec<_> = store
         .versions(subject)
         .filter(|version| permanent || !version.deleted)
@@ -81,6 +86,7 @@ pub(crate) fn subject(
             ),
         ));
     }
+
     scopes::check_writable(store, subject)?;
     for version in &versions {
         if store
@@ -89,6 +95,7 @@ pub(crate) fn subject(
         {
             return Err(ApiError::referenced(version));
         }
+
         if permanent && !version.deleted {
             return Err(ApiError::new(
                 40405,
@@ -98,6 +105,7 @@ pub(crate) fn subject(
             ));
         }
     }
+
     if permanent {
         // Delete the newest version first, because it may reference earlier versions.
         versions
@@ -115,6 +123,7 @@ pub(crate) fn subject(
             records::delete_subject_value(subject, highest.number),
         );
     }
+
     Ok(versions.iter().map(|version| version.number).collect())
 }
 

@@ -130,6 +130,7 @@ pub(crate) fn by_schema(
             .filter(|other| other == subject || store.versions(other).next().is_some())
             .collect();
         drop(store);
+
         for candidate in subjects {
             match find_with_optional_defaults(schemas, &candidate, content, normalize, with_deleted)
             {
@@ -142,9 +143,11 @@ pub(crate) fn by_schema(
                 _ => {}
             }
         }
+
         // Validate now. The search parsed leniently, to match schemas from older registries.
         schemas.check_valid(subject, content)?;
     }
+
     Err(not_found_error(
         &schemas.read(),
         subject,
@@ -279,6 +282,7 @@ pub(crate) fn inherit_metadata_and_rules(
         .flatten()
         .reduce(Metadata::merge)
         .map(Box::new);
+
     let own = content
         .rule_set
         .take()

@@ -65,6 +65,7 @@ impl<'a> Schemas<'a> {
         if content.is_blank() {
             return Err(ApiError::invalid_schema("Empty schema"));
         }
+
         let mut content = content.clone();
         let store = self.read();
         let config = store.config(subject);
@@ -78,6 +79,7 @@ impl<'a> Schemas<'a> {
             && config
                 .validate_fields
                 .unwrap_or(store.settings().validate_fields);
+
         for reference in content
             .references
             .iter_mut()
@@ -91,6 +93,7 @@ impl<'a> Schemas<'a> {
                 )
                 .map_or(-1, |latest| latest.number);
         }
+
         drop(store);
 
         // `validateNewSchemas=false` only relaxes validation for Avro.
@@ -105,12 +108,14 @@ impl<'a> Schemas<'a> {
             },
             !validates,
         )?;
+
         if validates_fields {
             let dependencies = resolve_references(&self.read(), subject, &content.references, true)
                 .map_err(|cause| invalid(&content, &cause))?;
             strict::check(&*schema, &dependencies)
                 .map_err(|error| invalid(&content, &error.to_string()))?;
         }
+
         if (normalize || config.normalize == Some(true)) && !imports {
             content.text = schema
                 .normalized()
@@ -124,10 +129,12 @@ impl<'a> Schemas<'a> {
         } else {
             content.text = schema.canonical().into();
         }
+
         // A comment-only Protobuf schema has an empty canonical text, which cannot be stored.
         if content.is_blank() {
             return Err(ApiError::invalid_schema("Empty schema"));
         }
+
         Ok(ParsedSchema { content, schema })
     }
 
@@ -185,16 +192,19 @@ fn resolve_references(
             dependencies.extend(path.pop().and_then(|(_, _, finished)| finished));
             continue;
         };
+
         if name.is_empty() || subject.is_empty() || *version == 0 {
             return Err(format!(
                 "Invalid reference: {{name='{name}', subject='{subject}', version={version}}}"
             ));
         }
+
         let subject = names::resolve_relative(parent, subject);
         let target = store.version(&subject, *version, with_deleted);
         let target = target.ok_or_else(|| {
             format!("No schema reference found for subject \"{subject}\" and version {version}")
         })?;
+
         if let Some(&first) = seen.get(name) {
             if first != target.number && store.settings().reference_versions_strict {
                 return Err(format!(
@@ -220,6 +230,7 @@ fn resolve_references(
             ));
         }
     }
+
     Ok(dependencies)
 }
 

@@ -49,12 +49,14 @@ impl Registration {
         {
             return Ok(None);
         }
+
         let parsed = schemas.canonicalize(
             &self.subject,
             &self.content,
             ParsePurpose::LookUp,
             self.normalize,
         )?;
+
         let found = match self.version {
             None => lookup::find_in_subject(schemas, &self.subject, &parsed, false),
             Some(1..) if self.id.is_none() => None,
@@ -211,6 +213,7 @@ fn check_overwrite(store: &Store, new: &Version) -> Result<()> {
             new.id
         )));
     }
+
     match store.version(&new.subject, new.number, true) {
         Some(old) if old.id != new.id && !old.deleted => Err(ApiError::not_permitted(format!(
             "Version {} of subject {} has the id {}. Delete that version before you import another \

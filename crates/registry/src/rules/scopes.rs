@@ -50,6 +50,7 @@ pub(crate) fn update_config(
             format!("Invalid compatibility level. Valid values are {levels}"),
         ));
     }
+
     let mut config = store.stored_config(scope).cloned().unwrap_or_default();
     config
         .update(changes, REQUEST_LEVEL_KEY)
@@ -57,6 +58,7 @@ pub(crate) fn update_config(
     if changes.has("compatibilityPolicy") {
         compatibility::parse_policy(config.policy.as_deref())?;
     }
+
     for rule_set in config
         .default_rule_set
         .iter()
@@ -64,6 +66,7 @@ pub(crate) fn update_config(
     {
         rule_set.validate().map_err(ApiError::invalid_rule_set)?;
     }
+
     check_name(scope)?;
     check_writable(store, scope)?;
     plan.put(
@@ -108,10 +111,12 @@ pub(crate) fn set_mode(
             "Forward mode only supported on global level",
         ));
     }
+
     check_mutability(store)?;
     if mode == Some(Mode::Import) && store.mode(scope) != Mode::Import && !force {
         clear_for_import(store, scope, plan)?;
     }
+
     let key = Key::Mode {
         scope: scope.to_owned(),
     };
@@ -119,6 +124,7 @@ pub(crate) fn set_mode(
         Some(mode) => plan.put(&key, records::mode_value(scope, mode)),
         None => plan.remove(store, &key),
     }
+
     Ok(())
 }
 
@@ -156,6 +162,7 @@ pub(crate) fn delete_mode(
     if mode.is_none() && !recursive {
         return Err(ApiError::subject_not_found(scope));
     }
+
     check_mutability(store)?;
     if let ((context, ""), true) = (names::split(scope), recursive) {
         for subject in store
@@ -170,6 +177,7 @@ pub(crate) fn delete_mode(
             );
         }
     }
+
     plan.remove(
         store,
         &Key::Mode {

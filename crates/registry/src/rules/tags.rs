@@ -44,12 +44,14 @@ impl TagEdits {
         if self.edits() {
             edit(schemas, subject, content, &self.added, &self.removed)?;
         }
+
         // A request without schema text reuses the latest text, which already has the tags.
         let source = self
             .source(&schemas.read(), subject)
             .filter(|_| !content.is_blank());
         let Some(source) = source else { return Ok(()) };
         let mut propagated = version_tags(schemas, &source)?;
+
         if content.schema_type == SchemaType::Avro.name() && !content.references.is_empty() {
             // Tags of referenced records come with the reference, and are not in this text.
             let own: HashSet<EntityTags> =
@@ -58,9 +60,11 @@ impl TagEdits {
                     .collect();
             propagated.retain(|tagged| !own.contains(tagged));
         }
+
         if propagated.is_empty() {
             return Ok(());
         }
+
         edit(schemas, subject, content, &propagated, &[]).map_err(|error| {
             let advice = format!(
                 "if the tags of version {} no longer apply, register without propagateSchemaTags",

@@ -80,6 +80,7 @@ impl Config {
                 *text = fields.text(name)?;
             }
         }
+
         self.policy = self.policy.as_deref().map(str::to_uppercase);
         for (name, flag) in [
             ("normalize", &mut self.normalize),
@@ -91,6 +92,7 @@ impl Config {
                 *flag = fields.flag(name)?;
             }
         }
+
         if fields.has(level_field) {
             let level = |name: String| {
                 Level::from_name(&name)
@@ -98,6 +100,7 @@ impl Config {
             };
             self.level = fields.text(level_field)?.map(level).transpose()?;
         }
+
         for (name, metadata) in [
             ("defaultMetadata", &mut self.default_metadata),
             ("overrideMetadata", &mut self.override_metadata),
@@ -106,6 +109,7 @@ impl Config {
                 *metadata = fields.get(name).map(Metadata::from_json).transpose()?;
             }
         }
+
         for (name, rule_set) in [
             ("defaultRuleSet", &mut self.default_rule_set),
             ("overrideRuleSet", &mut self.override_rule_set),
@@ -114,6 +118,7 @@ impl Config {
                 *rule_set = fields.get(name).map(RuleSet::from_json).transpose()?;
             }
         }
+
         Ok(())
     }
 

@@ -51,9 +51,11 @@ impl Context {
         if *shared == version.content {
             version.content = shared.clone();
         }
+
         if let Some((subject, _)) = self.subjects.get_key_value(&version.subject) {
             version.subject = subject.clone();
         }
+
         let version = Arc::new(version);
         self.highest_id = self.highest_id.max(version.id);
         self.ids

@@ -101,6 +101,7 @@ impl Store {
             .map(serde_json::from_slice::<Value>)
             .transpose();
         let value = value.map_err(|error| format!("the value is not JSON: {error}"))?;
+
         match (
             key,
             value
@@ -110,11 +111,13 @@ impl Store {
         ) {
             (Key::Schema { subject, version }, Some(fields)) => {
                 let version = records::read_version(&subject, version, fields, timestamp)?;
+
                 // On an id conflict the first schema wins, because data was already written with
                 // it.
                 let holder = self
                     .context_of(&subject)
                     .and_then(|context| context.versions_holding_id(version.id).next());
+
                 if let Some(holder) =
                     holder.filter(|holder| holder.content.text != version.content.text)
                 {
@@ -176,6 +179,7 @@ impl Store {
             }
             (Key::Noop, _) | (Key::DeleteSubject { .. } | Key::ClearSubject { .. }, None) => {}
         }
+
         Ok(())
     }
 
@@ -197,9 +201,11 @@ impl Store {
             self.associations.remove(key);
             return;
         };
+
         if key_json["keytype"] == "ASSOC" {
             self.associations.insert(key.to_vec());
         }
+
         let value_json = serde_json::from_slice::<Value>(value).unwrap_or_default();
         let subject = names::normalize(
             key_json["subject"]
@@ -207,11 +213,13 @@ impl Store {
                 .or(value_json["subject"].as_str())
                 .unwrap_or_default(),
         );
+
         if let Some(id) = records::salvage_id(value) {
             self.change(names::context_of(&subject), |context| {
                 context.highest_id = context.highest_id.max(id)
             });
         }
+
         if let Ok(Key::Schema { version, .. }) = Key::from_json(key_json) {
             let highest = self.skipped_versions.entry(subject).or_default();
             *highest = version.max(*highest);

@@ -55,6 +55,7 @@ impl Key {
                 .ok_or_else(|| format!("the key has no '{name}'"))
         };
         let subject = || required("subject").map(|subject| names::normalize(&subject));
+
         // A missing or null subject means the top level. Confluent treats "" as a different scope.
         let scope = || match fields.get("subject") {
             None => Ok(String::new()),
@@ -62,6 +63,7 @@ impl Key {
                 .filter(|scope| !scope.is_empty())
                 .ok_or_else(|| "the key's subject is empty".to_owned()),
         };
+
         Ok(match required("keytype")?.as_str() {
             "SCHEMA" => match (fields.int("magic")?.unwrap_or(1), fields.int("version")?) {
                 (0 | 1, Some(version)) => Key::Schema {
@@ -101,6 +103,7 @@ impl Key {
             };
             format!(r#"{{"keytype":"{key_type}",{subject}"magic":0}}"#)
         };
+
         to_bytes(match self {
             Key::Schema { subject, version } => {
                 format!(

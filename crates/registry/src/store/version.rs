@@ -27,6 +27,7 @@ impl SchemaContent {
                 SchemaType::from_name(&name).map_or(Cow::Owned(name), |known| known.name().into())
             }
         };
+
         Ok(SchemaContent {
             schema_type,
             text: fields.text("schema")?.unwrap_or_default().into(),

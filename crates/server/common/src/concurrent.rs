@@ -17,6 +17,7 @@ pub async fn run_concurrently<P, F: Future>(
     {
         return vec![run(only).await];
     }
+
     let mut results: Vec<Option<F::Output>> =
         std::iter::repeat_with(|| None).take(parts.len()).collect();
     let mut parts = parts.into_iter().enumerate();
@@ -31,6 +32,7 @@ pub async fn run_concurrently<P, F: Future>(
         if running.is_empty() {
             return results.into_iter().flatten().collect();
         }
+
         let one_has_ended = poll_fn(|context| {
             let count = running.len();
             running.retain_mut(|(at, part)| {

@@ -46,6 +46,7 @@ impl PermissionCache {
         };
         let mut rights = self.0.lock();
         rights.take_if(|rights| rights.version != version || rights.principal != *principal);
+
         let rights = rights.get_or_insert_with(|| {
             Box::new(CachedPermissions {
                 version,
@@ -54,6 +55,7 @@ impl PermissionCache {
                 bytes: 0,
             })
         });
+
         if rights
             .topics
             .get(resource.name)
@@ -61,12 +63,14 @@ impl PermissionCache {
         {
             return Ok(());
         }
+
         decide()?;
         let bytes = rights.bytes + TOPIC_BYTES + resource.name.len();
         if bytes <= MAX_BYTES {
             rights.bytes = bytes;
             *rights.topics.entry(resource.name.into()).or_default() |= bit;
         }
+
         Ok(())
     }
 }

@@ -93,17 +93,20 @@ impl BackupState {
                 problem: None,
             })
             .since;
+
         let result = work.await;
         let has_problem = |due: &BTreeMap<BackupUnit, PendingBackup>| {
             due.values().any(|due| due.problem.is_some())
         };
         let mut due = self.due();
+
         let Err(reason) = &result else {
             if due.remove(&part).is_some_and(|old| old.problem.is_some()) && !has_problem(&due) {
                 info!("backups work again");
             }
             return result.ok();
         };
+
         let problem = match &part {
             _ if !has_failed => return None,
             BackupUnit::Metadata => format!("cannot back up the metadata: {reason}"),
@@ -114,9 +117,11 @@ impl BackupState {
                 format!("cannot back up {name}: {reason}")
             }
         };
+
         if !has_problem(&due) {
             warn!("{problem}");
         }
+
         due.insert(
             part,
             PendingBackup {
@@ -124,6 +129,7 @@ impl BackupState {
                 problem: Some(problem),
             },
         );
+
         None
     }
 

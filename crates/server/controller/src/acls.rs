@@ -53,6 +53,7 @@ impl Controller {
                 )
             })
             .collect();
+
         let mut records = Vec::new();
         let mut results = Vec::new();
         for it in &request.creations {
@@ -63,6 +64,7 @@ impl Controller {
                 )));
                 continue;
             }
+
             let acl = (
                 it.resource_type,
                 &it.resource_name,
@@ -72,9 +74,11 @@ impl Controller {
                 it.operation,
                 it.permission_type,
             );
+
             if known.insert(acl) {
                 records.push(to_acl_record(Uuid::random(&mut self.random), it.clone()));
             }
+
             if records.len() > MAX_RECORDS_PER_OPERATION {
                 return ControllerResult::without_records(reject_create_acls(
                     request,
@@ -83,6 +87,7 @@ impl Controller {
             }
             results.push(AclCreationResult::default());
         }
+
         ControllerResult {
             records,
             response: CreateAclsResponse {
@@ -102,9 +107,11 @@ impl Controller {
                 filter_results.push(filter_error_result(error));
                 continue;
             }
+
             let found: Vec<&AccessControlEntry> = find_matching(&self.image.acls, filter).collect();
             doomed.extend(found.iter().map(|entry| entry.id));
             shown += found.len();
+
             if doomed.len() > MAX_RECORDS_PER_OPERATION || shown > MAX_DELETE_MATCHES {
                 let text = format!(
                     "Cannot remove more than {MAX_RECORDS_PER_OPERATION} acls in a single delete \
@@ -115,6 +122,7 @@ impl Controller {
                     ApiError::new(ErrorCode::InvalidRequest, text),
                 ));
             }
+
             let matching_acls = found.into_iter().cloned().map(to_deleted_acl).collect();
             filter_results.push(DeleteAclsFilterResult {
                 matching_acls,
@@ -122,6 +130,7 @@ impl Controller {
                 ..Default::default()
             });
         }
+
         let records = doomed.into_iter().map(|id| {
             VersionedRecord::new(
                 RemoveAccessControlEntryRecord {
@@ -131,6 +140,7 @@ impl Controller {
                 0,
             )
         });
+
         ControllerResult {
             records: records.collect(),
             response: DeleteAclsResponse {
@@ -153,6 +163,7 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
         permission_type: request.permission_type,
         ..Default::default()
     };
+
     if let Err(error) = validate_filter(&filter) {
         return DescribeAclsResponse {
             error_code: error.code.code(),
@@ -160,6 +171,7 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
             ..Default::default()
         };
     }
+
     let mut by_pattern: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
     for entry in find_matching(acls, &filter).cloned() {
         let AccessControlEntry {
@@ -172,6 +184,7 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
             permission_type,
             ..
         } = entry;
+
         let acl = AclDescription {
             principal,
             host,
@@ -179,11 +192,13 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
             permission_type,
             ..Default::default()
         };
+
         by_pattern
             .entry((resource_type, resource_name, pattern_type))
             .or_default()
             .push(acl);
     }
+
     let resources =
         by_pattern
             .into_iter()
@@ -196,6 +211,7 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
                     ..Default::default()
                 },
             );
+
     DescribeAclsResponse {
         resources: resources.collect(),
         ..Default::default()
@@ -328,6 +344,7 @@ fn to_acl_record(id: Uuid, acl: AclCreation) -> VersionedRecord {
         permission_type,
         ..
     } = acl;
+
     let pattern = AccessControlEntryRecord {
         id,
         resource_type,
@@ -335,6 +352,7 @@ fn to_acl_record(id: Uuid, acl: AclCreation) -> VersionedRecord {
         pattern_type: resource_pattern_type,
         ..Default::default()
     };
+
     VersionedRecord::new(
         AccessControlEntryRecord {
             principal,
@@ -358,6 +376,7 @@ fn to_deleted_acl(entry: AccessControlEntry) -> DeleteAclsMatchingAcl {
         permission_type,
         ..
     } = entry;
+
     let success = DeleteAclsMatchingAcl {
         error_message: None,
         ..Default::default()

@@ -24,6 +24,7 @@ impl Controller {
                 0,
             ));
         }
+
         // Use the image from before any open metadata transaction.
         let image = self
             .transaction
@@ -32,6 +33,7 @@ impl Controller {
         if image.features.metadata_version.is_some() {
             return records;
         }
+
         let level = |name: &str| {
             let levels = bootstrap.iter().filter_map(|record| match &record.record {
                 MetadataRecord::FeatureLevel(record) if record.name == name => {
@@ -41,6 +43,7 @@ impl Controller {
             });
             levels.last().unwrap_or(0)
         };
+
         let transactions =
             MetadataVersion(level(features::METADATA_VERSION)).has_metadata_transactions();
         if transactions {
@@ -53,6 +56,7 @@ impl Controller {
                 0,
             ));
         }
+
         records.extend_from_slice(bootstrap);
         if level(features::ELIGIBLE_LEADER_REPLICAS_VERSION) > 0 {
             let record = ConfigRecord {
@@ -64,9 +68,11 @@ impl Controller {
             };
             records.push(VersionedRecord::new(record, 0));
         }
+
         if transactions {
             records.push(VersionedRecord::new(EndTransactionRecord::default(), 0));
         }
+
         records
     }
 }

@@ -31,6 +31,7 @@ impl Controller {
                 ..Default::default()
             });
         }
+
         let mut records = Vec::new();
         let topics = request.topics.iter().map(|wanted| {
             let topic = self.image.topics.topic_by_id(wanted.topic_id);
@@ -47,6 +48,7 @@ impl Controller {
                 ..Default::default()
             }
         });
+
         let response = AlterPartitionResponse {
             topics: topics.collect(),
             ..Default::default()
@@ -80,6 +82,7 @@ impl Controller {
                     code.name()
                 );
             })?;
+
         let acceptable =
             |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
@@ -103,12 +106,14 @@ impl Controller {
         let Some(record) = change.build() else {
             return Ok(PartitionRegistration::clone(partition));
         };
+
         let MetadataRecord::PartitionChange(change) = &record.record else {
             return Err(ErrorCode::UnknownServerError);
         };
         let changed =
             replay::merge(partition, change).map_err(|_| ErrorCode::UnknownServerError)?;
         records.push(record);
+
         // If the change completes a reassignment that removes the leader, it is still applied. The
         // error makes the old leader wait for the new metadata.
         if changed.leader == broker_id {
@@ -132,6 +137,7 @@ impl Controller {
         {
             return Err(ErrorCode::NotController);
         }
+
         if wanted.leader_epoch < partition.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
@@ -141,6 +147,7 @@ impl Controller {
         if wanted.partition_epoch < partition.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
+
         let members = requested_isr(wanted);
         let isr: Vec<i32> = members.iter().map(|member| member.broker_id).collect();
         let is_subset = isr.iter().all(|id| partition.replicas.contains(id));
@@ -148,6 +155,7 @@ impl Controller {
         if !is_subset || !is_distinct || !isr.contains(&partition.leader) {
             return Err(ErrorCode::InvalidRequest);
         }
+
         let recovery_state = LeaderRecoveryState::from_code(wanted.leader_recovery_state)
             .ok_or(ErrorCode::InvalidRequest)?;
         if recovery_state == LeaderRecoveryState::Recovering
@@ -155,6 +163,7 @@ impl Controller {
         {
             return Err(ErrorCode::InvalidRequest);
         }
+
         // Differs: Kafka adds a replica whose directory has failed since its last fetch.
         let is_offline = |id: &i32| {
             !partition.isr.contains(id)
@@ -165,6 +174,7 @@ impl Controller {
         {
             return Err(ErrorCode::IneligibleReplica);
         }
+
         Ok((isr, recovery_state))
     }
 

@@ -90,12 +90,14 @@ impl Controller {
                 settings,
             } => (cancel, begin, elect, settings),
         };
+
         let mut records: Vec<VersionedRecord> = cancel
             .iter()
             .filter_map(|one| self.cancel_balancer_move(one))
             .collect();
         let mut outcome = BalancerOutcome::default();
         let is_allowed = stored_settings(&self.image) == **settings;
+
         for one in begin {
             match is_allowed.then(|| self.start_balancer_move(one)).flatten() {
                 None => _ = outcome.outdated.insert(one.name.clone()),
@@ -107,6 +109,7 @@ impl Controller {
                 }
             }
         }
+
         // Ignore failed elections, which the balancer retries.
         elect.iter().for_each(|name| {
             drop(self.elect_leader(
@@ -116,6 +119,7 @@ impl Controller {
                 &mut records,
             ))
         });
+
         ControllerResult {
             records,
             response: outcome,
@@ -132,6 +136,7 @@ impl Controller {
         let partition = topic
             .partition(name.partition)
             .filter(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader())?;
+
         let is_open = |id: &i32| {
             self.image
                 .cluster
@@ -145,6 +150,7 @@ impl Controller {
         {
             return None;
         }
+
         let acceptable =
             |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
@@ -169,6 +175,7 @@ impl Controller {
             .filter(|it| it.is_reassigning())?;
         let (mut replicas, target) = original_and_target_replicas(partition);
         replicas.shared_sort_by_key(|id| one.from.iter().position(|other| other == id));
+
         let acceptable =
             |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         for &new in partition
@@ -185,6 +192,7 @@ impl Controller {
                 .min_by_key(|id| (acceptable(**id), target.contains(id)));
             worst.into_iter().for_each(|id| *id = new);
         }
+
         let isr: Vec<i32> = partition
             .isr
             .iter()
@@ -194,6 +202,7 @@ impl Controller {
         if target != one.to || !isr.iter().any(|id| acceptable(*id)) {
             return None;
         }
+
         let default_directory = |id: i32| self.default_directory(id);
         let change = self.partition_change_builder(
             topic,
@@ -203,6 +212,7 @@ impl Controller {
             &default_directory,
             self.min_isr(topic),
         );
+
         let target_removing = Vec::new();
         let target_adding = Vec::new();
         PartitionChange {
@@ -234,6 +244,7 @@ impl Controller {
                 .chain(own.iter().map(String::as_str))
                 .collect::<Vec<_>>()
                 .join(",");
+
             if throttle_markers::is_wildcard(present) || value.len() > MAX_VALUE_LENGTH {
                 outcome.unthrottled.insert(
                     name.clone(),
@@ -254,6 +265,7 @@ impl Controller {
                 ));
             }
         }
+
         for ((id, name), rate) in &throttles.rates {
             let broker = ConfigResource::broker(*id);
             if self
@@ -265,6 +277,7 @@ impl Controller {
                 records.push(config_record(&broker, name, rate.clone()));
             }
         }
+
         ControllerResult {
             records,
             response: outcome,

@@ -88,6 +88,7 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
         }
+
         let existing = self.image.cluster.broker(id).cloned();
         let same_incarnation = existing
             .as_ref()
@@ -98,20 +99,24 @@ impl Controller {
                         expires the broker's session.";
             return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text));
         }
+
         if request.is_migrating_zk_broker {
             let text = "Controller does not support registering ZK brokers.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         }
+
         // Differs: Kafka has no backup restore. ottla uses this error code only for this case.
         if awaits_restore(&self.image, id, request.previous_broker_epoch) {
             let text =
                 "The cluster was restored and this broker was not. Run 'ottla restore' on it.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         }
+
         let version = self.metadata_version();
         if version.has_directories() {
             self.validate_directories(id, &request.log_dirs)?;
         }
+
         self.validate_features(&request.features)?;
 
         let mut record = RegisterBrokerRecord {
@@ -146,6 +151,7 @@ impl Controller {
             },
             ..Default::default()
         };
+
         let mut records = Vec::new();
         match existing {
             Some(existing) if same_incarnation => {
@@ -164,6 +170,7 @@ impl Controller {
                 self.sessions.remove(id);
             }
         }
+
         let broker_epoch = record.broker_epoch;
         records.push(VersionedRecord::new(
             record,
@@ -183,17 +190,20 @@ impl Controller {
         if directories.is_empty() {
             return invalid("No directories specified in request".to_owned());
         }
+
         if directories
             .iter()
             .any(|&directory| directory::is_reserved(directory))
         {
             return invalid("Reserved directory ID in request".to_owned());
         }
+
         let mut sorted = directories.to_vec();
         sorted.sort_unstable();
         if sorted.windows(2).any(|pair| pair[0] == pair[1]) {
             return invalid("Duplicate directory ID in request".to_owned());
         }
+
         for other in self
             .image
             .cluster
@@ -211,6 +221,7 @@ impl Controller {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -229,6 +240,7 @@ impl Controller {
                 )
             })
             .collect_map();
+
         if !offered.contains_key(features::METADATA_VERSION) {
             let text = format!(
                 "Request features do not contain '{}'",
@@ -236,6 +248,7 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidRegistration, text));
         }
+
         let finalized = features
             .finalized
             .iter()
@@ -246,6 +259,7 @@ impl Controller {
             .filter(|name| !features.finalized.contains_key(**name))
             .map(|&name| (name, 0));
         let zero = zero.filter(|(name, _)| *name != features::METADATA_VERSION);
+
         for (name, level) in finalized.chain([metadata_version]).chain(zero) {
             let (min, max) = offered.get(name).copied().unwrap_or((0, 0));
             if level < min || level > max {
@@ -257,6 +271,7 @@ impl Controller {
                 return Err(ApiError::new(ErrorCode::UnsupportedVersion, text));
             }
         }
+
         Ok(())
     }
 
@@ -273,6 +288,7 @@ impl Controller {
                 ..Default::default()
             });
         };
+
         let mut records = Vec::new();
         let removed = BrokerTransition {
             removed: Some(id),
@@ -284,12 +300,14 @@ impl Controller {
         self.move_leaders(removed, &mut records, |partition| {
             partition.elr.contains(&id)
         });
+
         let record = UnregisterBrokerRecord {
             broker_id: id,
             broker_epoch: broker.epoch,
             ..Default::default()
         };
         records.push(VersionedRecord::new(record, 0));
+
         // Differs: in Kafka, the next broker with this id inherits the cordon of a drained one.
         let resource = ConfigResource::broker(id);
         if self
@@ -300,6 +318,7 @@ impl Controller {
         {
             records.push(config_record(&resource, CORDONED_LOG_DIRS, None));
         }
+
         ControllerResult {
             records,
             response: UnregisterBrokerResponse::default(),
@@ -321,6 +340,7 @@ impl Controller {
                 ..Default::default()
             });
         }
+
         let end_points = request.listeners.iter().map(|listener| {
             register_controller_record::ControllerEndpoint {
                 name: listener.name.clone(),
@@ -330,6 +350,7 @@ impl Controller {
                 ..Default::default()
             }
         });
+
         let features =
             request
                 .features
@@ -340,6 +361,7 @@ impl Controller {
                     max_supported_version: feature.max_supported_version,
                     ..Default::default()
                 });
+
         let record = RegisterControllerRecord {
             controller_id: request.controller_id,
             incarnation_id: request.incarnation_id,
@@ -347,6 +369,7 @@ impl Controller {
             features: features.collect(),
             ..Default::default()
         };
+
         ControllerResult {
             records: vec![VersionedRecord::new(record, 0)],
             response: ControllerRegistrationResponse::default(),
@@ -385,6 +408,7 @@ impl Controller {
                 response: UnregisterControllerResponse::default(),
             };
         };
+
         ControllerResult::without_records(UnregisterControllerResponse {
             error_code,
             error_message: Some(text),
@@ -411,6 +435,7 @@ impl Controller {
                 ..Default::default()
             });
         };
+
         let registered_at = self
             .registration_offsets
             .get(&id)
@@ -420,6 +445,7 @@ impl Controller {
         let state = self.sessions.state(id);
         let next = self.next_broker_state(state, request, caught_up);
         let mut records = Vec::new();
+
         // Partitions may remain after earlier steps or a controller failover.
         let is_due = state != next
             || (next == BrokerState::ControlledShutdown && self.exceeds_partition_count(id, 0));
@@ -441,20 +467,25 @@ impl Controller {
                 }
             }
         }
+
         self.sessions
             .touch(id, request.current_metadata_offset, self.now_ms);
+
         if next == BrokerState::ControlledShutdown && !records.is_empty() {
             let end_offset = self.next_offset + records.len() as i64;
             self.sessions
                 .update_controlled_shutdown_offset(id, end_offset - 1);
         }
+
         // Differs: Kafka keeps a stopped broker's session, which blocks a restart until it expires.
         if next == BrokerState::ShutdownNow {
             self.sessions.expire(id);
         }
+
         if self.metadata_version().has_directories() {
             self.handle_offline_directories(&broker, &request.offline_log_dirs, &mut records);
         }
+
         if self.metadata_version().has_cordoned_directories()
             && let Some(cordoned) = &request.cordoned_log_dirs
             && broker.cordoned_directories.as_ref() != Some(cordoned)
@@ -467,6 +498,7 @@ impl Controller {
             };
             records.push(VersionedRecord::new(record, 3));
         }
+
         let response = BrokerHeartbeatResponse {
             is_caught_up: caught_up,
             is_fenced: next.fenced(),
@@ -654,6 +686,7 @@ impl Controller {
             };
             records.push(VersionedRecord::new(record, 1));
         }
+
         let removed = BrokerTransition {
             removed: Some(id),
             ..BrokerTransition::default()
@@ -711,6 +744,7 @@ impl Controller {
         if newly.is_empty() {
             return;
         }
+
         let id = broker.id;
         let removed = BrokerTransition {
             removed: Some(id),
@@ -721,6 +755,7 @@ impl Controller {
                 .directory(id)
                 .is_some_and(|dir| newly.contains(&dir))
         });
+
         let record = BrokerRegistrationChangeRecord {
             broker_id: id,
             broker_epoch: broker.epoch,
@@ -764,6 +799,7 @@ impl Controller {
                 };
                 let default_directory = |id: i32| self.default_directory(id);
                 let gone = [movement.removed, movement.unclean];
+
                 let change = PartitionChange {
                     election: if unclean {
                         Election::Unclean

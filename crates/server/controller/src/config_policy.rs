@@ -149,6 +149,7 @@ impl Controller {
         if !self.topic_policy.has_rules_for_configs() {
             return Ok(());
         }
+
         let own = self.configs_of(&ConfigResource::topic(topic));
         let cluster = self.configs_of(&ConfigResource::broker_default());
         for &id in wanted.iter().filter(|id| !current.contains(id)) {
@@ -165,6 +166,7 @@ impl Controller {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -182,6 +184,7 @@ impl Controller {
                     .any(|it| it.replicas.contains(&id))
             })
         };
+
         let counts = |it: &&ConfigResource| {
             broker_id(it)
                 .is_some_and(|id| self.image.cluster.broker(id).is_some() || has_replicas(id))
@@ -195,6 +198,7 @@ impl Controller {
                 .cloned()
                 .collect()
         });
+
         let mut distinct = BTreeSet::from([&EMPTY_CONFIGS]);
         let changed = accepted.configs.keys().filter(|it| broker_id(it).is_some());
         distinct.extend(
@@ -256,6 +260,7 @@ impl Controller {
         if before.value == after.value && before.source == after.source {
             return None;
         }
+
         let name = after.name.as_str();
         let [old, new] =
             [before, after].map(|config| trim(config.value.as_deref().unwrap_or_default()));
@@ -268,16 +273,19 @@ impl Controller {
                 )
             });
         }
+
         // A dedicated controller cannot see defaults from the brokers' properties files.
         let is_unknown = |config: &EffectiveConfig| {
             config.source == DEFAULT && self.image.cluster.broker(self.node_id).is_none()
         };
+
         // Assume the worst if the old value is an unresolved reference such as `${env:NAME}`.
         if name == MIN_ISR {
             return (is_unknown(before)
                 || parse_replica_count(new) < old.parse().unwrap_or(usize::MAX))
             .then(|| RiskyChange::MinIsr(parse_replica_count(new)));
         }
+
         let is_added =
             |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
         let (keeps_all, keeps_less) = match name {
@@ -293,6 +301,7 @@ impl Controller {
                 parse_retention(new).unwrap_or(0) < parse_retention(old).unwrap_or(u64::MAX),
             ),
         };
+
         if is_unknown(after) || (is_unknown(before) && !keeps_all) {
             let prefix = if name == COMPACTION_LAG {
                 "log.cleaner"
@@ -304,6 +313,7 @@ impl Controller {
                  controllers' properties"
             )));
         }
+
         let old = if old.is_empty() { "an empty list" } else { old };
         keeps_less
             .then(|| RiskyChange::Loss(format!("its {name} cannot change from {old} to {new}")))

@@ -74,6 +74,7 @@ impl Controller {
                 resource,
             )
         });
+
         let (records, results) = self.alter(resources, |controller, resource, wanted| {
             let configs = wanted
                 .configs
@@ -82,6 +83,7 @@ impl Controller {
                 .collect_map();
             controller.replace_configs(resource, &configs)
         });
+
         let responses = results.into_iter().map(|result| {
             alter_configs_response::AlterConfigsResourceResponse {
                 error_code: result.error.code.code(),
@@ -91,6 +93,7 @@ impl Controller {
                 ..Default::default()
             }
         });
+
         let response = AlterConfigsResponse {
             responses: responses.collect(),
             ..Default::default()
@@ -117,6 +120,7 @@ impl Controller {
                 resource,
             )
         });
+
         let (records, results) = self.alter(resources, |controller, resource, wanted| {
             // If a request changes a config several times, the last change wins.
             let mut changes = BTreeMap::new();
@@ -129,6 +133,7 @@ impl Controller {
             }
             controller.change_configs(resource, &changes)
         });
+
         let responses = results.into_iter().map(|result| {
             incremental_alter_configs_response::AlterConfigsResourceResponse {
                 error_code: result.error.code.code(),
@@ -138,6 +143,7 @@ impl Controller {
                 ..Default::default()
             }
         });
+
         let response = IncrementalAlterConfigsResponse {
             responses: responses.collect(),
             ..Default::default()
@@ -176,6 +182,7 @@ impl Controller {
                 });
                 continue;
             };
+
             let key = ConfigResource {
                 type_: known,
                 name: name.to_owned(),
@@ -183,8 +190,10 @@ impl Controller {
             if duplicates.contains(&key) {
                 continue;
             }
+
             let before = wanted.len();
             wanted.retain(|(other, _)| *other != key);
+
             if wanted.len() < before {
                 let error = ApiError::new(ErrorCode::InvalidRequest, "Duplicate resource.");
                 results.push(ResourceResult {
@@ -197,6 +206,7 @@ impl Controller {
                 wanted.push((key, resource));
             }
         }
+
         let mut records = Vec::new();
         let mut accepted = PendingConfigs::default();
         for (resource, wanted) in wanted {
@@ -211,12 +221,14 @@ impl Controller {
                 records.extend(changed);
                 Ok(())
             });
+
             results.push(ResourceResult {
                 type_: resource.type_.code(),
                 name: resource.name,
                 error: to_api_error(changed),
             });
         }
+
         let clearing = self.clear_elr_records(&records);
         records.extend(clearing);
         (self.with_backups(records), results)
@@ -260,6 +272,7 @@ impl Controller {
                         );
                         return Err(ApiError::new(ErrorCode::InvalidConfig, text));
                     }
+
                     let base = current_value
                         .cloned()
                         .or_else(|| self.schema.default_value(resource.type_, name));
@@ -270,10 +283,12 @@ impl Controller {
                     ))
                 }
             };
+
             if is_effective_change(resource, name, current_value, new_value.as_ref()) {
                 records.push(config_record(resource, name, new_value));
             }
         }
+
         self.keep_tiering_default(resource, &mut records);
         self.validate_changes(resource, &records, false)?;
         Ok(records)
@@ -309,6 +324,7 @@ impl Controller {
             .iter()
             .map(|(name, value)| (name.clone(), Some(value.clone())))
             .collect_map();
+
         for record in records {
             let MetadataRecord::Config(record) = &record.record else {
                 continue;
@@ -329,6 +345,7 @@ impl Controller {
                     );
                 }
             }
+
             if record.name == LOG_REMOTE_STORAGE_ENABLE
                 && resource.type_ == ConfigResourceType::Broker
                 && record.value.as_ref().is_some_and(|value| {
@@ -342,6 +359,7 @@ impl Controller {
                 );
                 return Err(ApiError::new(ErrorCode::InvalidConfig, text));
             }
+
             if record.name == CORDONED_LOG_DIRS
                 && resource.type_ == ConfigResourceType::Broker
                 && !self.metadata_version().has_cordoned_directories()
@@ -350,6 +368,7 @@ impl Controller {
                             requires metadata.version >= 4.3-IV0";
                 return Err(ApiError::new(ErrorCode::InvalidConfig, text));
             }
+
             match &record.value {
                 Some(value) if value.encode_utf16().count() > MAX_VALUE_LENGTH => {
                     let text = format!(
@@ -362,6 +381,7 @@ impl Controller {
                 None => configs.remove(&record.name),
             };
         }
+
         self.schema.validate(resource, &configs, existing)?;
         if resource.type_ == ConfigResourceType::Group
             && let Some(Some(queue)) = configs.get(DEAD_LETTER_QUEUE)
@@ -370,6 +390,7 @@ impl Controller {
             self.check_dead_letter_queue(queue.trim())
                 .map_err(|text| ApiError::new(ErrorCode::InvalidConfig, text))?;
         }
+
         if resource.type_ == ConfigResourceType::Topic {
             let set = configs
                 .into_iter()
@@ -377,6 +398,7 @@ impl Controller {
                 .collect_map();
             self.check_schema_validation(&resource.name, &set, existing)?;
         }
+
         if is_new {
             Ok(())
         } else {
@@ -432,6 +454,7 @@ impl Controller {
         if !self.elr_enabled() {
             return Vec::new();
         }
+
         let changes = records.iter().filter_map(|record| match &record.record {
             MetadataRecord::Config(record) if record.name == MIN_ISR => Some(record),
             _ => None,
@@ -440,6 +463,7 @@ impl Controller {
             type_ if type_ == ConfigResourceType::Topic.code() => record.resource_name.clone(),
             _ => String::new(),
         });
+
         clearing
             .map(|topic_name| {
                 VersionedRecord::new(

@@ -162,6 +162,7 @@ fn describe_cause(
         Operation::SweepTokens(_) => "the tokens have expired",
         requested => return format!("{REQUEST_CAUSE}{}", requested.name()),
     };
+
     cause.to_owned()
 }
 

@@ -38,6 +38,7 @@ impl Controller {
         if !self.metadata_version().has_directories() {
             return refuse(ErrorCode::UnsupportedVersion);
         }
+
         let broker = self
             .image
             .cluster
@@ -47,6 +48,7 @@ impl Controller {
         let Some(broker) = broker else {
             return refuse(ErrorCode::StaleBrokerEpoch);
         };
+
         let mut records = Vec::new();
         let directories = request.directories.iter().map(|directory| DirectoryData {
             id: directory.id,
@@ -79,6 +81,7 @@ impl Controller {
                 .collect(),
             ..Default::default()
         });
+
         let response = AssignReplicasToDirsResponse {
             directories: directories.collect(),
             ..Default::default()

@@ -35,6 +35,7 @@ impl Controller {
                     format!("Unknown election type {unknown}"),
                 );
                 let topics = request.topic_partitions.iter().flatten();
+
                 let results = topics.map(|topic| ReplicaElectionResult {
                     topic: topic.topic.clone(),
                     partition_result: topic
@@ -44,6 +45,7 @@ impl Controller {
                         .collect(),
                     ..Default::default()
                 });
+
                 let error_code = error.code.code();
                 let replica_election_results = results.collect();
                 return ControllerResult::without_records(ElectLeadersResponse {
@@ -53,6 +55,7 @@ impl Controller {
                 });
             }
         };
+
         let mut records = Vec::new();
         let mut results = Vec::new();
         match &request.topic_partitions {
@@ -67,6 +70,7 @@ impl Controller {
                             )
                         })
                         .collect();
+
                     results.push(ReplicaElectionResult {
                         topic: topic.topic.clone(),
                         partition_result,
@@ -93,6 +97,7 @@ impl Controller {
                 }
             }
         }
+
         ControllerResult {
             records,
             response: ElectLeadersResponse {
@@ -167,6 +172,7 @@ impl Controller {
             None => self.image.cluster.is_active(id) && self.has_online_replica(partition, id),
         };
         let default_directory = |id: i32| self.default_directory(id);
+
         let change = PartitionChange {
             election,
             target_directory: recreated,
@@ -252,6 +258,7 @@ impl Controller {
                 .filter(|(_, partition)| partition.leader != partition.preferred_replica());
             partitions.map(move |(&index, partition)| (topic, index, partition))
         });
+
         for (topic, index, partition) in unbalanced {
             if records.len() >= MAX_ELECTIONS_PER_PASS {
                 self.next_to_balance = (topic.name.clone(), index);
@@ -260,6 +267,7 @@ impl Controller {
                     response: true,
                 };
             }
+
             let acceptable = |id: i32| {
                 self.image.cluster.is_active(id) && self.has_online_replica(partition, id)
             };
@@ -277,6 +285,7 @@ impl Controller {
             };
             records.extend(change.build());
         }
+
         ControllerResult {
             records,
             response: false,

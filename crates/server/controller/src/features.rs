@@ -49,11 +49,13 @@ impl Controller {
                         error_message: Some("NONE".to_owned()),
                         ..Default::default()
                     });
+
                 let response = UpdateFeaturesResponse {
                     results: results.collect(),
                     error_message: None,
                     ..Default::default()
                 };
+
                 ControllerResult {
                     records: if request.validate_only {
                         Vec::new()
@@ -111,12 +113,14 @@ impl Controller {
                 )
             })
             .collect_map();
+
         let proposed_metadata_version = updates
             .get(features::METADATA_VERSION)
             .map_or(self.metadata_version(), |&(level, _)| {
                 MetadataVersion(level)
             });
         let mut records = Vec::new();
+
         for (&name, &(level, upgrade_type)) in &updates {
             self.validate_update(name, level, upgrade_type)?;
             match name {
@@ -127,6 +131,7 @@ impl Controller {
                 features::KRAFT_VERSION => continue,
                 _ => validate_dependencies(name, level, proposed_metadata_version)?,
             }
+
             let record = FeatureLevelRecord {
                 name: name.to_owned(),
                 feature_level: level,
@@ -134,6 +139,7 @@ impl Controller {
             };
             records.push(VersionedRecord::new(record, 0));
         }
+
         if updates
             .get(features::ELIGIBLE_LEADER_REPLICAS_VERSION)
             .is_some_and(|&(level, _)| level > 0)
@@ -153,9 +159,11 @@ impl Controller {
                         refusal.with_advice("Set min.insync.replicas for all brokers first.")
                     })?;
             }
+
             safe.append(&mut records);
             return Ok(safe);
         }
+
         Ok(records)
     }
 
@@ -164,6 +172,7 @@ impl Controller {
         if ![UPGRADE, SAFE_DOWNGRADE, UNSAFE_DOWNGRADE].contains(&upgrade_type) {
             return refuse(&"The controller does not support the given upgrade type.");
         }
+
         let current = match name {
             features::METADATA_VERSION => self.metadata_version().0,
             features::KRAFT_VERSION => self.kraft_version,
@@ -175,6 +184,7 @@ impl Controller {
         if let Some(reason) = self.reason_not_supported(name, level) {
             return refuse(&reason);
         }
+
         if let Some(id) = self
             .unverified_voter(name, level)
             .filter(|_| level > current)
@@ -183,18 +193,21 @@ impl Controller {
                 "controller {id} has not registered, and may not support this feature"
             ));
         }
+
         if level < current && upgrade_type == UPGRADE {
             return refuse(
                 &"Can't downgrade the version of this feature without setting the upgrade type to \
                   either safe or unsafe downgrade.",
             );
         }
+
         if level > current && upgrade_type != UPGRADE {
             return refuse(&"Can't downgrade to a newer version.");
         }
         if name == features::KRAFT_VERSION && level < current {
             return refuse(&"Can't downgrade the version of this feature.");
         }
+
         match &self.kraft_upgrade {
             Err(reason) if name == features::KRAFT_VERSION && level > current => refuse(reason),
             _ => Ok(()),
@@ -213,6 +226,7 @@ impl Controller {
         if let Some(reason) = reason(format!("Local controller {}", self.node_id), local) {
             return Some(reason);
         }
+
         let of = |supported: &BTreeMap<String, (i16, i16)>| {
             supported.get(name).copied().unwrap_or((0, 0))
         };
@@ -225,6 +239,7 @@ impl Controller {
         }) {
             return Some(reason);
         }
+
         let controllers = self
             .image
             .cluster
@@ -286,6 +301,7 @@ impl Controller {
             };
             VersionedRecord::new(record, 0)
         };
+
         let mut records = Vec::new();
         if !self
             .configs_of(&ConfigResource::broker_default())
@@ -296,6 +312,7 @@ impl Controller {
                 Some(self.schema.static_min_insync_replicas().to_string()),
             ));
         }
+
         let brokers = self.image.configs.iter().filter(|(resource, set)| {
             resource.type_ == ConfigResourceType::Broker
                 && !resource.name.is_empty()
@@ -313,6 +330,7 @@ fn validate_dependencies(
     metadata_version: MetadataVersion,
 ) -> Result<(), ApiError> {
     const MIN_METADATA_VERSION: MetadataVersion = MetadataVersion(7);
+
     if !features::FEATURES
         .iter()
         .any(|feature| feature.name == name)
@@ -323,6 +341,7 @@ fn validate_dependencies(
             format!("Feature {name} not found."),
         ));
     }
+
     let depends = |on: String| {
         invalid_update(
             name,
@@ -330,6 +349,7 @@ fn validate_dependencies(
             format!("{name} could not be set to {level} because it depends on {on}"),
         )
     };
+
     if level >= 1 && metadata_version < MIN_METADATA_VERSION {
         return Err(depends(format!(
             "metadata.version={} ({})",
@@ -337,6 +357,7 @@ fn validate_dependencies(
             MIN_METADATA_VERSION.name().unwrap_or_default()
         )));
     }
+
     if name == features::ELIGIBLE_LEADER_REPLICAS_VERSION
         && level >= 1
         && !metadata_version.has_elr()
@@ -346,5 +367,6 @@ fn validate_dependencies(
             MetadataVersion::FIRST_WITH_ELR.0
         )));
     }
+
     Ok(())
 }

@@ -224,6 +224,7 @@ impl Controller {
         for topic in image.topics.iter() {
             self.index_topic_name(&topic.name);
         }
+
         // A broker that has read the whole snapshot has also read its own registration.
         self.registration_offsets = image
             .cluster
@@ -232,6 +233,7 @@ impl Controller {
             .map(|&id| (id, next_offset - 1))
             .collect_map();
         self.sessions.clear();
+
         for broker in image.cluster.brokers.values() {
             self.sessions.register(
                 broker.id,
@@ -243,6 +245,7 @@ impl Controller {
                 self.expect_reports(broker.id);
             }
         }
+
         self.image = image;
         self.transaction = None;
         self.next_offset = next_offset;
@@ -342,8 +345,10 @@ impl Controller {
                     }
                 }
             }
+
             offset += 1;
         }
+
         self.install_delta(&delta);
         self.next_offset = offset;
         Ok(())

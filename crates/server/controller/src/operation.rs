@@ -148,6 +148,7 @@ impl Controller {
         quota: &mut dyn FnMut(usize) -> bool,
     ) -> ControllerResult<OperationResponse> {
         use OperationResponse as Response;
+
         match operation {
             Operation::AllocateProducerIds(request) => self
                 .allocate_producer_ids(request)

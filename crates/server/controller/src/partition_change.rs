@@ -159,6 +159,7 @@ impl PartitionChange<'_> {
         {
             return (preferred, false);
         }
+
         if valid(&self.partition.leader) {
             return (self.partition.leader, false);
         }
@@ -168,12 +169,14 @@ impl PartitionChange<'_> {
         if let Some(last_known) = self.last_known_leader(target_elr) {
             return (last_known, true);
         }
+
         let alive = |id: &i32| (self.is_acceptable_leader)(*id);
         if self.election == Election::Unclean
             && let Some(alive) = self.target_replicas.iter().copied().find(alive)
         {
             return (alive, true);
         }
+
         (NO_LEADER, false)
     }
 
@@ -268,13 +271,16 @@ impl PartitionChange<'_> {
                     record.directories = Some(directories);
                 }
             }
+
             if self.target_replicas != self.partition.replicas {
                 record.replicas = Some(self.target_replicas.clone());
             }
         }
+
         if self.target_removing != self.partition.removing_replicas {
             record.removing_replicas = Some(self.target_removing.clone());
         }
+
         if self.target_adding != self.partition.adding_replicas {
             record.adding_replicas = Some(self.target_adding.clone());
         }
@@ -329,6 +335,7 @@ mod tests {
             unclean_shutdown: Vec::new(),
         };
         adjust(&mut change);
+
         change.build().map(|record| match record.record {
             MetadataRecord::PartitionChange(record) => record,
             other => panic!("not a change: {other:?}"),

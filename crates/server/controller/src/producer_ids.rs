@@ -25,10 +25,12 @@ impl Controller {
         if broker.is_none_or(|broker| broker.epoch != request.broker_epoch) {
             return refuse(ErrorCode::StaleBrokerEpoch);
         }
+
         let first = self.image.producer_ids.next_producer_id.unwrap_or(0);
         let Some(next) = first.checked_add(i64::from(BLOCK_SIZE)) else {
             return refuse(ErrorCode::UnknownServerError);
         };
+
         let record = ProducerIdsRecord {
             broker_id: request.broker_id,
             broker_epoch: request.broker_epoch,

@@ -58,6 +58,7 @@ impl Controller {
         unresolvable: &BTreeSet<String>,
     ) -> ControllerResult<AlterClientQuotasResponse> {
         let mut records = Vec::new();
+
         // Results are in order of first mention. For a duplicate entity, the last one wins.
         let mut answers: Vec<(ClientQuotaEntity, ApiError)> = Vec::new();
         for entry in &request.entries {
@@ -66,6 +67,7 @@ impl Controller {
                 .iter()
                 .map(|part| (part.entity_type.clone(), part.entity_name.clone()))
                 .collect_map();
+
             let mut changes = BTreeMap::new();
             let mut repeated = false;
             for op in &entry.ops {
@@ -76,6 +78,7 @@ impl Controller {
                     }
                 }
             }
+
             let known = answers.iter_mut().find(|(answered, _)| *answered == entity);
             if known.is_some() || repeated {
                 let error = invalid_request(format!(
@@ -88,6 +91,7 @@ impl Controller {
                 }
                 continue;
             }
+
             let error = match self.change_client_quotas(&entity, &changes, unresolvable) {
                 Ok(changed) => {
                     records.extend(changed);
@@ -97,6 +101,7 @@ impl Controller {
             };
             answers.push((entity, error));
         }
+
         if records.len() > MAX_RECORDS_PER_OPERATION {
             records.clear();
             let refused = ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE);
@@ -104,9 +109,11 @@ impl Controller {
                 .iter_mut()
                 .for_each(|(_, error)| *error = refused.clone());
         }
+
         if request.validate_only {
             records.clear();
         }
+
         let entries =
             answers
                 .into_iter()
@@ -125,6 +132,7 @@ impl Controller {
                         .collect(),
                     ..Default::default()
                 });
+
         ControllerResult {
             records,
             response: AlterClientQuotasResponse {
@@ -144,6 +152,7 @@ impl Controller {
         validate_entity(entity, unresolvable)?;
         let is_address = entity.contains_key(IP);
         let current = self.image.client_quotas.entities.get(entity);
+
         let record = |key: &str, value: f64, remove: bool| {
             let entity =
                 entity.iter().map(
@@ -153,6 +162,7 @@ impl Controller {
                         ..Default::default()
                     },
                 );
+
             let record = ClientQuotaRecord {
                 entity: entity.collect(),
                 key: key.to_owned(),
@@ -162,6 +172,7 @@ impl Controller {
             };
             VersionedRecord::new(record, 0)
         };
+
         let mut records = Vec::new();
         for (&key, &value) in changes {
             let set = current.and_then(|quotas| quotas.get(key)).copied();
@@ -176,6 +187,7 @@ impl Controller {
                 }
             }
         }
+
         Ok(records)
     }
 }
@@ -187,6 +199,7 @@ fn validate_entity(
     if entity.is_empty() {
         return Err(invalid_request("Invalid empty client quota entity"));
     }
+
     for (entity_type, name) in entity {
         if ![USER, CLIENT_ID, IP].contains(&entity_type.as_str()) {
             return Err(invalid_request(format!(
@@ -199,6 +212,7 @@ fn validate_entity(
             )));
         }
     }
+
     match entity.get(IP) {
         Some(_) if entity.len() > 1 => {
             // The missing space matches Kafka's message.
@@ -218,32 +232,38 @@ fn validate_value(key: &str, value: f64, is_address: bool) -> Result<(), ApiErro
     let Some(value_type) = value_type(key, is_address) else {
         return Err(invalid_request(format!("Invalid configuration key {key}")));
     };
+
     // Differs: Kafka 4.4 also rejects infinity, which earlier releases treat as unlimited.
     if value.is_nan() {
         return Err(invalid_request(format!(
             "Quota {key} must be a finite number"
         )));
     }
+
     if value <= 0.0 {
         return Err(invalid_request(format!(
             "Quota {key} must be greater than 0"
         )));
     }
+
     let (highest, name) = match value_type {
         ValueType::Double => return Ok(()),
         ValueType::Int => (f64::from(i32::MAX), "an INT"),
         ValueType::Long => (i64::MAX as f64, "a LONG"),
     };
+
     if value > highest {
         return Err(invalid_request(format!(
             "Proposed value for {key} is too large for {name}."
         )));
     }
+
     if (value % 1.0).abs() > 1e-6 {
         return Err(invalid_request(format!(
             "{key} cannot be a fractional value."
         )));
     }
+
     Ok(())
 }
 

@@ -46,6 +46,7 @@ impl Controller {
                     records.extend(record);
                     Ok(())
                 });
+
                 let error = to_api_error(changed);
                 ReassignablePartitionResponse {
                     partition_index: partition.partition_index,
@@ -54,8 +55,10 @@ impl Controller {
                     ..Default::default()
                 }
             });
+
             ReassignableTopicResponse { name: topic.name.clone(), partitions: partitions.collect(), ..Default::default() }
         });
+
         let response = AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: request.allow_replication_factor_change,
             responses: responses.collect(),
@@ -84,6 +87,7 @@ impl Controller {
         let acceptable =
             |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
+
         let change = self.partition_change_builder(
             topic,
             index,
@@ -92,6 +96,7 @@ impl Controller {
             &default_directory,
             self.min_isr(topic),
         );
+
         match &wanted.replicas {
             None => self.cancel(topic, change),
             Some(replicas) => {
@@ -114,6 +119,7 @@ impl Controller {
                 message: None,
             });
         }
+
         let stays = |id: &i32| !partition.adding_replicas.contains(id);
         let replicas: Vec<i32> = partition.replicas.iter().copied().filter(stays).collect();
         let mut isr: Vec<i32> = partition.isr.iter().copied().filter(stays).collect();
@@ -129,6 +135,7 @@ impl Controller {
             }
             isr.extend(replicas.first());
         }
+
         let change = PartitionChange {
             election: if unclean {
                 Election::Unclean
@@ -157,6 +164,7 @@ impl Controller {
             .iter()
             .filter(|id| !partition.removing_replicas.contains(id))
             .count();
+
         if !allow_replication_factor_change && current != replicas.len() {
             let text = format!(
                 "The replication factor is changed from {current} to {}",
@@ -164,14 +172,17 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
+
         if replicas.len() < current {
             self.topic_policy.check_replicas(topic, replicas.len())?;
         }
+
         self.check_policy_of_brokers(topic, &partition.replicas, replicas)?;
         let sorted = |mut ids: Vec<i32>| {
             ids.sort_unstable();
             ids
         };
+
         let removing = sorted(
             partition
                 .replicas
@@ -180,10 +191,12 @@ impl Controller {
                 .filter(|id| !replicas.contains(id))
                 .collect(),
         );
+
         let is_new =
             |id: &i32| !partition.replicas.contains(id) || partition.adding_replicas.contains(id);
         let adding = sorted(replicas.iter().copied().filter(is_new).collect());
         let all = replicas.iter().chain(&removing).copied().collect();
+
         // Differs: if this change adds or removes nothing, Kafka keeps the list of an earlier
         // reassignment. A replica can then be in both lists, and the reassignment never ends.
         let change = PartitionChange {
@@ -233,6 +246,7 @@ pub fn list_partition_reassignments(
                 ..Default::default()
             })
         });
+
         let partitions: Vec<_> = partitions.collect();
         (!partitions.is_empty()).then(|| OngoingTopicReassignment {
             name: topic.name.clone(),
@@ -240,6 +254,7 @@ pub fn list_partition_reassignments(
             ..Default::default()
         })
     };
+
     let topics = match &request.topics {
         None => image
             .topics
@@ -256,6 +271,7 @@ pub fn list_partition_reassignments(
             })
             .collect(),
     };
+
     ListPartitionReassignmentsResponse {
         topics,
         error_message: None,

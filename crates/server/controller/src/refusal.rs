@@ -51,6 +51,7 @@ impl Refuse for DeleteTopicsRequest {
             .topics
             .iter()
             .map(|topic| (topic.name.clone(), topic.topic_id));
+
         let responses = by_name.chain(by_state).map(|(name, topic_id)| {
             delete_topics_response::DeletableTopicResult {
                 name,
@@ -60,6 +61,7 @@ impl Refuse for DeleteTopicsRequest {
                 ..Default::default()
             }
         });
+
         DeleteTopicsResponse {
             responses: responses.collect(),
             ..Default::default()
@@ -139,6 +141,7 @@ impl Refuse for AlterClientQuotasRequest {
                     .collect(),
                 ..Default::default()
             });
+
         AlterClientQuotasResponse {
             entries: entries.collect(),
             ..Default::default()
@@ -184,6 +187,7 @@ impl Refuse for DeleteAclsRequest {
 impl Refuse for ElectLeadersRequest {
     fn refuse(&self, code: ErrorCode) -> ElectLeadersResponse {
         use elect_leaders_response::*;
+
         let error_code = code.code();
         let partition = |&partition_id| PartitionResult {
             partition_id,
@@ -191,6 +195,7 @@ impl Refuse for ElectLeadersRequest {
             error_message: text(code),
             ..Default::default()
         };
+
         let results = self
             .topic_partitions
             .iter()
@@ -200,6 +205,7 @@ impl Refuse for ElectLeadersRequest {
                 partition_result: topic.partitions.iter().map(partition).collect(),
                 ..Default::default()
             });
+
         ElectLeadersResponse {
             error_code,
             replica_election_results: results.collect(),
@@ -211,6 +217,7 @@ impl Refuse for ElectLeadersRequest {
 impl Refuse for AlterPartitionReassignmentsRequest {
     fn refuse(&self, code: ErrorCode) -> AlterPartitionReassignmentsResponse {
         use alter_partition_reassignments_response::*;
+
         let error_code = code.code();
         let partition = |partition_index| ReassignablePartitionResponse {
             partition_index,
@@ -218,6 +225,7 @@ impl Refuse for AlterPartitionReassignmentsRequest {
             error_message: text(code),
             ..Default::default()
         };
+
         let responses = self.topics.iter().map(|topic| ReassignableTopicResponse {
             name: topic.name.clone(),
             partitions: topic
@@ -227,6 +235,7 @@ impl Refuse for AlterPartitionReassignmentsRequest {
                 .collect(),
             ..Default::default()
         });
+
         AlterPartitionReassignmentsResponse {
             error_code,
             error_message: text(code),

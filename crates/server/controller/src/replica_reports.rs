@@ -279,6 +279,7 @@ impl Controller {
                     report.leader_epoch == partition.leader_epoch
                         && broker.is_some_and(|broker| broker.epoch == report.broker_epoch)
                 });
+
             let new_directory = report.and_then(|report| report.new_directory);
             let directory = new_directory.or(partition.directory(id));
             let is_online = broker.zip(directory).is_some_and(|(broker, dir)| {
@@ -291,6 +292,7 @@ impl Controller {
                 is_online,
             }
         };
+
         partition.replicas.iter().map(candidate).collect()
     }
 

@@ -27,12 +27,14 @@ impl Controller {
                 ),
             ));
         };
+
         if let Some(topic) = self.image.topics.topic_by_id(commit.topic_id) {
             return Err(ApiError::new(
                 ErrorCode::TopicAlreadyExists,
                 format!("Topic '{}' already exists.", topic.name),
             ));
         }
+
         for partition in partitions {
             let id = partition.preferred_replica();
             let epoch = self.image.cluster.broker(id).map(|broker| &broker.epoch);
@@ -47,6 +49,7 @@ impl Controller {
             partition.leader_epoch = commit.leader_epoch;
             partition.partition_epoch = commit.leader_epoch;
         }
+
         Ok(commit.topic_id)
     }
 }

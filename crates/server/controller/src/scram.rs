@@ -51,12 +51,14 @@ impl Controller {
             .upsertions
             .iter()
             .map(|upsertion| (upsertion.name.as_str(), CredentialChange::Upsert(upsertion)));
+
         for (user, change) in deletions.chain(upsertions) {
             if !changes.contains_key(user) {
                 users.push(user);
             }
             changes.entry(user).or_default().push(change);
         }
+
         let mut records = Vec::new();
         let results = users.into_iter().map(|user| {
             let outcome = self
@@ -70,6 +72,7 @@ impl Controller {
                 ..Default::default()
             }
         });
+
         let results = results.collect();
         ControllerResult {
             records,
@@ -99,13 +102,16 @@ impl Controller {
                     "A user credential cannot be altered twice in the same request",
                 ));
             }
+
             mechanisms.push(mechanism);
             self.validate_credential(change)?;
+
             match change {
                 CredentialChange::Delete(_) => removed.push(credential_removal(user, mechanism)),
                 CredentialChange::Upsert(upsertion) => added.extend(credential_record(upsertion)),
             }
         }
+
         if let Some(store) = &self.user_store {
             removed.extend(self.user_store_records(
                 store,
@@ -115,6 +121,7 @@ impl Controller {
                 request,
             )?);
         }
+
         Ok([removed, added].concat())
     }
 
@@ -126,16 +133,19 @@ impl Controller {
                 "The current metadata.version does not support SCRAM",
             ));
         }
+
         let unacceptable = |text: &str| Err(ApiError::new(ErrorCode::UnacceptableCredential, text));
         if name.is_empty() {
             return unacceptable("Username must not be empty");
         }
+
         let Some(known) = Mechanism::from_code(mechanism) else {
             return Err(ApiError::new(
                 ErrorCode::UnsupportedSaslMechanism,
                 "Unknown SCRAM mechanism",
             ));
         };
+
         match change {
             CredentialChange::Upsert(upsertion)
                 if upsertion.iterations < known.min_iterations() =>

@@ -145,14 +145,17 @@ impl Sessions {
         let Some((begun_ms, stepped_ms)) = session.handover_ms else {
             return HandoverPace::All;
         };
+
         if now_ms.saturating_sub(begun_ms) >= GRADUAL_HANDOVER_TIMEOUT_MS
             || now_ms.saturating_sub(stepped_ms) >= HANDOVER_STEP_MS
         {
             return HandoverPace::All;
         }
+
         if metadata_offset < session.controlled_shutdown_offset {
             return HandoverPace::Wait;
         }
+
         session.handover_ms = Some((begun_ms, now_ms));
         HandoverPace::Step
     }

@@ -97,6 +97,7 @@ impl Cluster {
         let mut cluster = Cluster {
             controller: controller(7),
         };
+
         let levels = features::NEW_CLUSTER.iter().map(|&(name, feature_level)| {
             VersionedRecord::new(
                 FeatureLevelRecord {
@@ -107,6 +108,7 @@ impl Cluster {
                 0,
             )
         });
+
         let bootstrap: Vec<_> = levels.collect();
         let records = cluster.controller.activation_records(&bootstrap);
         assert_eq!(
@@ -114,12 +116,15 @@ impl Cluster {
             9,
             "begin, six levels, min.insync.replicas, end"
         );
+
         cluster.apply(&records);
         assert_eq!(cluster.controller.activation_records(&bootstrap), []);
+
         for &id in brokers {
             cluster.register(id, 1, -1);
             cluster.heartbeat(id, false);
         }
+
         cluster
     }
 
@@ -288,6 +293,7 @@ fn a_topic_is_created_with_its_partitions() {
         cluster.create_one(topic("a", 3, 1)),
         (ErrorCode::None, None)
     );
+
     let partition = cluster.partition("a", 2);
     assert_eq!(
         (
@@ -349,6 +355,7 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
         ErrorCode::InvalidReplicationFactor,
         "Replication factor must be larger than 0, or -1 to use the default value.",
     );
+
     refused(
         topic("a", 1, 3),
         ErrorCode::InvalidReplicationFactor,
@@ -356,6 +363,7 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
          reached because only 1 broker(s) are registered or some brokers have all their log \
          directories cordoned.",
     );
+
     refused(
         topic("__cluster_metadata", 1, 1),
         ErrorCode::InvalidRequest,
@@ -371,11 +379,13 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
         ErrorCode::InvalidReplicaAssignment,
         "The manual partition assignment includes broker 9, but no such broker is registered.",
     );
+
     refused(
         topic_with_assignment("a", &[(1, &[1])]),
         ErrorCode::InvalidReplicaAssignment,
         "partitions should be a consecutive 0-based integer sequence",
     );
+
     refused(
         CreatableTopic {
             num_partitions: 2,
@@ -384,16 +394,19 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
         ErrorCode::InvalidRequest,
         "A manual partition assignment was specified, but numPartitions was not set to -1.",
     );
+
     refused(
         topic("a", 10_001, 1),
         ErrorCode::PolicyViolation,
         "Excessively large number of partitions per request.",
     );
+
     let config = CreatableTopicConfig {
         name: "retention.ms".to_owned(),
         value: None,
         ..Default::default()
     };
+
     refused(
         CreatableTopic {
             configs: vec![config.clone()],
@@ -402,6 +415,7 @@ fn invalid_topics_are_rejected_with_kafkas_messages() {
         ErrorCode::InvalidConfig,
         "Null value not supported for topic configs: retention.ms",
     );
+
     let config = CreatableTopicConfig {
         value: Some("soon".to_owned()),
         ..config
@@ -424,11 +438,13 @@ fn names_must_differ_in_more_than_case_only_where_the_file_system_ignores_it() {
         ["old", "OLD"].map(|name| cluster.create_one(topic(name, 1, 1)).0),
         [ErrorCode::None; 2]
     );
+
     cluster.controller.set_ignores_case(true);
     assert_eq!(
         cluster.create_one(topic("old", 1, 1)).0,
         ErrorCode::TopicAlreadyExists
     );
+
     let together: Vec<ErrorCode> = cluster
         .create(vec![topic("a", 1, 1), topic("A", 1, 1)])
         .into_iter()
@@ -438,6 +454,7 @@ fn names_must_differ_in_more_than_case_only_where_the_file_system_ignores_it() {
         together,
         [ErrorCode::None, ErrorCode::InvalidTopicException]
     );
+
     for (name, other) in [("A", "'a'"), ("__Cluster_Metadata", "'__cluster_metadata'")] {
         let (code, message) = cluster.create_one(topic(name, 1, 1));
         assert!(
@@ -466,6 +483,7 @@ fn names_collide_when_only_dots_and_underscores_differ() {
             Some("Topic 'a.b' already exists.".to_owned())
         )
     );
+
     let together: Vec<ErrorCode> = cluster
         .create(vec![topic("c.d", 1, 1), topic("c_d", 1, 1)])
         .into_iter()
@@ -475,6 +493,7 @@ fn names_collide_when_only_dots_and_underscores_differ() {
         together,
         [ErrorCode::None, ErrorCode::InvalidTopicException]
     );
+
     let request = DeleteTopicsRequest {
         topic_names: vec!["a.b".to_owned()],
         ..Default::default()
@@ -552,6 +571,7 @@ fn new_topic_records_are_in_kafkas_order() {
 fn partitions_are_only_ever_added() {
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 2, 1));
+
     let mut grow = |name: &str, count: i32| {
         let topic = create_partitions_request::CreatePartitionsTopic {
             name: name.to_owned(),
@@ -572,6 +592,7 @@ fn partitions_are_only_ever_added() {
             result.error_message,
         )
     };
+
     assert_eq!(grow("b", 2), (ErrorCode::UnknownTopicOrPartition, None));
     assert_eq!(
         grow("a", 2),
@@ -597,6 +618,7 @@ fn partitions_are_only_ever_added() {
 fn topics_are_deleted_by_name_or_id_but_not_both() {
     let mut cluster = Cluster::new(&[1]);
     cluster.create(vec![topic("a", 1, 1), topic("b", 1, 1), topic("c", 1, 1)]);
+
     let id = |name: &str| {
         cluster
             .controller
@@ -606,6 +628,7 @@ fn topics_are_deleted_by_name_or_id_but_not_both() {
             .expect("a topic")
             .id
     };
+
     let state = |name: Option<&str>, topic_id: Uuid| delete_topics_request::DeleteTopicState {
         name: name.map(str::to_owned),
         topic_id,
@@ -613,6 +636,7 @@ fn topics_are_deleted_by_name_or_id_but_not_both() {
     };
     let b = id("b");
     let c = id("c");
+
     let topics = vec![
         state(Some("a"), Uuid::ZERO),
         state(None, b),
@@ -621,6 +645,7 @@ fn topics_are_deleted_by_name_or_id_but_not_both() {
         state(None, Uuid::from_u128(77)),
         state(None, Uuid::ZERO),
     ];
+
     let request = DeleteTopicsRequest {
         topics,
         ..Default::default()
@@ -642,6 +667,7 @@ fn topics_are_deleted_by_name_or_id_but_not_both() {
             ErrorCode::None,
         ]
     );
+
     let left: Vec<_> = cluster
         .controller
         .image()
@@ -664,6 +690,7 @@ fn a_deleted_topic_takes_its_configs_with_it() {
         configs: vec![config],
         ..topic("a", 1, 1)
     });
+
     let resource = ConfigResource::topic("a");
     assert_eq!(
         cluster
@@ -673,6 +700,7 @@ fn a_deleted_topic_takes_its_configs_with_it() {
             .value(&resource, "retention.ms"),
         Some("1")
     );
+
     let request = DeleteTopicsRequest {
         topic_names: vec!["a".to_owned()],
         ..Default::default()
@@ -711,6 +739,7 @@ fn alter_configs_request(
 fn configs_are_set_appended_and_deleted() {
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 1, 1));
+
     let mut change = |request: IncrementalAlterConfigsRequest| {
         let answer = cluster
             .run(|controller| controller.incremental_alter_configs(&request))
@@ -726,6 +755,7 @@ fn configs_are_set_appended_and_deleted() {
             configs,
         )
     };
+
     let (code, _, configs) = change(alter_configs_request(
         2,
         "a",
@@ -742,6 +772,7 @@ fn configs_are_set_appended_and_deleted() {
         ),
         (ErrorCode::None, "delete,compact", "5")
     );
+
     let (code, _, configs) = change(alter_configs_request(
         2,
         "a",
@@ -758,6 +789,7 @@ fn configs_are_set_appended_and_deleted() {
         ),
         (ErrorCode::None, "compact", None)
     );
+
     let (code, message, _) = change(alter_configs_request(
         2,
         "a",
@@ -768,6 +800,7 @@ fn configs_are_set_appended_and_deleted() {
         message.as_deref(),
         Some("Can't APPEND to key retention.ms because its type is not LIST.")
     );
+
     let (code, message, _) = change(alter_configs_request(
         2,
         "nowhere",
@@ -778,6 +811,7 @@ fn configs_are_set_appended_and_deleted() {
         message.as_deref(),
         Some("The topic 'nowhere' does not exist.")
     );
+
     let (code, message, _) = change(alter_configs_request(3, "a", &[]));
     assert_eq!(
         (code, message.as_deref()),
@@ -786,6 +820,7 @@ fn configs_are_set_appended_and_deleted() {
             Some("Unknown resource type 3.")
         )
     );
+
     let (code, message, _) = change(alter_configs_request(4, "9", &[("x", 0, Some("1"))]));
     assert_eq!(
         (code, message.as_deref()),
@@ -794,6 +829,7 @@ fn configs_are_set_appended_and_deleted() {
             Some("No node with id 9 found.")
         )
     );
+
     let (code, message, _) = change(alter_configs_request(
         4,
         "1",
@@ -817,7 +853,9 @@ fn alter_configs_replaces_everything() {
             &[("retention.ms", 0, Some("5"))],
         ))
     });
+
     use alter_configs_request::{AlterConfigsResource, AlterableConfig};
+
     let config = AlterableConfig {
         name: "cleanup.policy".to_owned(),
         value: Some("compact".to_owned()),
@@ -840,6 +878,7 @@ fn alter_configs_replaces_everything() {
             .error_code,
         0
     );
+
     let configs = cluster.controller.configs_of(&ConfigResource::topic("a"));
     assert_eq!(
         configs.keys().map(String::as_str).collect::<Vec<_>>(),
@@ -858,6 +897,7 @@ fn producer_ids_come_in_blocks() {
         };
         cluster.run(|controller| controller.allocate_producer_ids(&request))
     };
+
     let epoch = 9;
     assert_eq!(allocate(epoch).producer_id_start, 0);
     let second = allocate(epoch);
@@ -896,6 +936,7 @@ fn a_clean_restart_needs_no_leader_recovery() {
     let epoch = cluster.epoch(1);
     let stopping = cluster.heartbeat(1, true);
     assert!(!stopping.should_shut_down, "it leads a partition");
+
     let partition = cluster.partition("a", 0);
     assert_eq!(
         (
@@ -914,6 +955,7 @@ fn a_clean_restart_needs_no_leader_recovery() {
             .broker(1)
             .is_some_and(|broker| broker.fenced)
     );
+
     cluster.controller.expire_session(1);
     cluster.register(1, 2, epoch);
     cluster.heartbeat(1, false);
@@ -961,12 +1003,14 @@ fn a_silent_broker_is_fenced_and_its_partitions_move() {
             .0,
         ErrorCode::None
     );
+
     cluster.controller.set_time(8999);
     cluster.heartbeat(2, false);
     assert_eq!(cluster.run(Controller::fence_stale_broker), None);
     cluster.controller.set_time(9000);
     assert_eq!(cluster.run(Controller::fence_stale_broker), Some(1));
     assert_eq!(cluster.run(Controller::fence_stale_broker), None);
+
     let partition = cluster.partition("a", 0);
     assert_eq!(
         (
@@ -1037,6 +1081,7 @@ fn the_next_controller_elects_the_remaining_leaders_of_an_unfenced_broker() {
         cluster.controller.missed_election_records().is_empty(),
         "a fenced broker cannot lead"
     );
+
     fail_over_within_heartbeat(&mut cluster, 1, false);
     assert_eq!(
         (
@@ -1045,6 +1090,7 @@ fn the_next_controller_elects_the_remaining_leaders_of_an_unfenced_broker() {
         ),
         (1, NO_LEADER)
     );
+
     let elections = cluster.controller.missed_election_records();
     cluster.apply(&elections);
     assert_eq!(cluster.partition("a", 1).leader, 1);
@@ -1058,10 +1104,12 @@ fn preferred_leaders_are_restored() {
     let epoch = cluster.epoch(1);
     cluster.heartbeat(1, true);
     assert_eq!(cluster.partition("a", 0).leader, 2);
+
     cluster.heartbeat(1, true);
     cluster.controller.expire_session(1);
     cluster.register(1, 2, epoch);
     cluster.heartbeat(1, false);
+
     // The replica is out of sync, so it cannot become the leader again yet.
     let request = ElectLeadersRequest {
         topic_partitions: None,
@@ -1073,6 +1121,7 @@ fn preferred_leaders_are_restored() {
         ErrorCode::from_code(code),
         ErrorCode::PreferredLeaderNotAvailable
     );
+
     let topic_id = cluster
         .controller
         .image()
@@ -1080,6 +1129,7 @@ fn preferred_leaders_are_restored() {
         .topic("a")
         .expect("a topic")
         .id;
+
     let caught_up = PartitionChangeRecord {
         topic_id,
         partition_id: 0,
@@ -1095,6 +1145,7 @@ fn preferred_leaders_are_restored() {
 fn leader_balancing_resumes_where_the_last_pass_ended() {
     let mut cluster = Cluster::new(&[1, 2]);
     let assignments: Vec<(i32, &[i32])> = (0..600).map(|index| (index, &[1, 2][..])).collect();
+
     let unbalance = |cluster: &mut Cluster, name: &str, count: i32| {
         let topic_id = cluster
             .controller
@@ -1103,6 +1154,7 @@ fn leader_balancing_resumes_where_the_last_pass_ended() {
             .topic(name)
             .expect("a topic")
             .id;
+
         let change = |partition_id| PartitionChangeRecord {
             topic_id,
             partition_id,
@@ -1115,10 +1167,12 @@ fn leader_balancing_resumes_where_the_last_pass_ended() {
                 .collect::<Vec<_>>(),
         );
     };
+
     for name in ["a", "b", "c"] {
         cluster.create_one(topic_with_assignment(name, &assignments));
         unbalance(&mut cluster, name, 600);
     }
+
     assert!(cluster.run(Controller::balance_leaders));
     unbalance(&mut cluster, "a", 1);
     assert!(!cluster.run(Controller::balance_leaders));
@@ -1182,6 +1236,7 @@ fn reassign(
     replicas: Option<Vec<i32>>,
 ) -> (ErrorCode, Option<String>) {
     use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+
     let partition = ReassignablePartition {
         partition_index: 0,
         replicas,
@@ -1208,6 +1263,7 @@ fn reassign(
 fn a_reassignment_adds_replicas_first_and_can_be_cancelled() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.create_one(topic("a", 1, 1));
+
     let now = |cluster: &Cluster| {
         cluster
             .controller
@@ -1217,12 +1273,14 @@ fn a_reassignment_adds_replicas_first_and_can_be_cancelled() {
             .expect("a partition")
             .clone()
     };
+
     let old = now(&cluster).replicas[0];
     let new = if old == 1 { 2 } else { 1 };
     assert_eq!(
         reassign(&mut cluster, "a", Some(vec![new])),
         (ErrorCode::None, None)
     );
+
     let moving = now(&cluster);
     assert_eq!(
         (
@@ -1232,6 +1290,7 @@ fn a_reassignment_adds_replicas_first_and_can_be_cancelled() {
         ),
         (&vec![new, old], &vec![new], &vec![old])
     );
+
     let listed = reassignments::list_partition_reassignments(
         cluster.controller.image(),
         &ListPartitionReassignmentsRequest {
@@ -1241,6 +1300,7 @@ fn a_reassignment_adds_replicas_first_and_can_be_cancelled() {
     );
     assert_eq!(listed.topics[0].partitions[0].replicas, [new, old]);
     assert_eq!(reassign(&mut cluster, "a", None), (ErrorCode::None, None));
+
     let back = now(&cluster);
     assert_eq!(
         (&back.replicas, back.leader, back.is_reassigning()),
@@ -1263,6 +1323,7 @@ fn a_reassignment_adds_replicas_first_and_can_be_cancelled() {
 #[test]
 fn reassignment_changes_the_replication_factor_only_if_allowed() {
     use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(topic("a", 1, 1));
     let partition = ReassignablePartition {
@@ -1299,6 +1360,7 @@ fn reassignment_changes_the_replication_factor_only_if_allowed() {
 fn enabling_unclean_election_elects_a_leader_in_the_next_pass() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(topic("a", 1, 2));
+
     // Stop the follower, then the leader, and restart the out-of-sync follower.
     let leader = cluster
         .controller
@@ -1307,6 +1369,7 @@ fn enabling_unclean_election_elects_a_leader_in_the_next_pass() {
         .partition("a", 0)
         .expect("a partition")
         .leader;
+
     let follower = 3 - leader;
     for id in [follower, leader] {
         cluster.controller.set_time(cluster.controller.now_ms + 1);
@@ -1320,6 +1383,7 @@ fn enabling_unclean_election_elects_a_leader_in_the_next_pass() {
         };
         cluster.run(|controller| controller.heartbeat(&request));
     }
+
     cluster.heartbeat(follower, false);
     let now = |cluster: &Cluster| {
         cluster
@@ -1332,6 +1396,7 @@ fn enabling_unclean_election_elects_a_leader_in_the_next_pass() {
     };
     assert!(!cluster.run(Controller::elect_unclean_leaders));
     assert_eq!(now(&cluster), NO_LEADER, "nobody in sync is alive");
+
     cluster.run(|controller| {
         controller.incremental_alter_configs(&alter_configs_request(
             2,
@@ -1346,6 +1411,7 @@ fn enabling_unclean_election_elects_a_leader_in_the_next_pass() {
 #[test]
 fn a_replica_in_a_directory_that_is_offline_leads_nothing() {
     use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 1, 1));
     let topic_id = cluster
@@ -1355,6 +1421,7 @@ fn a_replica_in_a_directory_that_is_offline_leads_nothing() {
         .topic("a")
         .expect("a topic")
         .id;
+
     let mut assign = |topic_id: Uuid, directory: Uuid| {
         let partition = PartitionData {
             partition_index: 0,
@@ -1365,6 +1432,7 @@ fn a_replica_in_a_directory_that_is_offline_leads_nothing() {
             partitions: vec![partition],
             ..Default::default()
         };
+
         let request = AssignReplicasToDirsRequest {
             broker_id: 1,
             broker_epoch: cluster.epoch(1),
@@ -1375,6 +1443,7 @@ fn a_replica_in_a_directory_that_is_offline_leads_nothing() {
             }],
             ..Default::default()
         };
+
         let response =
             cluster.run(|controller| controller.assign_replicas_to_directories(&request));
         let partition = cluster
@@ -1384,16 +1453,19 @@ fn a_replica_in_a_directory_that_is_offline_leads_nothing() {
             .partition("a", 0)
             .expect("a partition")
             .clone();
+
         (
             ErrorCode::from_code(response.directories[0].topics[0].partitions[0].error_code),
             partition.directories[0],
             partition.leader,
         )
     };
+
     assert_eq!(
         assign(topic_id, directory(1)),
         (ErrorCode::None, directory(1), 1)
     );
+
     let lost = Uuid::from_u128(1 << 90);
     assert_eq!(assign(topic_id, lost), (ErrorCode::None, lost, NO_LEADER));
     assert_eq!(
@@ -1423,6 +1495,7 @@ fn the_mutation_quota_counts_partitions_and_rejects_per_topic() {
         .collect();
     assert_eq!(codes, [ErrorCode::None, ErrorCode::ThrottlingQuotaExceeded]);
     assert!(cluster.controller.image().topics.topic("b").is_none());
+
     // The next operation has no quota.
     assert_eq!(cluster.create(vec![topic("b", 2, 1)])[0].1, ErrorCode::None);
 }
@@ -1450,6 +1523,7 @@ impl IsrChange {
 
     fn submit(self, cluster: &mut Cluster) -> (ErrorCode, Vec<i32>) {
         use alter_partition_request::{BrokerState, PartitionData, TopicData};
+
         let members = self
             .isr
             .into_iter()
@@ -1458,6 +1532,7 @@ impl IsrChange {
                 broker_epoch,
                 ..Default::default()
             });
+
         let partition = PartitionData {
             partition_index: 0,
             leader_epoch: self.leader_epoch,
@@ -1466,6 +1541,7 @@ impl IsrChange {
             partition_epoch: self.partition_epoch,
             ..Default::default()
         };
+
         let topic_id = cluster
             .controller
             .image()
@@ -1473,6 +1549,7 @@ impl IsrChange {
             .topic("a")
             .expect("a topic")
             .id;
+
         let request = AlterPartitionRequest {
             broker_id: self.broker_id,
             broker_epoch: cluster.epoch(self.broker_id),
@@ -1497,6 +1574,7 @@ fn a_leader_shrinks_and_grows_the_isr() {
         IsrChange::new(&cluster, &[1, 3]).submit(&mut cluster),
         (ErrorCode::None, vec![1, 3])
     );
+
     let shrunk = cluster.partition("a", 0);
     assert_eq!(
         (
@@ -1537,6 +1615,7 @@ fn an_isr_is_refused_as_kafka_refuses_it() {
         &|it| it.partition_epoch -= 1,
         ErrorCode::InvalidUpdateVersion,
     );
+
     refused(&|it| it.isr.push((4, -1)), ErrorCode::InvalidRequest);
     refused(&|it| it.isr.push((1, -1)), ErrorCode::InvalidRequest);
     refused(
@@ -1600,16 +1679,19 @@ fn a_reassignment_that_reverts_an_earlier_one_completes() {
         reassign(&mut cluster, "a", Some(vec![2])),
         (ErrorCode::None, None)
     );
+
     // The new target no longer waits for replica 2 to catch up.
     assert_eq!(
         reassign(&mut cluster, "a", Some(vec![1])),
         (ErrorCode::None, None)
     );
+
     let partition = cluster.partition("a", 0);
     assert_eq!(
         (partition.replicas.as_slice(), partition.is_reassigning()),
         ([1].as_slice(), false)
     );
+
     // Replica 1 is being removed, and then becomes a target again.
     assert_eq!(
         reassign(&mut cluster, "a", Some(vec![3])),
@@ -1619,6 +1701,7 @@ fn a_reassignment_that_reverts_an_earlier_one_completes() {
         reassign(&mut cluster, "a", Some(vec![2])),
         (ErrorCode::None, None)
     );
+
     let partition = cluster.partition("a", 0);
     assert_eq!(
         (
@@ -1632,6 +1715,7 @@ fn a_reassignment_that_reverts_an_earlier_one_completes() {
 #[test]
 fn a_replica_that_returns_from_a_hand_over_stays_eligible() {
     use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])]));
     cluster.run(|controller| {
@@ -1641,6 +1725,7 @@ fn a_replica_that_returns_from_a_hand_over_stays_eligible() {
             &[("min.insync.replicas", 0, Some("2"))],
         ))
     });
+
     let topic_id = cluster
         .controller
         .image()
@@ -1648,6 +1733,7 @@ fn a_replica_that_returns_from_a_hand_over_stays_eligible() {
         .topic("a")
         .expect("a topic")
         .id;
+
     for id in [ottla_log::metadata::image::directory::LOST, directory(1)] {
         let topic = TopicData {
             topic_id,
@@ -1682,6 +1768,7 @@ fn a_replica_whose_disk_is_gone_is_neither_in_sync_nor_eligible() {
             &[("min.insync.replicas", 0, Some("2"))],
         ))
     });
+
     let new_disk = Uuid::from_u128(1 << 90);
     let request = BrokerRegistrationRequest {
         log_dirs: vec![new_disk],
@@ -1697,6 +1784,7 @@ fn a_replica_whose_disk_is_gone_is_neither_in_sync_nor_eligible() {
     );
 
     use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+
     let topic_id = cluster
         .controller
         .image()
@@ -1704,6 +1792,7 @@ fn a_replica_whose_disk_is_gone_is_neither_in_sync_nor_eligible() {
         .topic("a")
         .expect("a topic")
         .id;
+
     let topic = TopicData {
         topic_id,
         partitions: vec![PartitionData::default()],

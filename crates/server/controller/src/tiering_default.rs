@@ -24,6 +24,7 @@ impl Controller {
                 .unwrap_or_default();
             if !policy.contains("compact") {
                 configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
+
                 // Tiering is implicit here, so a retention below the default local retention must
                 // stay valid.
                 for (whole, local) in [
@@ -37,6 +38,7 @@ impl Controller {
                             .parse::<i64>()
                             .ok()
                     };
+
                     if limit(whole)
                         .zip(limit(local))
                         .is_some_and(|(whole, local)| whole >= 0 && (local == -1 || local > whole))
@@ -64,6 +66,7 @@ impl Controller {
         if resource.type_ != ConfigResourceType::Topic || !is_tiered {
             return;
         }
+
         let mut configs = current.clone();
         for record in records.iter() {
             let MetadataRecord::Config(change) = &record.record else {
@@ -74,6 +77,7 @@ impl Controller {
                 None => configs.remove(&change.name),
             };
         }
+
         self.maybe_tier_new_topic(&resource.name, &mut configs);
         let is_kept = |name: &str| {
             configs

@@ -108,6 +108,7 @@ impl Controller {
             now_ms,
             ..
         } = operation;
+
         operation.decide(|| {
             let key = self.token_key(operation)?;
             let max_timestamp_ms =
@@ -126,6 +127,7 @@ impl Controller {
                 expiration_timestamp_ms: max_timestamp_ms
                     .min(now_ms.saturating_add(operation.renew_period_ms)),
             };
+
             let response = CreateDelegationTokenResponse {
                 issue_timestamp_ms: *now_ms,
                 expiry_timestamp_ms: token.expiration_timestamp_ms,

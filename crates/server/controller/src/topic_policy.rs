@@ -126,6 +126,7 @@ impl TopicPolicy {
         else {
             return;
         };
+
         for alternative in
             split_alternatives(rule.line.split_once('=').map_or("", |(_, text)| text))
         {
@@ -264,6 +265,7 @@ pub fn warnings_for_file(text: &str) -> Vec<String> {
                 "only the last line with {name} counts; join the patterns with |"
             ));
         }
+
         let is_class = |escaped: &str| escaped.starts_with(['d', 'D', 'w', 'W', 'S', 'p', 'Q']);
         if values().any(|value| value.replace(r"\\", "").split('\\').skip(1).any(is_class)) {
             warnings.push(format!(
@@ -271,6 +273,7 @@ pub fn warnings_for_file(text: &str) -> Vec<String> {
             ));
         }
     }
+
     warnings
 }
 

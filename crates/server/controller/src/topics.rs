@@ -56,6 +56,7 @@ impl Controller {
                 duplicates.insert(topic.name.as_str());
             }
         }
+
         let wanted: Vec<&CreatableTopic> = request
             .topics
             .iter()
@@ -70,6 +71,7 @@ impl Controller {
         let mut topics: Vec<CreatableTopicResult> = Vec::with_capacity(request.topics.len());
         let mut shown = ResponseConfigCache::default();
         let accepted = PendingConfigs::default();
+
         // Differs: Kafka compares a name only with existing topics, so one request can create two
         // topics whose names collide.
         let mut created_names: BTreeMap<String, &str> = BTreeMap::new();
@@ -87,11 +89,13 @@ impl Controller {
                         self.create_topic(topic, quota, &mut records, &mut shown, &accepted)
                     }),
             };
+
             if created.is_ok() {
                 created_names.insert(normalized, &topic.name);
             }
             topics.push(created.unwrap_or_else(|error| failed(&topic.name, error)));
         }
+
         if records.len() > MAX_RECORDS_PER_OPERATION {
             records.clear();
             let refused = ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE);
@@ -99,12 +103,14 @@ impl Controller {
                 .iter_mut()
                 .for_each(|topic| *topic = failed(&topic.name, refused.clone()));
         }
+
         for name in duplicates {
             topics.push(failed(
                 name,
                 ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."),
             ));
         }
+
         if seen.contains(topic_name::CLUSTER_METADATA)
             && !topics
                 .iter()
@@ -119,9 +125,11 @@ impl Controller {
                 ApiError::new(ErrorCode::InvalidRequest, text),
             ));
         }
+
         if request.validate_only {
             records.clear();
         }
+
         ControllerResult {
             records: self.with_backups(records),
             response: CreateTopicsResponse {
@@ -197,6 +205,7 @@ impl Controller {
             let text = format!("Topic '{}' already exists.", topic.name);
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
+
         if topic_name::has_collision_characters(&topic.name)
             && let Some(colliding) = self
                 .collisions
@@ -205,10 +214,12 @@ impl Controller {
         {
             return Err(name_collision_error(&topic.name, colliding));
         }
+
         topic_name::validate(&topic.name)
             .map_err(|reason| ApiError::new(ErrorCode::InvalidTopicException, reason))?;
 
         let mut configs = BTreeMap::new();
+
         let without_value: Vec<&str> = topic
             .configs
             .iter()
@@ -222,12 +233,14 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidConfig, text));
         }
+
         for config in &topic.configs {
             configs.insert(
                 config.name.clone(),
                 config.value.clone().unwrap_or_default(),
             );
         }
+
         self.maybe_tier_new_topic(&topic.name, &mut configs);
         let restore = configs.remove(CommitRestoreRequest::CONFIG);
         let resource = ConfigResource::topic(&topic.name);
@@ -245,16 +258,19 @@ impl Controller {
                 .first()
                 .map_or(0, |partition| partition.replicas.len()),
         )?;
+
         self.check_policy_of_new_configs(&topic.name, &configs, accepted)?;
         apply_quota(quota, partitions.len())?;
 
         let topic_id = old_id.unwrap_or_else(|| Uuid::random(&mut self.random));
+
         if shown.is_of.as_ref() != Some(&configs) {
             *shown = ResponseConfigCache {
                 configs: self.response_configs(&configs),
                 is_of: Some(configs),
             };
         }
+
         let result = CreatableTopicResult {
             name: topic.name.clone(),
             topic_id,
@@ -267,6 +283,7 @@ impl Controller {
             configs: Some(shown.configs.clone()),
             ..Default::default()
         };
+
         records.push(VersionedRecord::new(
             TopicRecord {
                 name: topic.name.clone(),
@@ -275,10 +292,12 @@ impl Controller {
             },
             0,
         ));
+
         records.extend(config_records);
         for (index, partition) in partitions.iter().enumerate() {
             records.push(self.partition_record(topic_id, index as i32, partition));
         }
+
         Ok(result)
     }
 
@@ -298,6 +317,7 @@ impl Controller {
             let text = "Number of partitions was set to an invalid non-positive value.";
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
+
         let count = if topic.num_partitions == -1 {
             self.schema.default_num_partitions()
         } else {
@@ -330,11 +350,13 @@ impl Controller {
                         not set to -1.";
             return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
+
         if topic.num_partitions != -1 {
             let text =
                 "A manual partition assignment was specified, but numPartitions was not set to -1.";
             return Err(ApiError::new(ErrorCode::InvalidRequest, text));
         }
+
         let mut partitions = BTreeMap::new();
         let mut replication_factor = None;
         for assignment in &topic.assignments {
@@ -351,6 +373,7 @@ impl Controller {
                 self.assigned_partition(index, &assignment.broker_ids)?,
             );
         }
+
         if (0..)
             .zip(partitions.keys())
             .any(|(expected, &index)| expected != index)
@@ -358,6 +381,7 @@ impl Controller {
             let text = "partitions should be a consecutive 0-based integer sequence";
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
+
         Ok(partitions.into_values().collect())
     }
 
@@ -382,6 +406,7 @@ impl Controller {
             .copied()
             .filter(|&id| self.image.cluster.is_active(id))
             .collect();
+
         Some(PartitionRegistration {
             directories: replicas
                 .iter()
@@ -444,8 +469,10 @@ impl Controller {
                 "The manual partition assignment includes an empty replica list.".to_owned(),
             );
         }
+
         let mut sorted = replicas.to_vec();
         sorted.sort_unstable();
+
         for (index, id) in sorted.iter().enumerate() {
             if self.image.cluster.broker(*id).is_none() {
                 return refuse(format!(
@@ -459,6 +486,7 @@ impl Controller {
                 ));
             }
         }
+
         match replication_factor {
             Some(expected) if expected != sorted.len() => refuse(format!(
                 "The manual partition assignment includes a partition with {} replica(s), but this \
@@ -496,12 +524,14 @@ impl Controller {
                 duplicates.insert(topic.name.as_str());
             }
         }
+
         let result = |name: &str, error: ApiError| CreatePartitionsTopicResult {
             name: name.to_owned(),
             error_code: error.code.code(),
             error_message: error.message,
             ..Default::default()
         };
+
         let mut results: Vec<CreatePartitionsTopicResult> = duplicates
             .iter()
             .map(|name| {
@@ -511,6 +541,7 @@ impl Controller {
                 )
             })
             .collect();
+
         let mut records = Vec::new();
         for topic in request
             .topics
@@ -530,9 +561,11 @@ impl Controller {
             };
             results.push(result(&topic.name, error));
         }
+
         if request.validate_only {
             records.clear();
         }
+
         ControllerResult {
             records,
             response: CreatePartitionsResponse {
@@ -559,6 +592,7 @@ impl Controller {
             let text = format!("Topic already has {current} partition(s).");
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
+
         if wanted.count < current {
             let text = format!(
                 "The topic {} currently has {current} partition(s); {} would not be an increase.",
@@ -566,8 +600,10 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
         }
+
         self.topic_policy
             .check_tiering(&wanted.name, "its number of partitions cannot change")?;
+
         let additional = (wanted.count - current) as usize;
         if let Some(assignments) = &wanted.assignments
             && assignments.len() != additional
@@ -579,15 +615,18 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
+
         self.topic_policy
             .check_partitions(&wanted.name, wanted.count as usize)?;
         if additional > MAX_RECORDS_PER_OPERATION {
             return Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE));
         }
+
         apply_quota(quota, additional)?;
         let Some((_, first)) = topic.partitions.first_key_value() else {
             return Err(ApiError::bare(ErrorCode::UnknownServerError));
         };
+
         // Differs: Kafka also counts the replicas that a reassignment is removing.
         let replication_factor = first
             .replicas
@@ -596,6 +635,7 @@ impl Controller {
             .count();
         let mut records = Vec::with_capacity(additional);
         let mut brokers = BTreeSet::<i32>::new();
+
         if let Some(assignments) = &wanted.assignments {
             for (assignment, index) in assignments.iter().zip(current..) {
                 self.validate_assignment(&assignment.broker_ids, Some(replication_factor))?;
@@ -619,6 +659,7 @@ impl Controller {
                 records.push(self.partition_record(topic.id, index, &partition));
             }
         }
+
         let mut present = BTreeSet::<i32>::new();
         topic
             .partitions
@@ -652,6 +693,7 @@ impl Controller {
                 ..Default::default()
             });
         };
+
         let invalid = |text: &str| ApiError::new(ErrorCode::InvalidRequest, text);
         let mut names: Vec<&str> = request.topic_names.iter().map(String::as_str).collect();
         let mut ids: Vec<Uuid> = Vec::new();
@@ -671,6 +713,7 @@ impl Controller {
                 ),
             }
         }
+
         let (names, duplicate_names) = split_duplicates(&names);
         let (ids, duplicate_ids) = split_duplicates(&ids);
         duplicate_names
@@ -687,6 +730,7 @@ impl Controller {
                 None => respond(None, id, ApiError::generic(ErrorCode::UnknownTopicId)),
             }
         }
+
         for name in names {
             let Some(topic) = self.image.topics.topic(name) else {
                 respond(
@@ -696,8 +740,10 @@ impl Controller {
                 );
                 continue;
             };
+
             let before = doomed.len();
             doomed.retain(|(_, id)| *id != topic.id);
+
             if doomed.len() < before || duplicate_ids.contains(&topic.id) {
                 respond(
                     Some(name),
@@ -708,6 +754,7 @@ impl Controller {
                 doomed.push((topic.name.clone(), topic.id));
             }
         }
+
         let mut records = Vec::with_capacity(doomed.len());
         for (name, id) in &doomed {
             let partitions = self
@@ -722,6 +769,7 @@ impl Controller {
                     .and_then(|()| apply_quota(quota, partitions)),
                 false => Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)),
             };
+
             if allowed.is_ok() {
                 records.push(VersionedRecord::new(
                     RemoveTopicRecord {
@@ -733,6 +781,7 @@ impl Controller {
             }
             respond(Some(name), *id, to_api_error(allowed));
         }
+
         ControllerResult {
             records: self.with_backups(records),
             response: DeleteTopicsResponse {

@@ -32,6 +32,7 @@ impl Controller {
         else {
             return Vec::new();
         };
+
         let mut records = Vec::new();
         let mut revoked = Vec::new();
         for (user, id) in &store.revocations {
@@ -40,6 +41,7 @@ impl Controller {
                 revoked.push(user);
             }
         }
+
         for ((_, user), credential) in &self.image.scram.credentials {
             let marker = marker_name(&credential.salt);
             let is_current = store.passwords.get(user).is_some_and(|password| {
@@ -54,6 +56,7 @@ impl Controller {
                 );
             }
         }
+
         records
     }
 
@@ -68,6 +71,7 @@ impl Controller {
         else {
             return Vec::new();
         };
+
         let mut records = Vec::new();
         for (user, password) in store
             .passwords
@@ -81,6 +85,7 @@ impl Controller {
                 ]);
             }
         }
+
         records
     }
 

@@ -147,6 +147,7 @@ impl Controller {
     /// Appends backup updates for `records`. They are exempt from the per-operation record limit.
     pub(super) fn with_backups(&self, mut records: Vec<VersionedRecord>) -> Vec<VersionedRecord> {
         let mut backups = Vec::new();
+
         // A new topic's config records come right after its TopicRecord.
         let mut created = None;
         for record in &records {
@@ -180,6 +181,7 @@ impl Controller {
                 _ => {}
             }
         }
+
         records.extend(backups);
         records
     }

@@ -420,6 +420,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
                 return;
             }
         }
+
         let (sender, jobs) = mpsc::unbounded_channel();
         let state = Arc::new(AtomicU8::new(LOADING));
         shards.insert(
@@ -430,9 +431,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
                 jobs: sender,
             },
         );
+
         drop(shards);
         let mut shard = (self.new_shard)(partition);
         shard.begin_epoch(leader_epoch);
+
         let log = Arc::clone(&self.log);
         let clock = Arc::clone(&self.clock);
         let reads = PendingReads::new(
@@ -449,6 +452,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             clock,
             self.commit_timeout,
         );
+
         self.tasks.spawn(Task::new(task.load_and_run(
             Arc::clone(&self.loads),
             state,

@@ -299,6 +299,7 @@ impl FetchSessions {
             .chain(forgotten.iter().map(|(topic, _)| topic));
         let fits = !topics
             .any(|topic| matches!(topic, TopicKey::Name(name) if name.len() > MAX_NAME_BYTES));
+
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if session_id != NO_SESSION
                 && let Entry::Occupied(slot) = self.state.lock().slots.entry(session_id)
@@ -306,6 +307,7 @@ impl FetchSessions {
             {
                 slot.remove();
             }
+
             let kind = if epoch == FINAL_EPOCH || !fits {
                 SessionKind::Sessionless
             } else {
@@ -316,6 +318,7 @@ impl FetchSessions {
                 kind,
             });
         }
+
         let mut state = self.state.lock();
         let slot = state
             .slots
@@ -324,6 +327,7 @@ impl FetchSessions {
             .ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let shared = Arc::clone(&slot.session);
         let mut session = shared.lock();
+
         if session.epoch != epoch {
             if epoch == INTERRUPT_FETCH_EPOCH
                 && params.is_privileged
@@ -333,9 +337,11 @@ impl FetchSessions {
             }
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
+
         if session.uses_topic_ids != params.uses_topic_ids {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
+
         session.update(&requested, forgotten);
         if session.index.is_empty() {
             state.slots.remove(&session_id);
@@ -344,6 +350,7 @@ impl FetchSessions {
                 kind: SessionKind::Sessionless,
             });
         }
+
         slot.last_used_ms = now_ms;
         slot.size = session.index.len();
         drop(state);
@@ -407,18 +414,21 @@ impl FetchSessions {
         if self.max_sessions == 0 {
             return NO_SESSION;
         }
+
         let mut state = self.state.lock();
         if state.slots.len() >= self.max_sessions
             && !state.evict(is_privileged, wanted.len(), now_ms)
         {
             return NO_SESSION;
         }
+
         let id = loop {
             let id = (state.random.next_u64() >> 33) as i32;
             if id != NO_SESSION && !state.slots.contains_key(&id) {
                 break id;
             }
         };
+
         let mut session = FetchSession {
             id,
             epoch: 1,
@@ -434,11 +444,13 @@ impl FetchSessions {
             sweep_at: 0,
         };
         session.update(wanted, &[]);
+
         for (topic, data) in results {
             if let Some(&at) = session.index.get(&(topic.clone(), data.partition_index)) {
                 session.must_respond(at, data);
             }
         }
+
         let size = session.index.len();
         state.slots.insert(
             id,
@@ -451,6 +463,7 @@ impl FetchSessions {
                 size,
             },
         );
+
         id
     }
 }
@@ -464,6 +477,7 @@ impl SessionCache {
             .iter()
             .min_by_key(|(_, slot)| slot.last_used_ms)
             .map(|(&id, slot)| (id, slot.last_used_ms));
+
         let victim = match stale {
             Some((id, last_used_ms)) if now_ms.saturating_sub(last_used_ms) > EVICTION_AGE_MS => {
                 Some(id)
@@ -482,6 +496,7 @@ impl SessionCache {
                     .map(|(&id, _)| id)
             }
         };
+
         let evicted = victim.is_some_and(|id| self.slots.remove(&id).is_some());
         self.evictions += u64::from(evicted);
         evicted
@@ -515,11 +530,13 @@ impl FetchSession {
                 }
             }
         }
+
         for key in forgotten {
             if let Some(at) = self.index.remove(key) {
                 self.partitions[at] = None;
             }
         }
+
         if self.partitions.len() > 2 * self.index.len() {
             self.compact_partitions();
         }
@@ -552,22 +569,26 @@ impl FetchSession {
             .min(IDLE_REREAD_INTERVAL_MS)
             * count as u64
             / IDLE_REREAD_INTERVAL_MS) as usize;
+
         if self.reader != params.reader || self.is_privileged != params.is_privileged {
             self.reader = params.reader;
             self.is_privileged = params.is_privileged;
             due = count;
         }
+
         if due > 0 {
             for at in self.sweep_at..self.sweep_at + due {
                 self.wake(at % count);
             }
             (self.swept_ms, self.sweep_at) = (now_ms, (self.sweep_at + due) % count);
         }
+
         // Recorded last, so that the fetch time is not credited to a partition whose read may fail.
         self.dirty.note_fetch(now_ms);
         for at in self.dirty.take() {
             self.wake(at);
         }
+
         self.awake.retain(|&at| {
             self.partitions[at]
                 .as_ref()
@@ -576,6 +597,7 @@ impl FetchSession {
         self.awake
             .sort_unstable_by_key(|&at| self.partitions[at].as_ref().map(|cached| cached.turn));
         self.awake.dedup();
+
         let mut wanted = Vec::with_capacity(self.awake.len());
         wanted.extend(
             self.awake

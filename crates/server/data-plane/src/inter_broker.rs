@@ -57,6 +57,7 @@ impl InterBrokerClient {
             receive_buffer: None,
             max_response_bytes: MAX_RESPONSE_BYTES,
         };
+
         Arc::new(InterBrokerClient {
             broker_id: config.node_id,
             listener_name: config.inter_broker_listener_name.clone(),

@@ -465,6 +465,7 @@ mod tests {
         let (events, seen) = mpsc::channel();
         let disk = Arc::new(Mutex::new(()));
         let hang = lock(&disk);
+
         // Each task wakes another into its worker's LIFO slot before it blocks.
         let block = || {
             let (wake, woken) = oneshot::channel();
@@ -478,12 +479,14 @@ mod tests {
                 waiting.send("ran").expect("received");
             }));
             assert_eq!(seen.recv(), Ok("waits"));
+
             runtime.spawn(Task::new(async move {
                 blocking.send("blocks").expect("received");
                 wake.send(()).expect("received");
                 drop(lock(&disk));
             }))
         };
+
         let await_events = |count: usize| {
             (0..count).for_each(|_| assert!(seen.recv_timeout(Duration::from_secs(60)).is_ok()))
         };
@@ -491,11 +494,13 @@ mod tests {
         await_events(1);
         workers.alarm();
         await_events(1);
+
         for _ in 0..=count {
             workers.replace_blocked(blocked.len() + 1);
             blocked.push(block());
             await_events(2);
         }
+
         drop(hang);
         blocked
             .into_iter()

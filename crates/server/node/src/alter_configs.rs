@@ -194,6 +194,7 @@ fn check(
             "Error due to duplicate config keys".to_owned(),
         ));
     }
+
     let is_null = |change: &&Change<'_>| change.operation != DELETE && change.value.is_none();
     let nulls: Vec<&str> = alteration
         .changes
@@ -201,12 +202,14 @@ fn check(
         .filter(is_null)
         .map(|change| change.name)
         .collect();
+
     if !nulls.is_empty() {
         return Err(invalid_request(format!(
             "Null value not supported for : {}",
             nulls.join(", ")
         )));
     }
+
     authorize(alteration)?;
     match ConfigResourceType::from_code(alteration.resource_type) {
         Some(ConfigResourceType::Broker) => {
@@ -218,6 +221,7 @@ fn check(
                         .resource_name
                         .parse()
                         .is_ok_and(|id: i32| id != config.static_config().node_id);
+
                     if is_elsewhere {
                         for Change { name, value, .. } in alteration
                             .changes
@@ -237,6 +241,7 @@ fn check(
                 }
                 RequestRoute::OtherBroker => {}
             }
+
             Ok(None)
         }
         Some(ConfigResourceType::BrokerLogger) if !alteration.replaces_all => {
@@ -266,6 +271,7 @@ fn only_removes_cordoned_directories(
     alteration: &Alteration<'_>,
 ) -> Result<(), ResourceResult> {
     const NAME: &str = "cordoned.log.dirs";
+
     let resource = ConfigResource {
         type_: ConfigResourceType::Broker,
         name: alteration.resource_name.to_owned(),
@@ -289,6 +295,7 @@ fn only_removes_cordoned_directories(
     if wanted.all(|directory| current.contains(&directory)) {
         return Ok(());
     }
+
     let text = "When updating cordoned.log.dirs via controllers,  the new value must be a subset \
                 of the current configuration value.";
     Err((ErrorCode::InvalidConfig, Some(text.to_owned())))
@@ -317,6 +324,7 @@ fn validate_broker_change(
             }
         }
     }
+
     let snapshot = config.snapshot();
     let mut configs = match (alteration.replaces_all, per_broker) {
         (true, _) => Properties::new(),
@@ -326,6 +334,7 @@ fn validate_broker_change(
     for change in &alteration.changes {
         apply(&mut configs, change)?;
     }
+
     config
         .validate(&configs, per_broker)
         .map_err(|error| match error {
@@ -360,12 +369,14 @@ fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceRe
                     change.name
                 )));
             }
+
             let default = match definition.default {
                 DefaultValue::Text(text) => text,
                 DefaultValue::Required | DefaultValue::Null => "",
             };
             let old = configs.get(change.name).map_or(default, String::as_str);
             let mut values: Vec<&str> = old.split(',').filter(|value| !value.is_empty()).collect();
+
             for value in value.split(',') {
                 let at = values.iter().position(|old| *old == value);
                 match (change.operation, at) {
@@ -374,6 +385,7 @@ fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceRe
                     _ => {}
                 }
             }
+
             let joined = values.join(",");
             configs.insert(change.name.to_owned(), joined);
         }
@@ -383,6 +395,7 @@ fn apply(configs: &mut Properties, change: &Change<'_>) -> Result<(), ResourceRe
             )));
         }
     }
+
     Ok(())
 }
 
@@ -402,6 +415,7 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Res
             )));
         }
     }
+
     for change in &alteration.changes {
         let logger = change.name;
         if matches!(change.operation, SET | DELETE) && !loggers::exists(logger) {
@@ -410,6 +424,7 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Res
                 Some(format!("Logger {logger} does not exist!")),
             ));
         }
+
         let level = change.value.unwrap_or_default();
         match change.operation {
             SET if loggers::LEVELS.contains(&level) => {}
@@ -444,6 +459,7 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Res
             }
         }
     }
+
     Ok(())
 }
 
@@ -479,6 +495,7 @@ mod tests {
         let config = DynamicConfig::new(Arc::new(
             BrokerConfig::from_properties(&Properties::new()).expect("valid"),
         ));
+
         let changes = changes
             .iter()
             .map(|&(name, operation, value)| Change {
@@ -487,16 +504,19 @@ mod tests {
                 value,
             })
             .collect();
+
         let alteration = Alteration {
             resource_type: resource.0,
             resource_name: resource.1,
             replaces_all: false,
             changes,
         };
+
         let [verdict] = &preprocess(&config, RequestRoute::Broker, &[alteration], &|_| Ok(()))[..]
         else {
             panic!("one resource, one verdict")
         };
+
         verdict
             .clone()
             .map(|(code, text)| (code, text.unwrap_or_default()))
@@ -600,6 +620,7 @@ mod tests {
                  configuration"
             )
         );
+
         assert_eq!(
             validation_error((4, "1"), &[("log.roll.ms", SET, Some("0"))]),
             invalid("requirement failed: log.roll.ms must be greater than or equal to 1")
@@ -685,6 +706,7 @@ mod tests {
             BrokerConfig::from_properties(&Properties::new()).expect("valid"),
         ));
         let mut image = MetadataImage::default();
+
         let verdict = |via: RequestRoute<'_>, operation: i8, value: &str| {
             let changes = vec![Change {
                 name: "cordoned.log.dirs",
@@ -701,6 +723,7 @@ mod tests {
                 .remove(0)
                 .map(|(code, _)| code)
         };
+
         assert_eq!(
             verdict(RequestRoute::Broker, SET, "/a"),
             Some(ErrorCode::InvalidRequest),
@@ -711,6 +734,7 @@ mod tests {
             verdict(RequestRoute::Controller(&image), SET, "/a"),
             Some(ErrorCode::InvalidConfig)
         );
+
         let mut delta = MetadataDelta::new(Arc::new(image));
         let cordoned = ConfigRecord {
             resource_type: 4,

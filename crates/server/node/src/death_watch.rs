@@ -90,6 +90,7 @@ pub(crate) async fn run(node: Arc<Node>) {
              broker.session.timeout.ms"
         );
     }
+
     let mut images = node.metadata.subscribe();
     let mut leader = node.controller.leader();
     let mut shutdown = node.shutdown_signal();
@@ -105,10 +106,12 @@ pub(crate) async fn run(node: Arc<Node>) {
         brokers: BTreeMap::new(),
         probes: JoinSet::new(),
     };
+
     loop {
         watch.follow_leader(&leader.borrow_and_update());
         let image = Arc::clone(&images.borrow_and_update());
         watch.follow_brokers(&image);
+
         let next_probe = watch.probe(&image);
         let next = async {
             match next_probe {
@@ -161,6 +164,7 @@ impl BrokerMonitor {
                 .broker(id)
                 .is_some_and(|broker| broker.epoch == epoch && !broker.fenced)
         });
+
         for broker in image
             .cluster
             .brokers
@@ -190,6 +194,7 @@ impl BrokerMonitor {
                 .address
                 .clone()
         };
+
         let mut begun = BTreeSet::new();
         let mut next: Option<Instant> = None;
         for (&process, watched) in self
@@ -207,6 +212,7 @@ impl BrokerMonitor {
                 next = Some(next.map_or(watched.next_probe, |next| next.min(watched.next_probe)));
                 continue;
             }
+
             begun.insert(process);
             let Some(address) = watched.address.clone() else {
                 let addresses = image
@@ -222,6 +228,7 @@ impl BrokerMonitor {
                 });
                 continue;
             };
+
             let ports = [address]
                 .into_iter()
                 .chain(predecessor(id).filter(|_| !connections.is_lost(id)))
@@ -235,6 +242,7 @@ impl BrokerMonitor {
                 .take(REFERENCE_BROKERS)
                 .collect();
             let node = Arc::clone(&self.node);
+
             self.probes.spawn(async move {
                 (
                     process,
@@ -244,6 +252,7 @@ impl BrokerMonitor {
                 )
             });
         }
+
         self.brokers
             .iter_mut()
             .filter(|(process, _)| begun.contains(process))
@@ -255,9 +264,11 @@ impl BrokerMonitor {
         let Some(watched) = self.brokers.get_mut(&process) else {
             return;
         };
+
         let (id, _) = process;
         watched.is_probed = false;
         watched.next_probe = Instant::now() + watched.pause;
+
         match probed {
             // The broker is fenced soon. Stop monitoring it until its listener accepts again.
             ProbeResult::Examined { has_ended: true } => watched.address = None,
@@ -328,6 +339,7 @@ async fn end_session_if_dead(
             return false;
         }
     }
+
     let mut is_network = false;
     for (id, address) in &references {
         // A reference broker may have died together with the suspected one.
@@ -338,9 +350,11 @@ async fn end_session_if_dead(
             }
         }
     }
+
     if is_network || node.heartbeat_connections.has(broker_id) {
         return false;
     }
+
     // This call may wait until a newly elected quorum leader becomes the active controller.
     if node
         .controller
@@ -354,6 +368,7 @@ async fn end_session_if_dead(
         info!("the process of broker {broker_id} has ended: nobody listens on its port any more");
         return true;
     }
+
     false
 }
 

@@ -80,6 +80,7 @@ pub(crate) fn metrics(out: &mut Exposition) {
     if services.is_empty() {
         return;
     }
+
     let each = |value: fn(&ServiceReport) -> f64| {
         services
             .iter()

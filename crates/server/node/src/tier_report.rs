@@ -26,6 +26,7 @@ pub(crate) fn broker_report(
             ..TierReport::default()
         });
     };
+
     let status = tiering.status();
     let wanted = status
         .partitions
@@ -36,6 +37,7 @@ pub(crate) fn broker_report(
         .filter(|(_, report)| *report != PartitionReport::default())
         .collect();
     partitions.shared_sort_by(|a, b| a.0.cmp(&b.0));
+
     let mut unrestorable = BTreeMap::new();
     if let Some(backups) = BackupLoop::from_broker(broker) {
         for partition in broker
@@ -50,6 +52,7 @@ pub(crate) fn broker_report(
             );
         }
     }
+
     Some(TierReport {
         refused,
         problem: status.problem,
@@ -72,10 +75,12 @@ fn why_unrestorable(
     if is_tiering_topic(topic) || log.log_start_offset() >= log.high_watermark() {
         return None;
     }
+
     if let Some(config) = log.tier_config().filter(|_| !drains) {
         return (config.copy_disable && log.highest_remote_offset()? + 1 < log.high_watermark())
             .then_some(Unrestorable::Excluded);
     }
+
     if is_compacted(topic, &log) {
         return if backups.is_withheld(topic) {
             Some(Unrestorable::Secret)
@@ -83,6 +88,7 @@ fn why_unrestorable(
             drains.then_some(Unrestorable::Draining)
         };
     }
+
     let is_deliberate = broker
         .image()
         .configs
@@ -104,6 +110,7 @@ pub(crate) fn partition_report(broker: &Broker, status: &PartitionStatus) -> Par
     else {
         return PartitionReport::default();
     };
+
     let uploaded = log
         .highest_remote_offset()
         .filter(|_| status.is_leader && status.is_ready);

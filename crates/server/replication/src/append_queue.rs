@@ -174,6 +174,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn concurrent_heavy_appends_are_limited() {
         const PERMITS: usize = 2;
+
         let queue = Arc::new(AppendQueue::with_permits(SystemClock::shared(), PERMITS));
         let running = Arc::new(AtomicUsize::new(0));
         let most = Arc::new(AtomicUsize::new(0));
@@ -192,10 +193,12 @@ mod tests {
                 queue.run_heavy(append).await
             })
         });
+
         let mut appended = Vec::new();
         for append in appends.collect::<Vec<_>>() {
             appended.push(append.await.expect("no panic"));
         }
+
         assert_eq!(appended, (0..20).collect::<Vec<_>>());
         assert!(most.load(Ordering::SeqCst) <= PERMITS);
     }

@@ -96,6 +96,7 @@ impl Repairs {
             .map(|(dir, _)| answered.get(&dir).copied().unwrap_or(0))
             .min()
             .unwrap_or(scrubs_requested);
+
         let mut damaged = Vec::new();
         for log in log_dirs
             .logs()
@@ -113,8 +114,10 @@ impl Repairs {
                 advice: advice.clone(),
             }));
         }
+
         let [repaired, scrubbed_bytes] =
             [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
+
         let stalled = log_dirs.health_by_dir().into_iter().filter(|(_, health)| {
             health.is_stalled() || (health.is_online() && health.unresponsive_ms() > 0)
         });
@@ -126,6 +129,7 @@ impl Repairs {
                     .to_string()
             })
             .collect();
+
         let discoveries = subscribe_to_damage();
         let DamageStats {
             count: found,
@@ -135,6 +139,7 @@ impl Repairs {
             .as_ref()
             .filter(|(at_ms, _)| now_ms - at_ms < REPORT_REPAIRED_FOR_MS)
             .map(|(_, text)| text.clone());
+
         DamageReport {
             damaged,
             found: *found,

@@ -86,6 +86,7 @@ impl FollowedPartition {
         if self.is_throttled(host, now_ms) {
             host.follower_throttle.record(records.len(), now_ms);
         }
+
         let fetched = FetchedRecords {
             fetch_offset: asked.fetch_offset,
             records,
@@ -97,6 +98,7 @@ impl FollowedPartition {
             .append_as_follower(self.leader_epoch, &fetched)?;
         self.failures = 0;
         self.partition.copy_state.copied(data.high_watermark);
+
         if !records.is_empty() {
             host.counters.incoming.add(
                 records.len(),
@@ -106,9 +108,11 @@ impl FollowedPartition {
                     .contains(&host.broker_id),
             );
         }
+
         if position.fetch_offset >= data.high_watermark {
             self.caught_up_ms = Some(now_ms);
         }
+
         Ok(position)
     }
 
@@ -270,9 +274,11 @@ impl FetchStates {
         else {
             return;
         };
+
         if !records_of(data).is_empty() {
             self.session.order.move_to_end(&key);
         }
+
         let error = ErrorCode::from_code(data.error_code);
         let result = match error {
             ErrorCode::None if asked.fetch_offset == PROBE_OFFSET => {
@@ -325,6 +331,7 @@ impl FetchStates {
                             return self.set_aside(key, DiskWork::SyncTopicId);
                         }
                     }
+
                     followed.append(&self.host, asked, data)
                 }
                 Err(error) => Err(error),
@@ -357,6 +364,7 @@ impl FetchStates {
         else {
             return;
         };
+
         let Some((cause, Ok(outcome))) = rebuilds
             .running
             .as_mut()
@@ -364,12 +372,14 @@ impl FetchStates {
         else {
             return;
         };
+
         let now_ms = self.host.clock.monotonic_ms();
         let failures = if outcome.is_ok() {
             0
         } else {
             rebuilds.failures + 1
         };
+
         *rebuilds = Rebuilds {
             running: None,
             next_skip_ms: now_ms
@@ -380,14 +390,18 @@ impl FetchStates {
                 },
             failures,
         };
+
         let Err(problem) = outcome else {
             return self.begin(key);
         };
+
         let name = followed.partition.topic_partition();
+
         // The first attempt often fails because the remote segment list lags slightly.
         if failures > 1 && failures.is_power_of_two() {
             warn!("{name}: failed to rebuild the log from remote storage, retrying: {problem}");
         }
+
         if cause == RebuildCause::Moved {
             followed.partition.copy_state.failed();
             self.retries
@@ -489,6 +503,7 @@ impl FetchStates {
                     };
                     return self.session.want(key, followed.leader_epoch, question);
                 }
+
                 followed.is_start_settled = true;
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
@@ -500,6 +515,7 @@ impl FetchStates {
                         .insert(key, (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS));
                     return self.session.forget(key);
                 }
+
                 if followed.partition.awaits_sync() {
                     self.syncing.push(key);
                 }
@@ -507,6 +523,7 @@ impl FetchStates {
             }
             Err(error) => error,
         };
+
         let name = followed.partition.topic_partition();
         let is_followed =
             followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch));
@@ -519,10 +536,12 @@ impl FetchStates {
             debug!("{name}: waiting for newer metadata: {error}");
             return self.leave(key);
         }
+
         followed.failures += 1;
         if matches!(error, PartitionAppendError::Log(_)) {
             followed.partition.copy_state.failed();
         }
+
         match &error {
             // The directory logs once that it is full.
             PartitionAppendError::Log(AppendError::Storage(error)) if error.is_full() => {}
@@ -544,6 +563,7 @@ impl FetchStates {
                 self.leader
             ),
         }
+
         let pause_ms = backoff_ms(followed.failures, self.max_backoff_ms);
         self.retries
             .insert(key, self.host.clock.monotonic_ms() + pause_ms);

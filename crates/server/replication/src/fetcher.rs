@@ -207,12 +207,14 @@ impl Backlog {
                 }
             }
         }
+
         for _ in 0..limit {
             let Some((key, (partition, leader_epoch))) = self.0.pop_first() else {
                 break;
             };
             due.push((key, AssignmentChange::Follow(partition, leader_epoch)));
         }
+
         due
     }
 
@@ -256,6 +258,7 @@ impl Fetchers {
         if state.is_stopped {
             return;
         }
+
         let broker_id = self.context.host.broker_id;
         let image = self.context.host.image();
         let is_stopping = image
@@ -263,17 +266,20 @@ impl Fetchers {
             .broker(broker_id)
             .is_some_and(|own| own.in_controlled_shutdown);
         let mut changed: Vec<(FetcherKey, PartitionKey, AssignmentChange)> = Vec::new();
+
         for partition in partitions {
             let key = (partition.topic_id(), partition.topic_partition().partition);
             let leader = partition
                 .leader_to_follow()
                 .filter(|_| should_replicate(partition, broker_id, is_stopping));
             let known = state.assigned.get(&key).copied();
+
             // Keep the current fetcher until the leader epoch changes, or two fetchers could modify
             // the log.
             if known.map(|((leader, ..), epoch)| (leader, epoch)) == leader {
                 continue;
             }
+
             let target = leader.map(|(leader, epoch)| {
                 (
                     (
@@ -284,11 +290,13 @@ impl Fetchers {
                     epoch,
                 )
             });
+
             if let Some((fetcher, _)) =
                 known.filter(|(fetcher, _)| target.is_none_or(|(next, _)| next != *fetcher))
             {
                 changed.push((fetcher, key, AssignmentChange::Leave));
             }
+
             match target {
                 Some((fetcher, epoch)) => {
                     changed.push((
@@ -301,11 +309,13 @@ impl Fetchers {
                 None => drop(state.assigned.remove(&key)),
             }
         }
+
         let mut by_fetcher: HashMap<FetcherKey, Vec<(PartitionKey, AssignmentChange)>> =
             HashMap::new();
         for (fetcher, key, change) in changed {
             by_fetcher.entry(fetcher).or_default().push((key, change));
         }
+
         for (fetcher, changes) in by_fetcher {
             let inbox = state.inboxes.entry(fetcher).or_insert_with(|| {
                 let inbox = Arc::<PendingChanges>::default();
@@ -407,6 +417,7 @@ impl Fetcher {
             self.take_changes();
             let until_retry = self.copies.retry().map(Duration::from_millis);
             self.copies.synced().await;
+
             if self.copies.session.is_empty() {
                 self.copies.session.begin_again();
                 let pause = if self.backlog.is_empty() {
@@ -417,6 +428,7 @@ impl Fetcher {
                 let _ = tokio::time::timeout(pause, inbox.more()).await;
                 continue;
             }
+
             let request = self.request(until_retry);
             let mut lane = self.lane.take();
             let response = tokio::select! {
@@ -427,6 +439,7 @@ impl Fetcher {
                     continue;
                 }
             };
+
             self.lane = lane;
             match response {
                 Ok(response) => self.process(response).await,
@@ -463,12 +476,14 @@ impl Fetcher {
         if changes.is_empty() && self.backlog.is_empty() {
             return;
         }
+
         // Without a fetch session every request lists all partitions, so add them all at once.
         let limit = if self.copies.session.is_denied() {
             usize::MAX
         } else {
             MAX_JOINS_PER_FETCH
         };
+
         for (key, change) in self
             .backlog
             .admit(changes, self.context.host.broker_id, limit)
@@ -494,6 +509,7 @@ impl Fetcher {
             max_wait
         };
         let replica_epoch = host.broker_epoch();
+
         let mut request = FetchRequest {
             replica_state: ReplicaState {
                 replica_id: host.broker_id,
@@ -505,6 +521,7 @@ impl Fetcher {
             max_bytes: config.replica_fetch_response_max_bytes,
             ..Default::default()
         };
+
         self.copies
             .session
             .fill(&mut request, config.replica_fetch_max_bytes);
@@ -617,7 +634,9 @@ impl Fetcher {
         if error != ErrorCode::None {
             return self.pause(error.name()).await;
         }
+
         self.failures = 0;
+
         // An authorization failure is reported on every partition, so checking the first is enough.
         let first = response
             .responses
@@ -627,6 +646,7 @@ impl Fetcher {
             first.is_some_and(|data| data.error_code == ErrorCode::TopicAuthorizationFailed.code());
         self.note(is_denied.then_some("it denies this node CLUSTER_ACTION"));
         self.copies.session.confirm(response.session_id);
+
         let clock = Arc::clone(&self.context.host.clock);
         let mut begun_ms = clock.monotonic_ms();
         let mut unsettled = FollowUps::default();
@@ -638,20 +658,24 @@ impl Fetcher {
                 {
                     partition.await_end_of_stall().await;
                 }
+
                 self.copies.take(
                     (topic.topic_id, data.partition_index),
                     &data,
                     &mut unsettled,
                 );
+
                 if clock.monotonic_ms().saturating_sub(begun_ms) >= YIELD_AFTER_MS {
                     tokio::task::yield_now().await;
                     begun_ms = clock.monotonic_ms();
                 }
             }
         }
+
         for (key, cause) in unsettled.tiered {
             self.rebuild(key, cause);
         }
+
         if !unsettled.out_of_range.is_empty() {
             self.restart(unsettled.out_of_range).await;
         }
@@ -662,16 +686,19 @@ impl Fetcher {
         let Some((partition, epoch)) = self.copies.followed(key) else {
             return;
         };
+
         let mut sender = self.copies.suspend(key, cause);
         let leader = self.leader;
         let context = Arc::clone(&self.context);
         let inbox = Arc::clone(&self.inbox);
+
         let rebuild = async move {
             let rebuilder = context
                 .rebuilder
                 .get()
                 .ok_or_else(|| "this broker has no remote storage".to_owned())?;
             let connection = context.connection(leader, u32::MAX - 1).await?;
+
             rebuilder
                 .rebuild(
                     LeaderClient {
@@ -684,6 +711,7 @@ impl Fetcher {
                 )
                 .await
         };
+
         tokio::spawn(Task::new(async move {
             let outcome = tokio::select! {
                 biased;
@@ -721,12 +749,14 @@ impl Fetcher {
             ..Default::default()
         };
         let mut names = HashMap::new();
+
         for &(topic_id, partition_index) in keys {
             let Some((partition, current_leader_epoch)) =
                 self.copies.followed((topic_id, partition_index))
             else {
                 continue;
             };
+
             let name = &partition.topic_partition().topic;
             if request
                 .topics
@@ -739,6 +769,7 @@ impl Fetcher {
                     ..Default::default()
                 });
             }
+
             let Some(topic) = request.topics.last_mut() else {
                 continue;
             };
@@ -749,6 +780,7 @@ impl Fetcher {
                 ..Default::default()
             });
         }
+
         let topics = self
             .send(&request)
             .await
@@ -757,6 +789,7 @@ impl Fetcher {
                 debug!("ListOffsets to broker {} failed: {reason}", self.leader);
                 Vec::new()
             });
+
         let mut offsets = Offsets::new();
         for topic in topics {
             let Some(&topic_id) = names.get(&topic.name) else {
@@ -774,6 +807,7 @@ impl Fetcher {
                 )
             }));
         }
+
         offsets
     }
 }
@@ -806,6 +840,7 @@ mod tests {
             leader_epoch: 0,
             partition_epoch: 0,
         };
+
         Arc::new(Partition::new(
             &host,
             TopicPartition::new("t", index),
@@ -833,6 +868,7 @@ mod tests {
                 .filter_map(epoch)
                 .collect()
         };
+
         let follow = |index: i32, isr: &[i32], leader_epoch: i32| {
             (
                 index,
@@ -844,6 +880,7 @@ mod tests {
             .chain([follow(5, &[1, 2], 0)])
             .collect();
         assert_eq!(followed(first), [(5, 0), (0, 0)]);
+
         // A later change replaces the partition's queued change.
         assert_eq!(
             followed(vec![

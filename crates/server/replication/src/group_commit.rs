@@ -55,6 +55,7 @@ impl GroupCommit {
         ) else {
             return;
         };
+
         let mut log_dir = log.dir();
         log_dir.pop();
         let new_queue = || {
@@ -64,6 +65,7 @@ impl GroupCommit {
                 state: Mutex::default(),
             })
         };
+
         let queue = Arc::clone(self.queues.lock().entry(log_dir).or_insert_with(new_queue));
         let timer = Arc::new(FlushTimer {
             queue: Arc::clone(&queue),

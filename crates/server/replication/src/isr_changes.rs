@@ -36,6 +36,7 @@ where
     let host = replicas.host();
     let mut check = tokio::time::interval(Duration::from_millis((host.max_lag_ms / 2).max(1)));
     check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let mut is_postponed = false;
     loop {
         tokio::select! {
@@ -52,10 +53,12 @@ where
                 shrink_isrs(replicas);
             }
         }
+
         let changes = pending_changes(replicas);
         if changes.is_empty() {
             continue;
         }
+
         let response = alter_partition(request(host.broker_id, &changes)).await;
         if apply_response(host, &changes, &response) {
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -76,6 +79,7 @@ fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartition
     host.counters
         .failed_isr_updates
         .fetch_add(changes.len().saturating_sub(made) as u64, Ordering::Relaxed);
+
     if error != ErrorCode::None {
         debug!(
             "the controller refused to change {} partitions: {}",
@@ -87,6 +91,7 @@ fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartition
             .for_each(|(partition, _)| host.request_isr_change(partition.topic_partition()));
         return true;
     }
+
     let results = changes.iter().map(|(partition, change)| {
         (
             Arc::clone(partition),
@@ -102,9 +107,11 @@ fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartition
     if let Some(first) = repeated.first() {
         warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller did not apply some ISR changes, retrying");
     }
+
     for partition in &repeated {
         host.request_isr_change(partition.topic_partition());
     }
+
     !repeated.is_empty()
 }
 
@@ -191,14 +198,17 @@ fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
                 ..Default::default()
             });
         }
+
         let Some(topic) = request.topics.last_mut() else {
             continue;
         };
+
         let member = |&(broker_id, broker_epoch): &(i32, i64)| BrokerState {
             broker_id,
             broker_epoch,
             ..Default::default()
         };
+
         topic.partitions.push(PartitionData {
             partition_index: partition.topic_partition().partition,
             leader_epoch: change.leader_epoch,
@@ -209,6 +219,7 @@ fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
             ..Default::default()
         });
     }
+
     request
 }
 
@@ -254,6 +265,7 @@ mod tests {
     fn a_change_that_the_controller_has_not_made_is_counted() {
         let host = Arc::new(Host::new(1, SystemClock::shared(), 1000));
         let topic_id = Uuid::from_u128(1000);
+
         let registration = PartitionRegistration {
             replicas: vec![1, 2],
             directories: Vec::new(),
@@ -267,6 +279,7 @@ mod tests {
             leader_epoch: 0,
             partition_epoch: 0,
         };
+
         let partition = Arc::new(Partition::new(
             &host,
             TopicPartition::new("t", 0),
@@ -274,6 +287,7 @@ mod tests {
             Arc::new(registration),
             None,
         ));
+
         let changes: Changes = vec![(
             partition,
             IsrChange {
@@ -282,6 +296,7 @@ mod tests {
                 isr: vec![(1, -1)],
             },
         )];
+
         let failed_after = |of_request: ErrorCode, of_partition: ErrorCode| {
             let partitions = vec![alter_partition_response::PartitionData {
                 error_code: of_partition.code(),
@@ -292,6 +307,7 @@ mod tests {
                 partitions,
                 ..Default::default()
             }];
+
             apply_response(
                 &host,
                 &changes,
@@ -301,8 +317,10 @@ mod tests {
                     ..Default::default()
                 },
             );
+
             host.counters.failed_isr_updates.load(Ordering::Relaxed)
         };
+
         assert_eq!(failed_after(ErrorCode::None, ErrorCode::None), 0);
         assert_eq!(
             failed_after(ErrorCode::None, ErrorCode::IneligibleReplica),

@@ -110,6 +110,7 @@ impl LeaderSession {
     pub fn fill(&self, request: &mut FetchRequest, partition_max_bytes: i32) {
         request.session_id = self.id;
         request.session_epoch = self.epoch;
+
         let mut add = |&(topic_id, partition): &PartitionKey, wanted: &FetchTarget| {
             if request
                 .topics
@@ -121,6 +122,7 @@ impl LeaderSession {
                     ..Default::default()
                 });
             }
+
             let Some(topic) = request.topics.last_mut() else {
                 return;
             };
@@ -134,11 +136,13 @@ impl LeaderSession {
                 ..Default::default()
             });
         };
+
         let is_full = self.epoch == INITIAL_EPOCH;
         let unsent = self
             .unsent
             .iter()
             .filter_map(|key| self.wanted.get_key_value(key));
+
         if is_full || self.has_new {
             let mut named: Vec<_> = if is_full {
                 self.wanted.iter().collect()
@@ -150,9 +154,11 @@ impl LeaderSession {
         } else {
             unsent.for_each(|(key, wanted)| add(key, wanted));
         }
+
         if is_full {
             return;
         }
+
         for &(topic_id, partition) in &self.forgotten {
             match request
                 .forgotten_topics_data

@@ -92,6 +92,7 @@ pub(super) async fn end_of_epoch(
             ..Default::default()
         })
         .await;
+
     let response = response.map_err(|error| error.to_string())?;
     let found = response.topics.first().and_then(|it| it.partitions.first());
     to_epoch_and_offset(found.map(|it| (it.error_code, it.leader_epoch, it.end_offset)))

@@ -286,6 +286,7 @@ impl Replicas {
         if !self.log_dirs.has_offline_directory() {
             return;
         }
+
         let mut partitions = 0_usize;
         for partition in self.partitions() {
             let name = partition.topic_partition();
@@ -297,6 +298,7 @@ impl Replicas {
                     .partition(name.partition)
                     .cloned()
             };
+
             if partition.leave_failed_disk(known) {
                 debug!("{name} is offline with its log directory");
                 self.assign_fetchers([&partition]);
@@ -305,6 +307,7 @@ impl Replicas {
                 partitions += 1;
             }
         }
+
         if partitions > 0 {
             warn!(
                 partitions,
@@ -319,6 +322,7 @@ impl Replicas {
         if !self.host.take_missing_log() {
             return;
         }
+
         let is_missing = |partition: &Arc<Partition>| {
             partition.is_stalled()
                 || (partition.log().is_err() && !self.tiers.is_refused(partition_key(partition)))
@@ -327,11 +331,14 @@ impl Replicas {
         if !missing.is_empty() {
             self.host.note_missing_log();
         }
+
         self.assign_fetchers(&missing);
+
         // Do not block behind a slow metadata update; the next call retries.
         let Some(_changing) = self.changing.try_lock() else {
             return;
         };
+
         let image = self.image();
         let wanted = missing
             .iter()
@@ -365,6 +372,7 @@ impl Replicas {
         {
             return false;
         }
+
         let assigned = assigned_directory(&partition.registration(), self.host.broker_id);
         let config = (self.log_configs)(image, &topic_partition.topic);
         let Ok(log) = self
@@ -373,6 +381,7 @@ impl Replicas {
         else {
             return false;
         };
+
         self.tier_new_log(
             &log,
             self.tier_config(image, &topic_partition.topic),
@@ -406,6 +415,7 @@ impl Replicas {
     fn apply_first_image(&self, image: &MetadataImage) {
         self.renew_log_defaults(image);
         self.quarantine_strays(image);
+
         let mut partitions = Vec::new();
         for topic in image.topics.iter() {
             partitions.extend(
@@ -417,9 +427,11 @@ impl Replicas {
                     }),
             );
         }
+
         self.loaded.store(true, Ordering::SeqCst);
         self.assign_fetchers(&partitions);
         info!("serving {} partitions", partitions.len());
+
         let offline = partitions
             .iter()
             .filter(|partition| partition.log().is_err())
@@ -446,6 +458,7 @@ impl Replicas {
                 .iter()
                 .for_each(|partition| partition.agreement.doubt(leader_epoch));
         }
+
         let mut changes = Vec::new();
         for topic in delta.deleted_topics() {
             let hosted = topic
@@ -458,6 +471,7 @@ impl Replicas {
                     .map(|name| (PartitionAction::Remove, name)),
             );
         }
+
         for (topic, changed) in delta.changed_topics() {
             for &index in &changed.partitions {
                 // This may be the change that removes the replica from the ISR.
@@ -475,6 +489,7 @@ impl Replicas {
                 }
             }
         }
+
         self.change_all(image, changes);
         let changed = delta.changed_configs();
         let has_new_defaults = self.renew_log_defaults(image);
@@ -531,6 +546,7 @@ impl Replicas {
             self.remove(&topic.name, index, Some(topic.id));
             return None;
         }
+
         let existing = {
             let topics = self.topics.read();
             topics
@@ -538,6 +554,7 @@ impl Replicas {
                 .filter(|hosted| hosted.id == topic.id)
                 .and_then(|hosted| hosted.partitions.get(&index).cloned())
         };
+
         if let Some(partition) = existing {
             // If this broker is elected in the same update that disables tiering, disable it before
             // leading.
@@ -549,6 +566,7 @@ impl Replicas {
             partition.update(registration);
             return Some(partition);
         }
+
         let topic_partition = TopicPartition::new(topic.name.clone(), index);
         let log = self.open_log(&topic_partition, topic, registration, image);
         let partition = Arc::new(Partition::new(
@@ -561,8 +579,10 @@ impl Replicas {
         partition.note_present(self.log_dirs.replicated_ms());
         partition.set_max_decompressed_message_bytes((self.record_limits)(image, &topic.name));
         self.register_group_commit(&partition);
+
         let replaced = {
             let mut topics = self.topics.write();
+
             // Check that the topic still exists: newer images may have been applied during a disk
             // stall.
             self.host.image().topics.topic_by_id(topic.id)?;
@@ -575,9 +595,11 @@ impl Replicas {
             let Entry::Vacant(place) = hosted.partitions.entry(index) else {
                 return None;
             };
+
             place.insert(Arc::clone(&partition));
             replaced
         };
+
         // The topic was recreated. Fail the requests that wait on the old partitions.
         for old in replaced
             .iter()
@@ -586,9 +608,11 @@ impl Replicas {
             old.set_gone();
             self.assign_fetchers([old]);
         }
+
         if partition.log().is_err() {
             self.host.note_missing_log();
         }
+
         Some(partition)
     }
 
@@ -604,6 +628,7 @@ impl Replicas {
         if self.apply_tier_config_or_reject(topic, topic_partition, tier_config, None) {
             return None;
         }
+
         let assigned = assigned_directory(registration, self.host.broker_id);
         if self.log_dirs.may_be_offline(assigned) {
             // At startup, one warning covers all offline partitions.
@@ -612,12 +637,14 @@ impl Replicas {
             }
             return None;
         }
+
         // The controller learns of new or moved logs with a delay, so the log may be in a directory
         // that is now offline. An empty replacement could then become leader.
         let is_missing = || {
             self.log_dirs.has_offline_directory()
                 && self.log_dirs.directory_of(topic_partition).is_none()
         };
+
         if !self.loaded.load(Ordering::SeqCst)
             && may_lead(registration, self.host.broker_id)
             && is_missing()
@@ -631,11 +658,13 @@ impl Replicas {
                 .insert((topic.id, topic_partition.partition));
             return None;
         }
+
         let config = (self.log_configs)(image, &topic.name);
         let is_kept = self
             .log_dirs
             .log(topic_partition)
             .is_some_and(|log| log.topic_id().is_none_or(|id| id == topic.id));
+
         let created =
             match self
                 .log_dirs
@@ -653,6 +682,7 @@ impl Replicas {
                 }
                 result => result,
             };
+
         match created {
             Ok(log) if is_kept => {
                 self.set_tier_config(&log, tier_config);
@@ -683,7 +713,9 @@ impl Replicas {
             }
             removed
         };
+
         let Some(partition) = removed else { return };
+
         // Look the log up in `log_dirs`: a partition that is offline for lack of tiering does not
         // hold it.
         let log = self
@@ -695,6 +727,7 @@ impl Replicas {
         self.lost.lock().remove(&partition_key(&partition));
         self.tiers.set_refused(partition_key(&partition), false);
         self.assign_fetchers([&partition]);
+
         if let Some(log) = kept {
             self.quarantine_replaced(&log);
         } else if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {

@@ -194,6 +194,7 @@ impl Sim {
             leader_epoch: 0,
             partition_epoch: 0,
         });
+
         let mut sim = Sim {
             random: Random::new(seed),
             now_ms: 1000,
@@ -211,6 +212,7 @@ impl Sim {
             last_appends: 3,
             sabotage,
         };
+
         for id in BROKERS {
             sim.brokers.push(Broker {
                 id,
@@ -226,6 +228,7 @@ impl Sim {
             });
             sim.start(id);
         }
+
         sim
     }
 
@@ -260,12 +263,14 @@ impl Sim {
         let before = self.registered();
         let mut partition = PartitionRegistration::clone(&before);
         change(&mut cluster, &mut partition);
+
         if partition.isr.len() as i64 >= MIN_INSYNC_REPLICAS {
             self.elr.clear();
         } else {
             self.elr.extend(&before.isr);
             self.elr.retain(|member| !partition.isr.contains(member));
         }
+
         self.elr.retain(|&member| Some(member) != unclean);
         let is_active = |id: &i32| cluster.is_active(*id);
         if !is_active(&partition.leader) || !partition.isr.contains(&partition.leader) {
@@ -281,10 +286,12 @@ impl Sim {
                 self.elr.remove(&elected);
             }
         }
+
         if partition != *before {
             partition.partition_epoch += 1;
             partition.leader_epoch += i32::from(partition.leader != before.leader);
         }
+
         self.metadata.push(Metadata {
             cluster,
             partition: Some(Arc::new(partition)),
@@ -310,9 +317,11 @@ impl Sim {
     fn start(&mut self, id: i32) {
         self.next_epoch += 1;
         let epoch = self.next_epoch;
+
         // The registration says whether the broker stopped cleanly.
         let unclean = Some(id).filter(|_| std::mem::take(&mut self.broker(id).lost_records));
         self.fence(id, unclean);
+
         self.commit(None, |cluster, _| {
             let incarnation_id = Uuid::from_u128(epoch as u128);
             let registration = BrokerRegistration {
@@ -323,11 +332,13 @@ impl Sim {
             };
             cluster.brokers.insert(id, Arc::new(registration));
         });
+
         let broker = self.broker(id);
         broker.epoch = Some(epoch);
         broker.is_fetching = false;
         broker.is_asking = false;
         broker.followers = None;
+
         // A broker must see its own registration before serving. Otherwise it could lead again in
         // the same epoch in which it lost records.
         self.publish(id, self.metadata.len() - 1);
@@ -347,12 +358,14 @@ impl Sim {
         {
             return Err(ErrorCode::StaleBrokerEpoch);
         }
+
         if change.leader_epoch < known.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
         if change.partition_epoch < known.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
+
         let is_eligible = |&(id, epoch): &(i32, i64)| {
             cluster
                 .broker(id)
@@ -361,6 +374,7 @@ impl Sim {
         if !change.isr.iter().all(is_eligible) {
             return Err(ErrorCode::IneligibleReplica);
         }
+
         Ok(change.isr.iter().map(|&(id, _)| id).collect())
     }
 
@@ -476,6 +490,7 @@ impl Sim {
                 if broker.epoch != Some(broker_epoch) {
                     return;
                 }
+
                 broker.is_fetching = false;
                 let is_current =
                     broker.partition.leader != to && broker.partition.leader_epoch == leader_epoch;
@@ -509,12 +524,14 @@ impl Sim {
                         self.commit(None, |_, partition| partition.isr = isr);
                         self.registered()
                     });
+
                 if response
                     .as_ref()
                     .is_ok_and(|partition| partition.leader != from)
                 {
                     response = Err(ErrorCode::NewLeaderElected);
                 }
+
                 let is_lost = !self.is_healed && self.random.one_in(10);
                 let response = Some(response).filter(|_| !is_lost);
                 self.send(Message::PartitionAltered {
@@ -568,6 +585,7 @@ impl Sim {
                 }
             }
         }
+
         self.check();
     }
 
@@ -583,6 +601,7 @@ impl Sim {
             // The broker is alive, but its session timed out.
             return self.fence(id, None);
         }
+
         self.broker(id).epoch = None;
         let has_others = self
             .registered()
@@ -590,6 +609,7 @@ impl Sim {
             .iter()
             .chain(&self.elr)
             .any(|&member| member != id);
+
         // Let only one broker lose records at a time, or committed records could be lost.
         if has_others
             && !self.brokers.iter().any(|broker| broker.lost_records)
@@ -603,6 +623,7 @@ impl Sim {
             broker.log.truncate(kept);
             broker.lost_records = true;
         }
+
         if !self.random.one_in(4) {
             self.fence(id, None);
         }
@@ -679,6 +700,7 @@ impl Sim {
                 return;
             }
         }
+
         let ends: Vec<_> = self
             .brokers
             .iter()
@@ -746,6 +768,7 @@ impl Broker {
         if self.epoch.is_none() || self.partition.leader_epoch != leader_epoch {
             return None;
         }
+
         let mut followers = self.followers.take()?;
         let response = self.read(position);
         if matches!(response, Some(Response::Records { .. })) {
@@ -761,6 +784,7 @@ impl Broker {
             }
             followers.maybe_expand(from, &self.moment(now_ms));
         }
+
         self.followers = Some(followers);
         self.advance_high_watermark(now_ms);
         response
@@ -794,6 +818,7 @@ impl Broker {
         else {
             return;
         };
+
         match response {
             Some(Ok(partition))
                 if partition.partition_epoch >= self.partition.partition_epoch

@@ -46,6 +46,7 @@ pub(super) fn run_all<W: BypassableWork>(work: W, items: Vec<W::Item>) -> Vec<W:
     if items.is_empty() {
         return Vec::new();
     }
+
     let state = Mutex::new(State {
         due: items.into(),
         current: None,
@@ -57,6 +58,7 @@ pub(super) fn run_all<W: BypassableWork>(work: W, items: Vec<W::Item>) -> Vec<W:
         ended: Condvar::new(),
     });
     round.start_helper();
+
     let mut state = round.state();
     while state.is_running() {
         let due = state.due.len();
@@ -73,6 +75,7 @@ pub(super) fn run_all<W: BypassableWork>(work: W, items: Vec<W::Item>) -> Vec<W:
             state = round.state();
         }
     }
+
     std::mem::take(&mut state.outputs)
         .into_iter()
         .map(|output| output.unwrap_or_else(|panic| resume_unwind(panic)))

@@ -71,6 +71,7 @@ impl Rebuilder {
             format!("the store or its list of segments has not answered within {limit:?}")
         })?;
         let Some(end) = end? else { return Ok(false) };
+
         let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;
         let continued = tokio::task::spawn_blocking(move || {
             leader.partition.continue_after(leader.epoch, start, &end)
@@ -101,6 +102,7 @@ impl Rebuilder {
                 tokio::time::sleep(LIST_PAUSE).await;
             }
         }
+
         let (mut epoch, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
         if epoch > 0 {
             let (previous, its_end) = leader.end_of(epoch - 1).await?;
@@ -110,19 +112,23 @@ impl Rebuilder {
                 epoch
             };
         }
+
         let mut places = vec![(epoch, local_start - 1)];
+
         // Ignore errors, because leaders before Kafka 3.9 cannot report their last uploaded offset.
         places.extend(
             last_uploaded
                 .ok()
                 .filter(|&(_, offset)| offset >= local_start),
         );
+
         if leader.partition.log().is_ok_and(|log| {
             log.tier_config()
                 .is_some_and(|config| config.skips_uploaded)
         }) {
             places.reverse();
         }
+
         let mut problem = String::new();
         for (epoch, offset) in places {
             match self.end_at(leader, epoch, offset).await {
@@ -135,6 +141,7 @@ impl Rebuilder {
                 Err(found) => problem = found,
             }
         }
+
         Err(problem)
     }
 

@@ -228,12 +228,14 @@ mod tests {
                 first.as_mut().poll(context).is_pending()
                     && second.as_mut().poll(context).is_pending()
             );
+
             (0..2).for_each(|_| set.wake_chained());
             assert!(
                 second.as_mut().poll(context).is_pending(),
                 "it waits for its turn"
             );
             assert!(gives_up || first.as_mut().poll(context).is_ready());
+
             drop(first);
             assert!(second.as_mut().poll(context).is_ready());
             assert!(

@@ -227,22 +227,26 @@ impl SegmentVerifier {
                     )
                 }
             };
+
             let (body, rest) = bytes.split_at(bytes.len().min(left));
             bytes = rest;
             if header.is_control() && header.size_bytes() < MAX_MARKER_SIZE {
                 self.head.extend_from_slice(body);
             }
+
             let crc = crc32c::crc32c_append(crc, body);
             if body.len() < left {
                 self.current = Some((header, left - body.len(), crc));
                 break;
             }
+
             self.walk.compare_crc(&header, crc)?;
             self.track_transaction(&header)?;
             self.index(&header);
             self.walk.advance_past(&header);
             self.head.clear();
         }
+
         Ok(())
     }
 
@@ -277,6 +281,7 @@ impl SegmentVerifier {
                 )));
             }
         }
+
         Ok(())
     }
 

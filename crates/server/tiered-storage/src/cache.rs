@@ -221,15 +221,18 @@ impl Cache {
                 unread,
             },
         );
+
         state.unread += unread;
         state.misses += 1;
         let has_expiry_task = std::mem::replace(&mut state.has_expiry_task, true);
+
         // Unlock first: a stopping runtime drops the task inline, and `DownloadGuard` takes the
         // lock.
         drop(state);
         if !has_expiry_task {
             tokio::spawn(run_expiry_loop(Arc::downgrade(self)));
         }
+
         let (cache, mut pending) = (
             Arc::clone(self),
             DownloadGuard {
@@ -238,6 +241,7 @@ impl Cache {
                 weight: None,
             },
         );
+
         tokio::spawn(async move {
             let _reserved = cache
                 .downloads
@@ -253,6 +257,7 @@ impl Cache {
             drop(pending);
             sender.send_replace(Some(result.map(|(value, _)| Arc::new(value) as Value)));
         });
+
         outcome
     }
 

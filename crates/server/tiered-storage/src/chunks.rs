@@ -143,6 +143,7 @@ pub(crate) fn unpack_sizes(frame: &[u8], count: usize, max_size: u64) -> Option<
     if count == 0 {
         return Some(Vec::new());
     }
+
     let (rest, last) = rest.split_last_chunk::<4>()?;
     let (base, width, others) = if count == 1 {
         (0, 1, rest)
@@ -156,11 +157,13 @@ pub(crate) fn unpack_sizes(frame: &[u8], count: usize, max_size: u64) -> Option<
     if !(1..=4).contains(&width) || others.len() != (count - 1) * width {
         return None;
     }
+
     let mut end = 0_u64;
     let sizes = others
         .chunks(width)
         .map(|difference| base + number(difference))
         .chain([number(last)]);
+
     sizes
         .map(|size| {
             end += size;

@@ -84,6 +84,7 @@ impl Config {
             "upload.rate.limit.bytes.per.second",
             1 << 20..=1_000_000_000,
         )?;
+
         match layout {
             Layout::Aiven => {
                 config.read_format(&mut settings)?;
@@ -108,6 +109,7 @@ impl Config {
                 config.deletes = settings.flag("delete.enable", true)?;
             }
         }
+
         config.warnings.extend(
             values
                 .keys()
@@ -127,8 +129,10 @@ impl Config {
                  'kafka'"
             ));
         }
+
         self.prefix = settings.text("key.prefix").unwrap_or_default().to_owned();
         self.masks_prefix = settings.flag("key.prefix.mask", false)?;
+
         if let Some(size) = settings.number("chunk.size", 1..=i64::from(i32::MAX / 2))? {
             self.chunk_size = size.min(MAX_CHUNK_SIZE);
             if size > MAX_CHUNK_SIZE {
@@ -138,11 +142,13 @@ impl Config {
                 ));
             }
         }
+
         self.compresses = settings.flag("compression.enabled", false)?;
         self.skips_compressed = settings.flag("compression.heuristic.enabled", false)?;
         if self.skips_compressed && !self.compresses {
             return Err("compression.heuristic.enabled needs compression.enabled=true".to_owned());
         }
+
         let fields = settings
             .text("custom.metadata.fields.include")
             .unwrap_or_default();
@@ -159,6 +165,7 @@ impl Config {
             };
             self.custom_fields[tag] = true;
         }
+
         Ok(())
     }
 
@@ -166,6 +173,7 @@ impl Config {
         self.encrypts = settings.flag("encryption.enabled", false)?;
         self.has_encryption_setting = settings.text("encryption.enabled").is_some();
         let active = settings.text("encryption.key.pair.id");
+
         let ids = settings.text("encryption.key.pairs");
         for id in ids.unwrap_or_default().split(',').map(str::trim) {
             settings.known.extend(
@@ -173,6 +181,7 @@ impl Config {
                     .map(|half| format!("encryption.key.pairs.{id}.{half}.key.file")),
             );
         }
+
         if self.encrypts {
             self.keys = Some(Keys::load(settings.values)?);
         } else if active.or(ids).is_some() {
@@ -187,6 +196,7 @@ impl Config {
             ));
             self.keys = keys.ok();
         }
+
         Ok(())
     }
 
@@ -206,6 +216,7 @@ impl Config {
                 .number(&format!("fetch.{name}.cache.get.timeout.ms"), 1..=i64::MAX)?
                 .map(Duration::from_millis);
         }
+
         let [manifests, indexes, _] = &mut self.limits;
         manifests.max_entries = settings.number("fetch.manifest.cache.size", -1..=i64::MAX)?;
         indexes.max_bytes = settings.number("fetch.indexes.cache.size", -1..=i64::MAX)?;
@@ -216,6 +227,7 @@ impl Config {
             )?
             .unwrap_or(DEFAULT_READ_AHEAD_BYTES);
         self.budget = DEFAULT_CACHE_BYTES;
+
         let instead = format!(
             "chunks are cached in {} MiB of memory",
             DEFAULT_CACHE_BYTES >> 20
@@ -234,6 +246,7 @@ impl Config {
                 "rsm.config.fetch.chunk.cache.size=-1 has no effect: {instead}"
             ));
         }
+
         Ok(())
     }
 }

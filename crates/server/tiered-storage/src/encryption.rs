@@ -46,12 +46,14 @@ impl Keys {
                 .ok_or_else(|| format!("encryption needs the setting {name}"))
         };
         let mut by_id = BTreeMap::new();
+
         for id in setting("encryption.key.pairs")?.split(',').map(str::trim) {
             if id.is_empty() || id.contains([':', '\n']) {
                 return Err(format!(
                     "'{id}' in encryption.key.pairs must be a name without a colon"
                 ));
             }
+
             let path = setting(&format!("encryption.key.pairs.{id}.private.key.file"))?;
             let der = read_pem(path)?;
             let private = PrivateKey::from_pkcs8_der(&der)
@@ -59,6 +61,7 @@ impl Keys {
                 .or_else(|| PrivateKey::from_pkcs1_der(&der).ok());
             let private =
                 private.ok_or_else(|| format!("{path} is not an unencrypted RSA private key"))?;
+
             // Check that the key pair matches, or Aiven's plug-in would write undecryptable data.
             if let Ok(public) = setting(&format!("encryption.key.pairs.{id}.public.key.file"))
                 && PublicKey::from_public_key_der(&read_pem(public)?)
@@ -70,6 +73,7 @@ impl Keys {
             }
             by_id.insert(id.to_owned(), private);
         }
+
         let keys = Keys {
             active: setting("encryption.key.pair.id")?.to_owned(),
             by_id: Arc::new(by_id),
@@ -207,6 +211,7 @@ impl DataKey {
                 reason: "its data key is malformed".to_owned(),
             });
         };
+
         let name = id.escape_debug();
         let Some(pair) = keys.and_then(|keys| keys.by_id.get(id)) else {
             return Err(RemoteError::Key(format!(
@@ -214,6 +219,7 @@ impl DataKey {
                  rsm.config.encryption.key.pairs"
             )));
         };
+
         let secret = pair
             .oaep_decrypt_with_rng::<Sha3_512, _>(&mut SystemRandom, &encrypted)
             .ok();

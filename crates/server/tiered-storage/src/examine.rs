@@ -17,19 +17,23 @@ pub fn examine(data: &[u8]) {
         manifest.chunks.stored_size();
         assert_eq!(Manifest::parse(&manifest.to_bytes()), Ok(manifest));
     }
+
     chunks::unpack_sizes(
         &chunks::compress(data),
         data.get(3).copied().map_or(0, usize::from),
         u64::MAX,
     );
+
     let bytes = Bytes::copy_from_slice(data);
     let _ = layout::parse_custom_location(&bytes);
     for layout in [Layout::Aiven, Layout::LocalTieredStorage] {
         layout.parse(&String::from_utf8_lossy(data));
     }
+
     for index in IndexType::ALL {
         let _ = indexes::validate_index(index, bytes.clone());
     }
+
     let segment = SegmentMetadata {
         end_offset: i64::MAX - 1,
         size_bytes: data.len() as u64,

@@ -94,6 +94,7 @@ impl History {
             segments: Vec::new(),
             others: Vec::new(),
         };
+
         // Sort newest first, so that newer segments take precedence over overlapping older ones.
         all.shared_sort_by_cached_key(|segment| {
             let offsets = history.offsets_of(segment);
@@ -103,6 +104,7 @@ impl History {
                 Reverse(segment.event_timestamp_ms),
             )
         });
+
         let mut covered_from = i64::MAX;
         for segment in all {
             let offsets = history.offsets_of(&segment);
@@ -115,6 +117,7 @@ impl History {
                 history.others.push(segment);
             }
         }
+
         history.segments.reverse();
         history.others.reverse();
         (history.end_offset() == newest.end_offset + 1).then_some(history)

@@ -133,6 +133,7 @@ pub(crate) fn encode_custom_metadata(
         size.push(zigzag as u8 | 0x80);
         zigzag >>= 7;
     }
+
     size.push(zigzag as u8);
     let compact = |text: &str| {
         let mut writer = Writer::new();
@@ -142,6 +143,7 @@ pub(crate) fn encode_custom_metadata(
     };
     let mut writer = Writer::new();
     writer.uvarint(included.into_iter().map(u32::from).sum());
+
     for (tag, value) in [Bytes::from(size), compact(prefix), compact(path)]
         .iter()
         .enumerate()
@@ -151,6 +153,7 @@ pub(crate) fn encode_custom_metadata(
         writer.uvarint(value.len() as u32);
         writer.raw(value);
     }
+
     included.contains(&true).then(|| writer.into_bytes())
 }
 

@@ -45,6 +45,7 @@ impl SegmentEntry {
             .last()
             .filter(|_| is_valid_segment(segment))?;
         let is_plain = segment.leader_epochs == [(last_epoch, segment.start_offset)];
+
         let mut entry = SegmentEntry {
             id: segment.id,
             start_offset: segment.start_offset,
@@ -148,6 +149,7 @@ impl SegmentList {
     fn update(&mut self, at: usize, segment: &SegmentMetadata, state: SegmentState) {
         let entry = &mut self.entries[at];
         entry.take_custom_metadata(segment);
+
         match (std::mem::replace(&mut entry.state, state), state) {
             (SegmentState::CopyFinished, SegmentState::DeleteStarted) => {
                 let offsets = entry.start_offset..entry.end_offset + 1;

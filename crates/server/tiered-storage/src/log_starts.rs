@@ -102,6 +102,7 @@ impl LogStarts {
             }
             starts.push(start);
         }
+
         Ok(LogStarts {
             topic_id,
             partition,

@@ -89,6 +89,7 @@ impl Manifest {
             size: self.index_sizes[index],
         };
         let segment = &self.segment;
+
         let manifest = json::Manifest {
             version: "1".to_owned(),
             chunk_index: chunks_to_json(&self.chunks),
@@ -136,12 +137,14 @@ impl Manifest {
                 ottla_crc: None,
             },
         };
+
         let mut bytes = serde_json::to_vec(&manifest).expect("numbers and texts are valid JSON");
         if self.additions.is_some() {
             bytes.truncate(bytes.len() - "}}".len());
             let ending = crc_trailer(&bytes);
             bytes.extend_from_slice(ending.as_bytes());
         }
+
         bytes
     }
 
@@ -154,12 +157,14 @@ impl Manifest {
             )
         })?;
         let described = manifest.remote_log_segment_metadata;
+
         // Either field enables the CRC check, so one flipped bit in a name cannot disable it.
         if described.ottla.is_some() || described.ottla_crc.is_some() {
             let (covered, rest) =
                 bytes.split_at(bytes.len().saturating_sub(crc_trailer(&[]).len()));
             require(rest == crc_trailer(covered).as_bytes(), "its CRC is wrong")?;
         }
+
         require(manifest.version == "1", "its version is unknown")?;
         let encryption = match manifest.encryption {
             Some(key) => Some(Encryption {
@@ -168,6 +173,7 @@ impl Manifest {
             }),
             None => None,
         };
+
         let chunks = chunks_from_json(
             manifest.chunk_index,
             manifest.compression,
@@ -178,6 +184,7 @@ impl Manifest {
             .ottla
             .map(|ours| extensions_from_json(&ours, chunks.count()))
             .transpose()?;
+
         let json::SegmentId {
             topic_id_partition: owner,
             id,
@@ -200,6 +207,7 @@ impl Manifest {
             custom_metadata: None,
             txn_index_empty: index_sizes[4] == 0,
         };
+
         require(
             (0..=segment.end_offset).contains(&segment.start_offset)
                 && segment.end_offset < i64::MAX,
@@ -244,6 +252,7 @@ fn chunks_to_json(index: &ChunkIndex) -> json::Chunks {
         original_file_size: index.file_size,
         ..json::Chunks::default()
     };
+
     match &index.stored {
         StoredChunkSizes::Fixed { overhead } => json::Chunks {
             r#type: "fixed".to_owned(),
@@ -267,12 +276,14 @@ fn chunks_from_json(
     is_encrypted: bool,
 ) -> Result<ChunkIndex, String> {
     const INVALID_CHUNK_SIZES: &str = "the sizes of its chunks are impossible";
+
     let chunk_size = json.original_chunk_size;
     let file_size = json.original_file_size;
     require(
         chunk_size > 0 && chunk_size.max(file_size) <= i32::MAX as u64,
         INVALID_CHUNK_SIZES,
     )?;
+
     let overhead = if is_encrypted {
         encryption::CHUNK_OVERHEAD_BYTES as u64
     } else {
@@ -283,6 +294,7 @@ fn chunks_from_json(
         file_size,
         stored: StoredChunkSizes::Fixed { overhead },
     };
+
     if is_compressed {
         require(
             json.r#type == "variable" && index.count() <= MAX_CHUNKS,
@@ -298,6 +310,7 @@ fn chunks_from_json(
     } else {
         require(json == chunks_to_json(&index), INVALID_CHUNK_SIZES)?;
     }
+
     Ok(index)
 }
 

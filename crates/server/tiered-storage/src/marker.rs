@@ -258,6 +258,7 @@ impl OwnerLog {
     pub fn judge(&self, found: &MarkerState, cluster_id: &str) -> OwnerStatus {
         const WRONG_BUCKET_MESSAGE: &str =
             "this broker has another bucket or prefix than its cluster has used";
+
         let foreign = |reason: String, code: &dyn ToString| OwnerStatus::Foreign {
             reason,
             code: code.to_string(),
@@ -305,6 +306,7 @@ mod tests {
         let mut notes = OwnerLog::default();
         let id = Uuid::from_u128;
         assert_eq!(notes.judge(&MarkerState::Nothing, "a"), OwnerStatus::Free);
+
         for note in [
             OwnerRecord::from_token(1, 0, id(5)),
             OwnerRecord::from_token(2, 0, id(6)),
@@ -313,6 +315,7 @@ mod tests {
         ] {
             notes.apply(&note);
         }
+
         assert_eq!(
             notes.judge(&MarkerState::Marker(marker("a", 1, 5)), "a"),
             OwnerStatus::Ours
@@ -321,6 +324,7 @@ mod tests {
             notes.judge(&MarkerState::Marker(marker("a", 0, 7)), "a"),
             OwnerStatus::Free
         );
+
         let others = [
             marker("b", 1, 5),
             marker("b", 0, 7),
@@ -328,6 +332,7 @@ mod tests {
             marker("a", 2, 6),
         ]
         .map(MarkerState::Marker);
+
         for found in others
             .iter()
             .chain(&[MarkerState::Nothing, MarkerState::Damaged(1)])

@@ -103,6 +103,7 @@ impl Event {
             .map(|entry| (entry.leader_epoch, entry.offset))
             .collect();
         leader_epochs.sort_unstable();
+
         let id = record.remote_log_segment_id;
         let segment = SegmentMetadata {
             topic: id.topic_id_partition.name,
@@ -120,12 +121,14 @@ impl Event {
             custom_metadata: record.custom_metadata,
             txn_index_empty: record.txn_index_empty,
         };
+
         if !is_valid_segment(&segment) {
             return Err(format!(
                 "segment {} has invalid offsets or leader epochs",
                 segment.id
             ));
         }
+
         Ok(Event {
             segment,
             state: SegmentState::from_id(record.remote_log_segment_state)?,
@@ -165,6 +168,7 @@ impl Event {
                 partition,
                 ..Default::default()
             };
+
             let record = RemoteLogSegmentMetadataUpdateRecord {
                 remote_log_segment_id: updated::RemoteLogSegmentIdEntry {
                     topic_id_partition,
@@ -193,6 +197,7 @@ impl Event {
                 offset,
                 ..Default::default()
             };
+
             let record = RemoteLogSegmentMetadataRecord {
                 remote_log_segment_id: added::RemoteLogSegmentIdEntry {
                     topic_id_partition,
@@ -216,8 +221,10 @@ impl Event {
                 txn_index_empty: it.txn_index_empty,
                 ..Default::default()
             };
+
             record.to_bytes(0)
         };
+
         let body = body.map_err(|error| error.to_string())?;
         Ok(
             [&[FRAME_VERSION, u8::from(self.is_update), 0][..], &body[..]]

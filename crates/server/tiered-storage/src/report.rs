@@ -119,6 +119,7 @@ impl TierReport {
                 "unreadable": it.unreadable,
             })
         };
+
         let backup = self.backup.as_ref().map(|it| json!({"behindMs": it.behind_ms, "intervalMs": it.interval_ms, "problem": it.problem}));
         let mut report =
             json!({"refused": self.refused, "problem": self.problem, "backup": backup});
@@ -149,6 +150,7 @@ impl TierReport {
                 problem: text(&it["problem"]),
                 unreadable: text(&it["unreadable"]),
             };
+
             Some((
                 TopicPartition::new(
                     it["topic"].as_str()?,
@@ -157,6 +159,7 @@ impl TierReport {
                 report,
             ))
         };
+
         let backup = |it: &Value| {
             Some(BackupReport {
                 behind_ms: it["behindMs"].as_u64()?,
@@ -164,12 +167,14 @@ impl TierReport {
                 problem: text(&it["problem"]),
             })
         };
+
         let reason = |name: &Value| {
             Unrestorable::ALL
                 .into_iter()
                 .find(|it| name.as_str() == Some(it.name()))
         };
         let unrestorable = report["unrestorable"].as_object().into_iter().flatten();
+
         Some(TierReport {
             unrestorable: unrestorable
                 .filter_map(|(topic, name)| Some((topic.clone(), reason(name)?)))

@@ -144,6 +144,7 @@ impl RemoteStorage {
     ) -> Result<RemoteStorage, RemoteError> {
         let mut settings = extract_plugin_settings(properties);
         let place = url.split('?').next().unwrap_or(url).trim_end_matches('/');
+
         // The URL's path (excluding the bucket name) may already end with `key.prefix`.
         let path = format!(
             "{}/",
@@ -152,21 +153,25 @@ impl RemoteStorage {
         settings.retain(|name, value| {
             name != "key.prefix" || !path.ends_with(&format!("/{}", value.trim()))
         });
+
         let url = match place.strip_suffix(LOCAL_FOLDER) {
             Some(parent) if parent.ends_with('/') && !url.contains("://") => parent,
             _ => url,
         };
         let storage = RemoteStorage::from_url(url, &settings)?;
+
         // Credentials may cover only the prefix. This also keeps the other layout out of errors.
         let prefix = &storage.0.config.prefix;
         let top = storage.bucket().folders(prefix).await?;
         if !prefix.is_empty() || !top.iter().any(|folder| folder == LOCAL_FOLDER) {
             return Ok(storage);
         }
+
         let folders = storage
             .bucket()
             .folders(&format!("{LOCAL_FOLDER}/"))
             .await?;
+
         // The folder could also be an Aiven key prefix. Aiven keys have one more path component.
         if let Some(folder) = folders.first()
             && storage
@@ -181,6 +186,7 @@ impl RemoteStorage {
                 &settings,
             );
         }
+
         Ok(storage)
     }
 

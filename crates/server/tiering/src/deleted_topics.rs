@@ -37,6 +37,7 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
                             .unsigned_abs(),
                     )
                 });
+
                 let _ = timeout(
                     pause.unwrap_or(Duration::MAX),
                     tiering.tier.updates.topics_changed.notified(),
@@ -52,6 +53,7 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
                 failures = failures.saturating_add(1);
             }
         }
+
         // A round scans all segment lists, so wait to batch the changes of many topics.
         sleep(tiering.retry_backoff(failures)).await;
     }
@@ -73,6 +75,7 @@ async fn run_cleanup_round(
                 .push(key);
         }
     });
+
     let noted = sync_deletion_records(tiering, &listed).await?;
     swept.retain(|topic_id| noted.contains_key(topic_id) && !listed.contains_key(topic_id));
 
@@ -90,6 +93,7 @@ async fn run_cleanup_round(
             .long("remote.log.manager.task.interval.ms")
             .saturating_mul(INTERVALS_FOR_LEADER)
     };
+
     let mut times = Vec::<i64>::new();
     let mut outcome = Ok(());
     for (&topic_id, topic) in &noted {
@@ -97,6 +101,7 @@ async fn run_cleanup_round(
             .deleted_ms
             .saturating_add(config.long("remote.log.deleted.topic.retention.ms"))
             .saturating_add(delay_ms);
+
         // Schedule a second sweep, because an in-flight upload can complete after the first.
         let last_ms = due_ms.saturating_add(config.long("remote.log.sweep.interval.ms"));
         let now_ms = tiering.clock.now_ms();
@@ -104,6 +109,7 @@ async fn run_cleanup_round(
         if now_ms < due_ms || (now_ms < last_ms && swept.contains(&topic_id)) {
             continue;
         }
+
         let partitions = listed.remove(&topic_id).unwrap_or_default().1;
         match delete(tiering, topic_id, &topic.name, &partitions).await {
             Ok(()) if now_ms >= last_ms => tiering.record_deleted_topic(topic_id, None).await?,
@@ -111,6 +117,7 @@ async fn run_cleanup_round(
             failed => outcome = failed,
         }
     }
+
     tiering.tier.forget_counters(&tiering.replicas.image());
     outcome.map(|()| times.into_iter().min())
 }
@@ -121,6 +128,7 @@ async fn sync_deletion_records(
     listed: &BTreeMap<Uuid, (String, Vec<Key>)>,
 ) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
     let mut noted = tiering.deleted_topics().await?;
+
     // A newly observed deletion overwrites any existing record, which may predate a topic restore.
     let mut unverified = tiering.tier.updates.deleted_topics.lock().clone();
     unverified.extend(
@@ -135,10 +143,12 @@ async fn sync_deletion_records(
             .filter(|(id, _)| exists(tiering, **id))
             .map(|(id, topic)| (*id, topic.name.clone())),
     );
+
     if !unverified.is_empty() {
         // Refresh the metadata first: a topic missing locally may be new rather than deleted.
         tiering.catch_up_with_controller().await?;
     }
+
     for (topic_id, name) in unverified {
         if !exists(tiering, topic_id) {
             let topic = DeletedTopic {
@@ -152,6 +162,7 @@ async fn sync_deletion_records(
         }
         tiering.tier.updates.deleted_topics.lock().remove(&topic_id);
     }
+
     Ok(noted)
 }
 
@@ -179,6 +190,7 @@ async fn delete(
                 .lock()
                 .contains_key(&topic_id)
     };
+
     for &key in partitions {
         loop {
             let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| {
@@ -190,10 +202,12 @@ async fn delete(
             tiering.delete(&oldest, &is_gone).await?;
         }
     }
+
     tiering.owns_bucket().await?;
     let mut leftovers = tiering.storage().list(Some(name)).await.map_err(text)?;
     leftovers.retain(|listed| listed.topic_id == topic_id);
     tiering.delete_unlisted(&leftovers, &is_gone).await?;
+
     let has_starts = LogStarts::exist_for_topic(tiering.storage(), topic_id)
         .await
         .map_err(text)?;
@@ -202,11 +216,13 @@ async fn delete(
             .await
             .map_err(text)?;
     }
+
     if is_gone() {
         tiering.tier.lists.forget(topic_id);
         if !partitions.is_empty() || !leftovers.is_empty() {
             tracing::info!("deleted the remote segments of the deleted topic {name} ({topic_id})");
         }
     }
+
     Ok(())
 }

@@ -183,6 +183,7 @@ impl InternalTopics {
         if self.topic(name).is_ok() {
             return Ok(());
         }
+
         let min_isr = settings.min_isr.to_string();
         let common = [
             ("flush.messages", "1"),
@@ -191,11 +192,13 @@ impl InternalTopics {
             ("retention.bytes", "-1"),
             ("unclean.leader.election.enable", "false"),
         ];
+
         let config = |it: &(&str, &str)| CreatableTopicConfig {
             name: it.0.to_owned(),
             value: Some(it.1.to_owned()),
             ..Default::default()
         };
+
         let topic = CreatableTopic {
             name: name.to_owned(),
             num_partitions: partitions,
@@ -207,6 +210,7 @@ impl InternalTopics {
                 .collect(),
             ..Default::default()
         };
+
         let request = CreateTopicsRequest {
             topics: vec![topic],
             timeout_ms: WAIT_MS.into(),
@@ -219,6 +223,7 @@ impl InternalTopics {
             .topics
             .pop()
             .unwrap_or_default();
+
         match ErrorCode::from_code(result.error_code) {
             ErrorCode::None | ErrorCode::TopicAlreadyExists => Ok(()),
             ErrorCode::InvalidReplicationFactor => Err(format!(
@@ -289,11 +294,13 @@ impl InternalTopics {
             }
             batch.finish().map_err(text)?
         };
+
         if let Some(partition) = self.led(topic, index) {
             return append_local(&partition, &batch)
                 .await
                 .map_err(|code| error_message(topic, index, code));
         }
+
         let partition_data = vec![PartitionProduceData {
             index,
             records: Some(Records::Bytes(batch)),
@@ -312,6 +319,7 @@ impl InternalTopics {
             topic_data,
             ..Default::default()
         };
+
         let result = self
             .call(topic, index, &request)
             .await?
@@ -358,6 +366,7 @@ impl InternalTopics {
             };
             return Ok((log.epoch_of(offset).unwrap_or(-1), offset));
         }
+
         let current_leader_epoch = leader_epoch(topic, index);
         let partitions = vec![ListOffsetsPartition {
             partition_index: index,
@@ -427,6 +436,7 @@ impl InternalTopics {
             partition_max_bytes: PARTITION_BYTES,
             ..Default::default()
         };
+
         let partitions = cursors.iter().map(wanted).collect();
         let topics = vec![FetchTopic {
             topic: topic.name.clone(),
@@ -442,6 +452,7 @@ impl InternalTopics {
             topics,
             ..Default::default()
         };
+
         let response = self.call(topic, cursors[0].partition, &request).await?;
         let result = |cursor: &Cursor| {
             // A throttled response has no partitions.
@@ -451,6 +462,7 @@ impl InternalTopics {
                 .flat_map(|it| &it.partitions)
                 .find(|it| it.partition_index == cursor.partition);
             let data = data.ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
+
             match ErrorCode::from_code(data.error_code) {
                 ErrorCode::None
                     if data.diverging_epoch.end_offset >= 0
@@ -465,10 +477,12 @@ impl InternalTopics {
                         .and_then(Records::as_bytes)
                         .cloned()
                         .unwrap_or_default();
+
                     // With several partitions, the others may have filled the response.
                     if !waits && cursors.len() == 1 {
                         check_not_withheld(&bytes, cursor, data.high_watermark)?;
                     }
+
                     Ok(FetchResult::Records {
                         bytes,
                         high_watermark: data.high_watermark,
@@ -477,6 +491,7 @@ impl InternalTopics {
                 code => Err(code),
             }
         };
+
         Ok(cursors.iter().map(result).collect())
     }
 }
@@ -537,6 +552,7 @@ fn read(partition: &Partition, cursor: &Cursor) -> Result<FetchResult, ErrorCode
         min_one_message: true,
         isolation: FetchIsolation::HighWatermark,
     };
+
     let info = match partition.fetch(&params)? {
         FetchOutcome::Data(info) if info.log_start_offset <= cursor.start_offset => info,
         _ => return Ok(FetchResult::Truncated),
@@ -555,6 +571,7 @@ fn read(partition: &Partition, cursor: &Cursor) -> Result<FetchResult, ErrorCode
             buffer.into()
         }
     };
+
     Ok(FetchResult::Records {
         bytes,
         high_watermark: info.high_watermark,

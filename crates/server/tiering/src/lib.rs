@@ -153,6 +153,7 @@ impl Tiering {
             tiered: Mutex::default(),
             tier,
         });
+
         tiering
             .tier
             .running
@@ -192,9 +193,11 @@ impl Tiering {
             &self,
         ))));
         tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));
+
         let mut next_round = Instant::now() + self.interval();
         let mut late = BTreeSet::new();
         self.tier.updates.wake_all();
+
         loop {
             let (mut names, wakes_all) = self.tier.updates.take();
             if wakes_all {
@@ -208,6 +211,7 @@ impl Tiering {
                         .map(|partition| partition.topic_partition().clone()),
                 );
             }
+
             if Instant::now() >= next_round {
                 self.tiered
                     .lock()
@@ -216,6 +220,7 @@ impl Tiering {
                 names.append(&mut late);
                 next_round = Instant::now() + self.interval();
             }
+
             late.extend(
                 names
                     .into_iter()
@@ -248,6 +253,7 @@ impl Tiering {
                 || self.replicas.is_draining(name)
                 || has_segments(partition)
         });
+
         let mut tiered = self.tiered.lock();
         match (tiered.get(name), wanted) {
             (Some((replica, task)), Some(partition))
@@ -267,6 +273,7 @@ impl Tiering {
                 }
             }
         }
+
         is_settled
     }
 
@@ -343,6 +350,7 @@ impl Tiering {
         let Some(first) = segments.first() else {
             return Ok(());
         };
+
         let _turn = self
             .limits
             .deletions
@@ -351,6 +359,7 @@ impl Tiering {
         if !self.may_delete(may_go_on).await? {
             return Ok(());
         }
+
         let unannounced: Vec<SegmentMetadata> =
             self.tier
                 .lists
@@ -364,11 +373,13 @@ impl Tiering {
                         .cloned()
                         .collect()
                 })?;
+
         self.announce(&unannounced, SegmentState::DeleteStarted)
             .await?;
         if !self.may_delete(may_go_on).await? {
             return Ok(());
         }
+
         let results = run_concurrently((0..segments.len()).collect(), |at: usize| {
             self.storage().delete(&segments[at])
         })

@@ -224,12 +224,14 @@ impl Shard {
         if bytes.is_empty() && before.is_ready() {
             return Ok(());
         }
+
         let mut progress = Progress {
             ready_at: before.ready_at.or(Some(high_watermark)),
             ..before
         };
         let index = before.cursor.partition;
         let mut changed = BTreeSet::<Key>::new();
+
         let advanced = progress.cursor.advance(bytes, &mut |record| match record
             .value
             .map_or(Ok(None), Event::decode)
@@ -251,10 +253,12 @@ impl Shard {
                 &reason,
             ),
         });
+
         self.progress.send_replace(progress);
         if progress.is_ready() && !before.is_ready() {
             changed.extend(lists.keys().copied());
         }
+
         let updates = &tiering.tier.updates;
         let image = tiering.replicas.image();
         updates.wake(
@@ -262,12 +266,14 @@ impl Shard {
                 .iter()
                 .map(|key| TopicPartition::new(lists[key].topic(), key.1)),
         );
+
         if changed
             .iter()
             .any(|key| image.topics.topic_by_id(key.0).is_none())
         {
             updates.topics_changed.notify_one();
         }
+
         advanced.map_err(|error| {
             format!(
                 "{METADATA_TOPIC}-{index} cannot be read at offset {}: {error}",
@@ -346,6 +352,7 @@ pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
             .topic(METADATA_TOPIC)
             .cloned();
         readers.shutdown().await;
+
         let mut shards = lists.shards.borrow().clone();
         if shards.first().map(|shard| (shard.topic_id, shards.len()))
             != topic.as_ref().map(|it| (it.id, it.partition_count()))
@@ -356,6 +363,7 @@ pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
                      segments again from the store"
                 );
             }
+
             shards = topic
                 .iter()
                 .flat_map(|topic| {
@@ -365,9 +373,11 @@ pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
                         .map(|&index| Shard::new(topic.id, index))
                 })
                 .collect();
+
             lists.shards.send_replace(shards.clone());
             tiering.tier.updates.wake_all();
         }
+
         let mut by_leader: BTreeMap<i32, Vec<Arc<Shard>>> = BTreeMap::new();
         if let Some(topic) = &topic {
             *lists.creation_problem.lock() = None;
@@ -382,6 +392,7 @@ pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
                 readers.spawn(boxed(read(Arc::clone(&tiering), Arc::clone(topic), shards)));
             }
         }
+
         let has_changed = |image: &MetadataImage| {
             image.topics.topic(METADATA_TOPIC).map(Arc::as_ptr) != topic.as_ref().map(Arc::as_ptr)
         };
@@ -400,11 +411,13 @@ async fn create(tiering: &Tiering) {
     while !lists.is_wanted.load(Ordering::Acquire) {
         lists.wanted.notified().await;
     }
+
     let retention_ms = settings.retention_ms.to_string();
     let configs = [
         ("cleanup.policy", "delete"),
         ("retention.ms", retention_ms.as_str()),
     ];
+
     for failures in 0..u32::MAX {
         let created = tiering
             .metadata_topic
@@ -434,15 +447,18 @@ async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Sha
         } else {
             0
         };
+
         let problem = problem.filter(|_| failures == MAX_UNLOGGED_FAILURES);
         shards
             .iter()
             .for_each(|shard| shard.problem.lock().clone_from(&problem));
+
         if let Some(problem) = problem {
             tiering
                 .warnings
                 .warn_limited("the list of remote segments cannot be read", &problem);
         }
+
         waits = failures == 0
             && shards
                 .iter()
@@ -495,5 +511,6 @@ async fn read_once(
         };
         outcome = outcome.and(result);
     }
+
     outcome
 }

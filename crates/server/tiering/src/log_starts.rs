@@ -81,16 +81,19 @@ impl Tiering {
         let queue = &self.start_queue;
         let storage = self.storage();
         queue.waiting.lock().insert(key, (epoch, offset));
+
         // Let the other partitions of a request join.
         tokio::task::yield_now().await;
         let mut stored = queue.stored.lock().await;
         queue.waiting.lock().remove(&key);
+
         if stored
             .get(&key)
             .is_some_and(|known| known.0 >= epoch && known.1 >= offset)
         {
             return Ok(());
         }
+
         let mut batch = std::mem::take(&mut *queue.waiting.lock());
         if !batch.is_empty() {
             batch.insert(key, (epoch, offset));
@@ -101,6 +104,7 @@ impl Tiering {
                 return Ok(());
             }
         }
+
         drop(stored);
         self.create_store_if_unused().await?;
         let starts = LogStarts::read_with(storage, &LogStartBatches::default(), key.0, key.1)
@@ -109,6 +113,7 @@ impl Tiering {
         if starts.has(epoch, offset) {
             return Ok(());
         }
+
         // Check ownership first: a cloned cluster's log start offset would delete the original's
         // records.
         self.owns_bucket().await?;

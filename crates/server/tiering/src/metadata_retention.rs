@@ -47,10 +47,12 @@ async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(
     else {
         return Ok(());
     };
+
     let leader_epoch = partition.leader_epoch();
     let Ok(log) = partition.leader_log(leader_epoch) else {
         return Ok(());
     };
+
     let start = log.log_start_offset();
     let end = tiering.tier.lists.loaded_until(index);
     let this = Arc::clone(tiering);
@@ -61,22 +63,26 @@ async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(
     if end - start < min_obsolete || log.config().cleanup_policy.compact {
         return Ok(());
     }
+
     let (first_needed, last_deleted) = tiering
         .limits
         .on_disk(move || find_obsolete_records(&this, &log, end))
         .await?;
     let states = [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished];
+
     if first_needed - start - ((states.len() * last_deleted.len()) as i64)
         < min_obsolete.max((end - start) / 3)
     {
         return Ok(());
     }
+
     // A leader that has lost records finds the end of a partition without segments in these events.
     for segment in last_deleted.into_values() {
         tiering
             .write(states.map(|state| Event::new(&segment, state)).to_vec())
             .await?;
     }
+
     tiering
         .limits
         .on_disk(move || {
@@ -108,18 +114,21 @@ fn find_obsolete_records(
         if records.is_empty() {
             return Ok((cursor.next_offset.min(end), last_deleted));
         }
+
         for record in records {
             // Keep a record that this version cannot decode.
             let event = record
                 .value
                 .and_then(|value| Event::decode(value).ok()?)
                 .filter(|_| record.offset < end);
+
             let Some(Event {
                 segment, is_update, ..
             }) = event
             else {
                 return Ok((record.offset, last_deleted));
             };
+
             let key = (segment.topic_id, segment.partition);
             let (is_listed, is_last) = tiering.tier.lists.with(key, |list| {
                 (
@@ -131,6 +140,7 @@ fn find_obsolete_records(
             if is_listed {
                 return Ok((record.offset, last_deleted));
             }
+
             if is_last && !is_update && image.topics.topic_by_id(key.0).is_some() {
                 last_deleted.insert(key, segment);
             }

@@ -98,6 +98,7 @@ impl Ownership {
                 ..State::default()
             };
         }
+
         let (Some(topic), Some((_, cursor))) = (topic, &mut state.read) else {
             return Ok(());
         };
@@ -124,6 +125,7 @@ impl Ownership {
                 }
             }
         }
+
         Ok(())
     }
 }
@@ -144,6 +146,7 @@ pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
             idle.max(tiering.interval())
         })
         .await;
+
         let leads = tiering
             .replicas
             .partition(OWNER_TOPIC, 0)
@@ -153,6 +156,7 @@ pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
         } else {
             Ok(())
         };
+
         if let (Err(cause), true) = (&renewed, has_failed) {
             tiering
                 .warnings
@@ -203,13 +207,16 @@ impl Tiering {
         else {
             return Ok(());
         };
+
         let Ok(log) = partition.log() else {
             return Ok(());
         };
+
         let mut state = self.ownership.state.lock().await;
         let Some((_, mut cursor)) = state.read.filter(|(id, _)| *id == partition.topic_id()) else {
             return Ok(());
         };
+
         while cursor.next_offset < log.log_end_offset() {
             let log = Arc::clone(&log);
             let offset = cursor.next_offset;
@@ -226,6 +233,7 @@ impl Tiering {
                 break;
             }
         }
+
         Ok(())
     }
 
@@ -240,6 +248,7 @@ impl Tiering {
         {
             return result.clone();
         }
+
         let number = ownership.checks.fetch_add(1, Ordering::AcqRel);
         let result = Box::pin(self.check_marker(&mut state, claims)).await;
         let has_failed = matches!(
@@ -259,9 +268,11 @@ impl Tiering {
         if state.notes.store_id.is_none() {
             ownership.read_owner_records(state).await?;
         }
+
         if claims && state.notes.store_id.is_none() {
             self.prepare_first_claim().await?;
         }
+
         let mut first_found = None;
         for _ in 0..MAX_MARKER_READS {
             let store_id = state.notes.store_id;
@@ -269,6 +280,7 @@ impl Tiering {
             if state.notes.judge(&found, &ownership.cluster_id) != OwnerStatus::Ours {
                 ownership.read_owner_records(state).await?;
             }
+
             let has_changed = *first_found.get_or_insert_with(|| found.clone()) != found;
             let verdict = match state.notes.judge(&found, &ownership.cluster_id) {
                 OwnerStatus::Free
@@ -283,6 +295,7 @@ impl Tiering {
                 }
                 verdict => verdict,
             };
+
             if !state.has_checked_keys
                 && !matches!(verdict, OwnerStatus::Foreign { .. })
                 && is_restored(&self.replicas.image())
@@ -292,9 +305,11 @@ impl Tiering {
                     .map_err(text)?;
                 state.has_checked_keys = true;
             }
+
             if claims && !matches!(verdict, OwnerStatus::Foreign { .. }) {
                 self.check_not_a_clone(state).await?;
             }
+
             match (verdict, found) {
                 // Another broker has made the first claim since the marker was read.
                 _ if state.notes.store_id != store_id => {}
@@ -330,6 +345,7 @@ impl Tiering {
                              {TAKEOVER_CONFIG}={code}"
                         ));
                     }
+
                     self.prepare_takeover(&state.notes, &found).await?;
                     tracing::warn!(
                         "this cluster takes the store over, as {TAKEOVER_CONFIG} asks, although \
@@ -340,6 +356,7 @@ impl Tiering {
                 }
             }
         }
+
         Err(format!(
             "the remote store did not persist the write to {}",
             marker::url(self.storage())
@@ -388,7 +405,9 @@ impl Tiering {
             .await?;
             state.unwritten = Some(token);
         }
+
         self.vouch_for_others(state).await?;
+
         // Derive the id from the URL, so that racing brokers agree even without conditional writes.
         let by_url = || {
             Uuid::from_u128(

@@ -184,6 +184,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
                 ..status
             };
         }
+
         memory.due_ms = None;
         memory.awaited_offset = None;
         replica.seen.store(partition.wake_ups(), Ordering::Relaxed);
@@ -200,6 +201,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
             // Boxed, so that an idle task does not hold this large future.
             () = Box::pin(run_round(&tiering, &replica, role, &mut memory)) => {}
         }
+
         if !has_changes {
             let pause = memory
                 .due_ms
@@ -241,6 +243,7 @@ async fn run_round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mu
         memory.due_ms = Some(tiering.clock.monotonic_ms() + tiering.interval().as_millis() as u64);
         return;
     };
+
     let mut round = TieringRound {
         tiering,
         replica,
@@ -254,11 +257,13 @@ async fn run_round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mu
     if inherits {
         return round.take(Step::Inherit).await;
     }
+
     round.memory.failures.remove(&Step::Inherit);
     if round.look().is_err() {
         tiering.tier.lists.ready(partition_key(partition)).await;
         return replica.wake();
     }
+
     let steps: &[Step] = match (role.leader_epoch, role.is_tiered) {
         (Some(_), true) => &[
             Step::Start,
@@ -273,6 +278,7 @@ async fn run_round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mu
         (None, true) => &[Step::Release],
         (None, false) => &[],
     };
+
     for &step in steps {
         round.take(step).await;
     }
@@ -384,6 +390,7 @@ impl TieringRound<'_> {
         if !self.is_due(retry_ms) {
             return;
         }
+
         // Boxed, because thousands of rounds may be pending and most steps have nothing to do.
         let result = match step {
             Step::Inherit => Box::pin(self.inherit()).await,
@@ -395,6 +402,7 @@ impl TieringRound<'_> {
             Step::Delete => Box::pin(self.delete()).await,
             Step::Sweep => Box::pin(self.sweep()).await,
         };
+
         self.memory.failures.remove(&step);
         if let Err(cause) = result {
             let effect = format!(
@@ -406,6 +414,7 @@ impl TieringRound<'_> {
             if count >= QUIET_FAILURES {
                 self.tiering.warnings.warn_limited(&effect, &cause);
             }
+
             let pause_ms = self.tiering.retry_backoff(count).as_millis() as u64;
             let failure = Failure {
                 count: count.saturating_add(1),
@@ -415,6 +424,7 @@ impl TieringRound<'_> {
             self.memory.failures.insert(step, failure);
             self.schedule_round_in(pause_ms);
         }
+
         let lasting = self
             .memory
             .failures

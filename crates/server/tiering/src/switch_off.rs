@@ -16,6 +16,7 @@ impl Tiering {
             .config
             .current()
             .tier_config(&self.replicas.host().image(), &log.topic_partition().topic);
+
         // The total retention does not apply to a topic that is only compacted.
         let limit = |local: i64, total: i64| {
             if local == total && !config.cleanup_policy.delete {
@@ -24,14 +25,17 @@ impl Tiering {
                 local
             }
         };
+
         let retention = Retention {
             ms: limit(tier.local_retention_ms, config.retention_ms),
             bytes: limit(tier.local_retention_bytes, config.retention_bytes),
         };
+
         // This needs no segment list, so that the records can always be given up.
         if u64::try_from(retention.bytes).is_ok_and(|limit| log.size_bytes() >= limit) {
             return Ok(history.local_log_start_offset);
         }
+
         let local: Vec<_> = log
             .local_segments()
             .map_err(text)?
@@ -61,9 +65,11 @@ impl Tiering {
         {
             return Ok(spans);
         }
+
         // Check ownership first, because a wrong bucket would look empty.
         self.create_store_if_unused().await?;
         self.check_store(false).await?;
+
         let listed = self
             .storage()
             .list_partition(&log.topic_partition().topic, key.0, key.1)

@@ -144,6 +144,7 @@ impl RemoteTier for Tier {
                 .and_then(Weak::upgrade)
                 .ok_or("this broker is not running")?;
             tiering.check_store(false).await?;
+
             let (epochs, log_end_offset) = (&end.epochs()?, end.next_offset);
             let spans = self.lists.with(partition_key(partition), |list| {
                 let view = ReplicaView {
@@ -156,6 +157,7 @@ impl RemoteTier for Tier {
                 };
                 view.spans_covering(offset..log_end_offset)
             })?;
+
             let spans = spans.ok_or_else(|| {
                 format!("not all records from offset {offset} on are listed as uploaded")
             })?;
@@ -182,6 +184,7 @@ impl Publisher for Tier {
                     .map(|&index| TopicPartition::new(topic.name.clone(), index)),
             )
         };
+
         for topic in delta.deleted_topics() {
             wake(topic);
             if is_tiered(delta.image(), &topic.name)
@@ -194,6 +197,7 @@ impl Publisher for Tier {
             }
             self.updates.topics_changed.notify_one();
         }
+
         for (topic, changes) in delta.changed_topics() {
             self.updates.wake(
                 changes
@@ -205,6 +209,7 @@ impl Publisher for Tier {
                 self.updates.topics_changed.notify_one();
             }
         }
+
         for resource in delta.changed_configs() {
             match (resource.type_, image.topics.topic(&resource.name)) {
                 (ConfigResourceType::Topic, Some(topic)) => wake(topic),

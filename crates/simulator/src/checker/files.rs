@@ -31,11 +31,13 @@ pub(crate) fn check_append(node: &Node, segment: &Path) -> Result<()> {
     else {
         return Ok(());
     };
+
     // The checkpoint refers to the current log, not to a future replica.
     let served = log_dir.join(partition.to_string());
     if !segment.starts_with(&served) && served.exists() {
         return Ok(());
     }
+
     if let Some(&point) =
         read_offsets_or_none(&log_dir.join(RECOVERY_POINT_CHECKPOINT))?.get(&partition)
         && let Some(last) = segments::last_offset(segment)
@@ -47,6 +49,7 @@ pub(crate) fn check_append(node: &Node, segment: &Path) -> Result<()> {
             node.id
         );
     }
+
     Ok(())
 }
 
@@ -96,6 +99,7 @@ impl InvariantChecker {
         else {
             return;
         };
+
         let Some(&offset) = self.at_start.get(&(node.id, key)) else {
             return;
         };

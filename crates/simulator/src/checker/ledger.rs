@@ -158,12 +158,14 @@ impl ReferenceLog {
         if from >= known_end {
             return;
         }
+
         self.mark_lost_from(from);
         self.records.extend(
             leader
                 .range(from..known_end)
                 .map(|(&offset, record)| (offset, record.clone())),
         );
+
         let kept_from = from.max(self.log_start_offset);
         self.deleted_below = self.deleted_below.min(kept_from);
         if self.deletable_below != i64::MAX {
@@ -271,6 +273,7 @@ mod tests {
             violated_invariant(compacted(), &[(2, "a", "3")]),
             Some("committed_records_survive")
         );
+
         let deleted = || ReferenceLog {
             deletable_below: 1,
             ..Default::default()
@@ -322,6 +325,7 @@ mod tests {
         );
         ledger.adopt(1, &old, 0, 2);
         ledger.resync_after_loss(&new);
+
         let verdicts = [&new, &old, &Records::new()].map(|replica| {
             ledger
                 .find_mismatch(replica, 0, 2)
@@ -382,6 +386,7 @@ mod tests {
             }
             .duplicate()
         };
+
         assert_eq!((duplicate(false), duplicate(true)), (None, Some(2)));
     }
 }

@@ -93,6 +93,7 @@ impl Metadata {
         );
         let node = node.id;
         let mut steps = Vec::new();
+
         for (&offset, batch) in stored.range(..high_watermark) {
             if offset == self.end_offset() {
                 steps.extend(self.replay(batch)?);
@@ -104,6 +105,7 @@ impl Metadata {
                 "node {node} has another batch at {offset}"
             );
         }
+
         let end = self.end_offset();
         require!(
             end >= high_watermark,
@@ -144,10 +146,12 @@ impl Metadata {
                 );
             }
         }
+
         let before = Arc::clone(self.image());
         let Some((_, after)) = self.loader.take() else {
             return Ok(None);
         };
+
         check_epochs_monotonic(&before, &after)?;
         self.images
             .insert(after.provenance.offset, Arc::clone(&after));
@@ -223,6 +227,7 @@ impl Metadata {
                 "{first} and {leader} lead in epoch {epoch}"
             );
         }
+
         if let Some(voted) = state.voted {
             let first = *self.votes.entry((node, epoch)).or_insert(voted);
             require!(
@@ -233,6 +238,7 @@ impl Metadata {
                 voted.id
             );
         }
+
         Ok(())
     }
 }
@@ -264,6 +270,7 @@ fn check_epochs_monotonic(before: &MetadataImage, after: &MetadataImage) -> Resu
             topic.name
         );
     }
+
     for old in before.cluster.brokers.values() {
         require!(
             after
@@ -275,5 +282,6 @@ fn check_epochs_monotonic(before: &MetadataImage, after: &MetadataImage) -> Resu
             old.id
         );
     }
+
     Ok(())
 }

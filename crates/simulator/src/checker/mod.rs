@@ -360,6 +360,7 @@ impl InvariantChecker {
                 !segments::directories(&node.hung_log_dirs, &ledger.topic, key.0, key.1).is_empty()
             })
         };
+
         for claim in self
             .tap
             .sent(connection, is_server, bytes, is_on_hung_disk)?
@@ -424,11 +425,13 @@ impl InvariantChecker {
                         "the metadata log of node {}: {before} to {offset}",
                         node.id
                     );
+
                     let known = self
                         .metadata_claims
                         .get(&node.process)
                         .copied()
                         .unwrap_or(0);
+
                     if offset > known {
                         self.metadata_claims.insert(node.process, offset);
                         self.replay(node, known, offset)?;
@@ -453,6 +456,7 @@ impl InvariantChecker {
                         ledger.deleted_below = ledger.deleted_below.max(log_start_offset);
                         ledger.log_start_offset = log_start_offset;
                     });
+
                     if let Some(before) = self
                         .last_watermarks
                         .insert((connection, Some(key)), offset)
@@ -481,6 +485,7 @@ impl InvariantChecker {
                     let named = self.ledgers.iter().filter(|(key, ledger)| {
                         key.1 == partition && (key.0 == topic_id || is_held(key, ledger))
                     });
+
                     if let [key] = named.map(|(key, _)| *key).collect::<Vec<_>>()[..] {
                         match base_offset {
                             Some(offset) => self.acknowledged(node, key, offset, &batch),
@@ -490,6 +495,7 @@ impl InvariantChecker {
                 }
             }
         }
+
         Ok(wants_snapshot)
     }
 
@@ -503,6 +509,7 @@ impl InvariantChecker {
         let Some(ledger) = self.ledgers.get_mut(&key) else {
             return Ok(());
         };
+
         match omission {
             FetchOmission::Skipped(offsets) => {
                 if let Some((offset, ..)) =
@@ -543,6 +550,7 @@ impl InvariantChecker {
                 );
             }
         }
+
         Ok(())
     }
 
@@ -583,6 +591,7 @@ impl InvariantChecker {
                 after.cluster.broker(*id).map(|it| it.epoch)
                     != before.cluster.broker(*id).map(|it| it.epoch)
             };
+
             // A shutdown is unclean if replicas are still assigned to a disk removed from
             // `log.dirs`.
             let has_all_disks = |id: &i32| !self.unlisted.contains(id);
@@ -594,6 +603,7 @@ impl InvariantChecker {
             if is_step_of_handover(&before, &after) {
                 self.record_coverage("hand-overs in steps");
             }
+
             for (topic, index, old, new) in changed_partitions(&before, &after) {
                 let is_dropped = |id: &&i32| {
                     old.elr.contains(id) && !new.elr.contains(id) && !new.isr.contains(id)
@@ -608,10 +618,12 @@ impl InvariantChecker {
                 if replaces_recreated_replica(&after, old, new) && old.replicas.len() > 1 {
                     self.record_coverage("elections after the last leader lost its disk");
                 }
+
                 if balancer::starts_balancer_move(&before, (&topic.name, index), old, new) {
                     self.record_coverage("moves of the balancer");
                     balancer::check_move(&format!("{}-{index}", topic.name), old, new)?;
                 }
+
                 if old.replicas.iter().any(|id| !new.replicas.contains(id)) {
                     self.to_keep
                         .retain(|(_, key, ..)| *key != (topic.id, index));
@@ -620,6 +632,7 @@ impl InvariantChecker {
                     self.last_watermarks
                         .retain(|(_, key), _| *key != Some((topic.id, index)));
                 }
+
                 self.joined.extend(
                     new.isr
                         .iter()
@@ -627,10 +640,12 @@ impl InvariantChecker {
                         .map(|&id| ((topic.id, index), id)),
                 );
                 self.had_unclean_election |= is_unclean_election(old, new);
+
                 if is_unclean_election(old, new) && !self.is_unclean_election_requested {
                     let time_ms = after.provenance.timestamp_ms;
                     self.elections.add((topic.id, index), old, new, time_ms);
                 }
+
                 if self.may_lose(&after, &topic.name, index, old, new)
                     && let Some(ledger) = self.ledgers.get_mut(&(topic.id, index))
                 {
@@ -639,6 +654,7 @@ impl InvariantChecker {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -654,6 +670,7 @@ impl InvariantChecker {
         if !new.has_leader() || new.leader_epoch == old.leader_epoch {
             return false;
         }
+
         let is_unclean = is_unclean_election(old, new);
         let is_last_resort = is_unclean || old.isr == [new.leader] && !image.features.elr_enabled();
         let is_synced = self.syncs_all
@@ -668,6 +685,7 @@ impl InvariantChecker {
                     .get(&id)
                     .is_some_and(|&amnesia| amnesia == DataLoss::Noticed || !is_synced)
         };
+
         let is_requested = self.is_unclean_election_requested;
         let may_lack_records = if replaces_recreated_replica(image, old, new) {
             // The most complete log must win, so a record is lost only with all its copies.
@@ -683,6 +701,7 @@ impl InvariantChecker {
         } else {
             has_lost_data(new.leader)
         };
+
         (is_unclean && is_requested) || (is_last_resort && may_lack_records)
     }
 
@@ -704,6 +723,7 @@ impl InvariantChecker {
                 ms: limit("retention.ms"),
                 bytes: limit("retention.bytes"),
             };
+
             // The share coordinator prunes its own topic, regardless of retention.
             let expires = limits != Limits::default() || topic.name == "__share_group_state";
             let is_tiered = config("remote.storage.enable") == Some("true");
@@ -719,6 +739,7 @@ impl InvariantChecker {
                         .unwrap_or(0),
                     ..Default::default()
                 };
+
                 let ledger = self
                     .ledgers
                     .entry((topic.id, partition))
@@ -727,6 +748,7 @@ impl InvariantChecker {
                 if ledger.was_tiered {
                     ledger.apply_tier_configs(is_tiered, limits, is_calm);
                 }
+
                 let end = ledger.end();
                 let expires = expires && !ledger.was_tiered;
                 for (below, is_allowed) in [
@@ -763,6 +785,7 @@ impl InvariantChecker {
             }
             records
         });
+
         let rank = |copy: &Records| {
             (
                 ledger
@@ -771,6 +794,7 @@ impl InvariantChecker {
                 copy.keys().next_back().copied(),
             )
         };
+
         if directories.len() > 1 {
             copies.max_by_key(rank)
         } else {
@@ -798,11 +822,13 @@ impl InvariantChecker {
         else {
             return;
         };
+
         let from = known.min(end);
         let replica = self.replica(node, key, from);
         let Some(ledger) = self.ledgers.get_mut(&key) else {
             return;
         };
+
         if let Some((offset, record)) = ledger.adopt(node.id, &replica, from, high_watermark) {
             let is_removable = offset < ledger.deletable_below.max(ledger.compactable_below);
             let claims = self
@@ -830,6 +856,7 @@ impl InvariantChecker {
             .collect();
         let end = base_offset + sent.len() as i64;
         self.committed(node, key, end);
+
         let Some(ledger) = self.ledgers.get_mut(&key) else {
             return;
         };
@@ -842,6 +869,7 @@ impl InvariantChecker {
                     .entry(offset)
                     .or_insert_with(|| record.clone());
             }
+
             if ledger.records.get(&offset) != Some(&record) {
                 ledger.suspect_violation(
                     "acknowledged_records_survive",
@@ -910,6 +938,7 @@ impl InvariantChecker {
             self.metadata
                 .committed(node, 0, self.metadata.end_offset())?;
         }
+
         for topic in image.topics.iter() {
             for (&index, partition) in &topic.partitions {
                 let key = (topic.id, index);
@@ -926,33 +955,39 @@ impl InvariantChecker {
                         self.last_watermarks.retain(|(_, of), _| *of != Some(key));
                     }
                 }
+
                 nodes
                     .iter()
                     .filter(|node| partition.isr.contains(&node.id))
                     .for_each(|node| self.check_replica(node, key));
             }
         }
+
         self.check_suspected_violations()?;
         for (process, key, offset, record) in std::mem::take(&mut self.to_keep) {
             let topic = &self.ledgers[&key].topic;
             let node = nodes.iter().find(|node| node.process == process);
+
             // A reassignment before the data loss may have deleted the former replica.
             let replicas = image
                 .topics
                 .topic_by_id(key.0)
                 .and_then(|topic| topic.partition(key.1))
                 .map(|partition| &partition.replicas);
+
             let Some(node) =
                 node.filter(|node| replicas.is_some_and(|replicas| replicas.contains(&node.id)))
             else {
                 continue;
             };
+
             let places = segments::quarantine_dirs(&node.log_dirs)
                 .into_iter()
                 .chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
             let is_kept = places.into_iter().any(|place| {
                 segments::read_records(&place, offset, &node.damage).get(&offset) == Some(&record)
             });
+
             require!(
                 is_kept
                     || self.ledgers[&key]
@@ -965,6 +1000,7 @@ impl InvariantChecker {
                 node.id
             );
         }
+
         self.reports
             .check_records(&self.ledgers.values().collect::<Vec<_>>())?;
         self.ledgers

@@ -56,11 +56,13 @@ impl CompleteSegment {
             .values()
             .filter_map(|index| index["size"].as_u64())
             .sum();
+
         if manifest["chunkIndex"]["originalFileSize"].as_u64()? != log.len() as u64
             || index_bytes != indexes.len() as u64
         {
             return None;
         }
+
         let segment = &manifest["remoteLogSegmentMetadata"];
         let offsets = segment["startOffset"].as_i64()?..segment["endOffset"].as_i64()? + 1;
         let mut records = BTreeMap::new();
@@ -75,6 +77,7 @@ impl CompleteSegment {
                 }),
             );
         }
+
         Some(CompleteSegment { offsets, records })
     }
 }

@@ -55,6 +55,7 @@ impl ClientReports {
                         "{value} at {place:?} came after number {last:?}"
                     );
                 }
+
                 self.unchecked
                     .push((place, value, "acknowledged_records_survive"));
             }
@@ -102,6 +103,7 @@ impl ClientReports {
                     .insert(name, if is_committed { records } else { 0 });
             }
         }
+
         Ok(())
     }
 
@@ -123,6 +125,7 @@ impl ClientReports {
                         .iter()
                         .any(|(offset, record)| is_it(*offset, record))
             };
+
             if !ledgers
                 .iter()
                 .filter(|ledger| {
@@ -137,6 +140,7 @@ impl ClientReports {
                 .into());
             }
         }
+
         for ledger in ledgers.iter().filter(|ledger| {
             !ledger.may_have_lost && !ledger.topic.starts_with("__") && ledger.topic != OUTPUT_TOPIC
         }) {
@@ -149,6 +153,7 @@ impl ClientReports {
                 ledger.partition
             );
         }
+
         Ok(())
     }
 
@@ -163,12 +168,14 @@ impl ClientReports {
             "committed_offsets_stay",
             "the readers got {again:?} again"
         );
+
         let again = self.shares.acquired_again;
         require!(
             again.is_none(),
             "accepted_records_stay_accepted",
             "the share group gets {again:?} of {INPUT_TOPIC} again"
         );
+
         let mut shown: BTreeMap<String, usize> = BTreeMap::new();
         for ledger in ledgers
             .iter()
@@ -184,6 +191,7 @@ impl ClientReports {
                 "readers_see_committed_records_only",
                 "{topic}-{partition} at {aborted:?} is not committed"
             );
+
             let skipped = visible
                 .range(..read.last().copied().unwrap_or(0))
                 .find(|(offset, _)| !read.contains(offset));
@@ -192,6 +200,7 @@ impl ClientReports {
                 "readers_skip_nothing",
                 "{topic}-{partition}: {skipped:?}"
             );
+
             let duplicate = if topic == OUTPUT_TOPIC {
                 find_extra_copy(ledger, ledgers)
             } else {
@@ -206,6 +215,7 @@ impl ClientReports {
                 .values()
                 .for_each(|record| *shown.entry(text(record.key.as_ref())).or_default() += 1);
         }
+
         for (name, &records) in &self.transactions {
             let shown = shown.get(name).copied().unwrap_or(0);
             require!(
@@ -214,6 +224,7 @@ impl ClientReports {
                 "{name} shows {shown} records, not {records}"
             );
         }
+
         Ok(())
     }
 

@@ -81,16 +81,19 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
             path.clone(),
         ))
     };
+
     let mut segments: Vec<_> = list_dir(directory)
         .into_iter()
         .filter_map(segment)
         .collect();
     segments.shared_sort();
+
     let first = segments
         .iter()
         .rposition(|&(base_offset, is_swap, _)| base_offset <= from && !is_swap)
         .unwrap_or(0);
     let mut found = BTreeMap::new();
+
     for (_, (_, _, path)) in segments
         .iter()
         .enumerate()
@@ -110,6 +113,7 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
                 .or_insert_with(|| content.slice_ref(batch.bytes()));
         }
     }
+
     found
 }
 
@@ -139,6 +143,7 @@ pub(super) fn decode_records(batch: &Bytes) -> Vec<(i64, Record)> {
                 (false, true) => RecordKind::Transactional(header.producer_id),
                 (false, false) => RecordKind::Plain,
             };
+
             (
                 record.offset,
                 Record {
@@ -148,6 +153,7 @@ pub(super) fn decode_records(batch: &Bytes) -> Vec<(i64, Record)> {
                 },
             )
         });
+
     records.collect()
 }
 
@@ -168,6 +174,7 @@ pub(super) fn directories(
     if !current.is_empty() {
         return current;
     }
+
     let is_copy = |path: &PathBuf| {
         path.file_name()
             .and_then(|it| it.to_str())

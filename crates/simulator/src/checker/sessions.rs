@@ -51,6 +51,7 @@ impl Session {
             *self = Session::default();
             return Vec::new();
         }
+
         self.next = Some((response.session_id, request.session_epoch + 1));
         self.apply_request(request, is_full);
 
@@ -62,11 +63,13 @@ impl Session {
                 let Some(wanted) = self.wanted.get_mut(&key) else {
                     continue;
                 };
+
                 if data.error_code == ErrorCode::OffsetOutOfRange.code()
                     && request.replica_state.replica_id < 0
                 {
                     omissions.push((key, FetchOmission::OutOfRange(wanted.offset)));
                 }
+
                 let can_read = data.error_code == 0 && data.diverging_epoch.epoch < 0;
                 let end = if request.isolation_level == 0 {
                     data.high_watermark
@@ -74,6 +77,7 @@ impl Session {
                     data.last_stable_offset
                 };
                 wanted.readable_below = if can_read { end } else { 0 };
+
                 if let Some(records) = data
                     .records
                     .as_ref()
@@ -89,6 +93,7 @@ impl Session {
                 }
             }
         }
+
         // Kafka moves each served partition to the back, so every partition is served within as
         // many responses as there are partitions.
         let max_skips = 2 * self.wanted.len() + 2;
@@ -110,6 +115,7 @@ impl Session {
                 },
             )));
         }
+
         omissions
     }
 
@@ -119,6 +125,7 @@ impl Session {
         } else {
             BTreeMap::new()
         };
+
         for topic in &request.topics {
             for asked in &topic.partitions {
                 let key = (topic.topic_id, asked.partition);
@@ -132,6 +139,7 @@ impl Session {
                 }
             }
         }
+
         for topic in &request.forgotten_topics_data {
             self.wanted.retain(|(id, index), _| {
                 *id != topic.topic_id || !topic.partitions.contains(index)
@@ -177,12 +185,14 @@ mod tests {
                 fetch_offset,
                 ..Default::default()
             });
+
         let topics = vec![FetchTopic {
             partitions: asked.collect(),
             ..Default::default()
         }];
         let mut batch = BatchBuilder::new(Compression::None).base_offset(at);
         batch.append(0, None, None, &[]).expect("appended");
+
         let batch = batch.finish().expect("a batch");
         let data = |partition_index| PartitionData {
             partition_index,
@@ -198,6 +208,7 @@ mod tests {
             topics,
             ..Default::default()
         };
+
         let response = FetchResponse {
             responses,
             ..Default::default()
@@ -230,6 +241,7 @@ mod tests {
             )
             .is_empty()
         }));
+
         let found: Vec<_> = (10..17)
             .flat_map(|offset| fetch(&mut session, [offset, 10], (0, offset), None))
             .collect();

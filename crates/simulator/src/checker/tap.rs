@@ -105,6 +105,7 @@ impl TrafficDecoder {
         let connection = self.connections.entry(id).or_default();
         let unfinished = &mut connection.unfinished[usize::from(is_server)];
         unfinished.extend_from_slice(bytes);
+
         let mut claims = Vec::new();
         while let Some(len) = unfinished
             .first_chunk()
@@ -133,19 +134,23 @@ impl TrafficDecoder {
                             PendingRequest::ShareFetch(request.group_id.unwrap_or_default())
                         }
                     };
+
                     if let PendingRequest::Fetch(request) = &asked {
                         claims.extend(observe_fetch_request(request));
                     }
+
                     connection
                         .requests
                         .insert(header.correlation_id, (key, version, asked));
                 }
+
                 claims.extend(is(&ApiKey::FetchSnapshot).then_some(Observation::WantsSnapshot));
             } else if let Some((key, version, asked)) =
                 connection.requests.remove(&frame.clone().try_get_i32()?)
             {
                 let mut reader = Reader::new(frame);
                 decode_response_header(&mut reader, key, version)?;
+
                 match asked {
                     PendingRequest::Produce(body) => {
                         claims.extend(observe_produce(
@@ -173,6 +178,7 @@ impl TrafficDecoder {
                 }
             }
         }
+
         Ok(claims)
     }
 }
@@ -214,6 +220,7 @@ fn observe_share_fetch(group: &str, response: &ShareFetchResponse) -> Vec<Observ
                         delivery_count: range.delivery_count,
                     }),
             );
+
             if let Some(batches) = data
                 .records
                 .as_ref()
@@ -228,6 +235,7 @@ fn observe_share_fetch(group: &str, response: &ShareFetchResponse) -> Vec<Observ
             }
         }
     }
+
     claims
 }
 
@@ -248,6 +256,7 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
                     log_start_offset: data.log_start_offset,
                 },
             });
+
             let batches = data
                 .records
                 .as_ref()
@@ -268,6 +277,7 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
             }
         }
     }
+
     claims
 }
 
@@ -305,5 +315,6 @@ fn observe_produce(request: ProduceRequest, response: ProduceResponse) -> Result
             });
         }
     }
+
     Ok(claims)
 }

@@ -158,6 +158,7 @@ impl ReferenceLog {
             }
             read.extend(segments::decode_records(&batches.slice_ref(batch.bytes())));
         }
+
         for (&offset, record) in &read {
             if self
                 .records
@@ -170,6 +171,7 @@ impl ReferenceLog {
                 );
             }
         }
+
         if let Some(aborted) = aborted {
             self.check_aborted_transactions(node, &read, aborted);
         }
@@ -188,10 +190,12 @@ impl ReferenceLog {
         } else {
             0
         };
+
         for (&offset, record) in read.range(from..) {
             let RecordKind::Transactional(producer_id) = record.kind else {
                 continue;
             };
+
             // A consumer skips an aborted transaction from its first offset up to the abort marker.
             let abort = RecordKind::Marker {
                 producer_id,
@@ -207,6 +211,7 @@ impl ReferenceLog {
                 .iter()
                 .any(|&(of, first)| of == producer_id && lasts(first));
             let marker = first_marker(self.records.range(offset..), producer_id);
+
             if marker.is_some_and(|(_, commits)| commits == is_dropped) {
                 return self.suspect_violation(
                     "aborted_records_stay_hidden",
@@ -225,6 +230,7 @@ impl ReferenceLog {
             let Some(whole) = self.objects.whole.get(id) else {
                 return Some((*id, "is not whole"));
             };
+
             // As in Kafka, segments of a divergent log remain until the log start passes them.
             let is_foreign = whole
                 .records
@@ -232,6 +238,7 @@ impl ReferenceLog {
                 .any(|(offset, (_, record))| self.records.get(offset) != Some(record));
             let has_expired =
                 self.retention.limits.ms.is_some() && whole.offsets.end <= self.deletable_below;
+
             let reasons = [
                 (
                     whole.offsets.end <= self.log_start_offset,
@@ -244,6 +251,7 @@ impl ReferenceLog {
                 (has_expired && !is_foreign, "has expired"),
                 (!is_listed(id), "is not listed as finished"),
             ];
+
             reasons
                 .into_iter()
                 .find(|(holds, _)| *holds)
@@ -439,11 +447,13 @@ impl InvariantChecker {
         else {
             return Ok(());
         };
+
         ledger.offloaded_below = if ledger.may_lose {
             local_start
         } else {
             ledger.offloaded_below.max(local_start)
         };
+
         let retained = records
             .range(
                 ledger
@@ -452,6 +462,7 @@ impl InvariantChecker {
                     .max(ledger.log_start_offset)..,
             )
             .next();
+
         let hole = retained.and_then(|(&first, _)| {
             (first..local_start).find(|offset| !records.contains_key(offset))
         });
@@ -463,6 +474,7 @@ impl InvariantChecker {
             key.1,
             leader.id
         );
+
         Ok(())
     }
 
@@ -495,6 +507,7 @@ impl InvariantChecker {
         };
         let image = self.image();
         let states = self.remote_segment_states();
+
         for (&key, ledger) in &self.ledgers {
             let topic = &ledger.topic;
             let index = key.1;
@@ -514,6 +527,7 @@ impl InvariantChecker {
                     None => continue,
                 }
             };
+
             if let Some((id, reason)) =
                 ledger.find_orphan_segment(|id| states.get(id) == Some(&COPY_FINISHED))
             {
@@ -521,6 +535,7 @@ impl InvariantChecker {
                     "{topic}-{index}: the segment {id} {reason}"
                 )));
             }
+
             let copies = image
                 .configs
                 .value(&ConfigResource::topic(&**topic), "remote.log.copy.disable")
@@ -528,6 +543,7 @@ impl InvariantChecker {
             let leader = nodes
                 .iter()
                 .find(|node| node.id == partition.leader && copies);
+
             if let Some(offset) = leader.and_then(|leader| {
                 ledger.first_missing_remote_offset(0..self.base_offsets(leader, key).pop()?)
             }) {
@@ -537,6 +553,7 @@ impl InvariantChecker {
                 });
             }
         }
+
         self.unknown_objects
             .first()
             .map(|name| surplus(format!("{name} belongs to no partition")))

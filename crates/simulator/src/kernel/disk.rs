@@ -160,6 +160,7 @@ impl Disk {
                 }
             }
         };
+
         self.nodes.push(Node {
             content,
             modified_ns,
@@ -345,6 +346,7 @@ impl Disk {
                 Content::File { .. } => {}
             }
         }
+
         if !directories.is_empty() {
             self.persist_dir_changes(|change| {
                 change.at < sync.at
@@ -385,6 +387,7 @@ impl Disk {
         let names_kept_of_4 = [0, 2, 3, 4, 4][random.below(5) as usize];
         let loss = ContentLoss::choose(outage_seed, random);
         self.persist_dir_changes(|_| random.below(4) < names_kept_of_4);
+
         let mut image = DiskImage::default();
         let mut open = vec![(PathBuf::new(), 0)];
         let mut bad_blocks = Vec::new();
@@ -393,6 +396,7 @@ impl Disk {
                 self.bad_blocks_of(inode)
                     .map(|block| (self.root.join(&path), Rc::clone(block))),
             );
+
             let content = match &self.nodes[inode].content {
                 Content::Directory(names) => {
                     open.extend(names.iter().map(|(name, &inode)| (path.join(name), inode)));
@@ -407,12 +411,14 @@ impl Disk {
                     unsynced: Some(unsynced),
                 } => Some(loss.apply(&path, unsynced, fs::read(real)?, random)),
             };
+
             if inode != 0 {
                 image
                     .0
                     .insert(path, (content, self.nodes[inode].modified_ns));
             }
         }
+
         self.restore(&image)?;
         for (path, block) in bad_blocks {
             let file = fs::metadata(path)?;
@@ -421,6 +427,7 @@ impl Disk {
                 .set((block.position < file.len()).then_some(file.ino()));
             self.bad_blocks.push(block);
         }
+
         Ok(())
     }
 
@@ -438,6 +445,7 @@ impl Disk {
                     Some(fs::read(entry.path())?)
                 };
                 open.extend(content.is_none().then(|| path.clone()));
+
                 image.0.insert(
                     path,
                     (
@@ -448,6 +456,7 @@ impl Disk {
                 );
             }
         }
+
         Ok(image)
     }
 
@@ -521,6 +530,7 @@ mod tests {
                     String::from_utf8_lossy(&content.unwrap_or_default())
                 )
             };
+
             disk.image()
                 .expect("read")
                 .0
@@ -529,6 +539,7 @@ mod tests {
                 .collect::<Vec<_>>()
                 .join(" ")
         };
+
         (0..200)
             .map(outcome)
             .collect::<BTreeSet<_>>()

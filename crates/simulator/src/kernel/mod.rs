@@ -170,6 +170,7 @@ impl Kernel {
             pending_signal: None,
             output: Default::default(),
         };
+
         self.started += 1;
         self.processes.insert(self.started, process);
         Ok(self.started)
@@ -251,6 +252,7 @@ impl Kernel {
             if self.now_ns >= deadline_ns {
                 return Ok(None);
             }
+
             for socket in std::mem::take(&mut self.network.changed) {
                 if let Some(process) = self
                     .socket_owners
@@ -262,9 +264,11 @@ impl Kernel {
                     self.events.push_back(Event::Arrived(socket));
                 }
             }
+
             if !self.events.is_empty() {
                 continue;
             }
+
             match self.choose() {
                 Some((process, thread)) => self.step_thread(process, thread)?,
                 None => {
@@ -306,6 +310,7 @@ impl Kernel {
         let goes_on = awake
             .and_then(|process| process.threads.get(self.current.1))
             .is_some_and(|thread| thread.wait.is_none());
+
         if (std::mem::take(&mut self.has_acted) && self.random.one_in(8)) || !goes_on {
             let mut ready = Vec::new();
             for (&id, process) in self
@@ -322,8 +327,10 @@ impl Kernel {
                         .map(|(index, _)| (id, index)),
                 );
             }
+
             self.current = *ready.get(self.random.below(ready.len().max(1) as u64) as usize)?;
         }
+
         Some(self.current)
     }
 
@@ -348,6 +355,7 @@ impl Kernel {
             }
             next => return self.handle_call(id, index, next),
         };
+
         process.clock.set_time(tracee, self.now_ns)?;
         match tracee.run(signal)? {
             StopReason::Call => thread.registers = tracee.registers()?,
@@ -376,6 +384,7 @@ impl Kernel {
                 process.wake(usize::MAX, |wait| matches!(wait, WaitCondition::Futex { address, value } if has_changed(address, value)));
             }
         }
+
         Ok(())
     }
 }

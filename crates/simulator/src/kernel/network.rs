@@ -127,6 +127,7 @@ impl Network {
             address_of(host),
             32768 + (self.sockets.len() % 28000) as u16,
         );
+
         let (
             remote,
             peer,
@@ -138,6 +139,7 @@ impl Network {
             under_way,
             stalled_until_ns,
         ) = Default::default();
+
         let state = State::New;
         let socket = Socket {
             host,
@@ -451,6 +453,7 @@ impl Network {
         else {
             return self.fail(client, libc::ECONNREFUSED);
         };
+
         let server = self.open(to);
         let remote = self.sockets[client].local;
         let socket = &mut self.sockets[server];

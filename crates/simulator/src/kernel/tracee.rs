@@ -90,6 +90,7 @@ pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
     let limit: u64 = limit.to_string_lossy().parse()?;
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit)?;
     setrlimit(Resource::RLIMIT_CPU, MAX_CPU_SECONDS, 2 * MAX_CPU_SECONDS)?;
+
     // Disable ASLR for determinism, since addresses affect the order of some hash maps.
     personality::set(Persona::ADDR_NO_RANDOMIZE)?;
     ptrace::traceme()?;
@@ -135,18 +136,21 @@ impl Tracee {
             .current_dir(&program.directory)
             .env_clear()
             .envs(program.variables.iter().cloned());
+
         let child = command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
         let tracee = Tracee(Pid::from_raw(child.id() as i32));
+
         if !matches!(tracee.status()?, WaitStatus::Stopped(..)) {
             bail!(
                 "this system does not allow ptrace or personality; in a container, lift its \
                  seccomp profile"
             );
         }
+
         let events = Options::PTRACE_O_TRACESECCOMP
             | Options::PTRACE_O_TRACECLONE
             | Options::PTRACE_O_TRACEEXEC;
@@ -154,6 +158,7 @@ impl Tracee {
             tracee.0,
             events | Options::PTRACE_O_TRACESYSGOOD | Options::PTRACE_O_EXITKILL,
         )?;
+
         loop {
             ptrace::cont(tracee.0, None)?;
             match tracee.status()? {

@@ -49,8 +49,10 @@ impl Clock {
         let mut image = before.clone();
         let code = hide_non_clock_symbols(&mut image).context("the vDSO has no clock_gettime")?;
         image[code..code + 48].copy_from_slice(&CLOCK_GETTIME);
+
         image[code + 48..code + 56].fill(0);
         image[code + 56..code + 64].copy_from_slice(&wall_lead_ns.to_le_bytes());
+
         for (at, (old, new)) in before
             .as_chunks::<8>()
             .0
@@ -62,6 +64,7 @@ impl Clock {
                 tracee.poke(start + 8 * at as u64, u64::from_le_bytes(*new))?;
             }
         }
+
         Ok(Clock {
             address: start + code as u64 + 48,
             shown_ns: 0,
@@ -79,6 +82,7 @@ impl Clock {
 /// Mangles all symbol names in the vDSO except `clock_gettime`, and returns its offset.
 fn hide_non_clock_symbols(image: &mut [u8]) -> Option<usize> {
     const DYNAMIC_SYMBOLS: usize = 11;
+
     let field = |image: &[u8], at: usize, len: usize| {
         image[at..at + len]
             .iter()
@@ -94,6 +98,7 @@ fn hide_non_clock_symbols(image: &mut [u8]) -> Option<usize> {
     let names = field(image, sections[field(image, symbols + 0x28, 4)] + 0x18, 8);
     let first = field(image, symbols + 0x18, 8);
     let size = field(image, symbols + 0x20, 8);
+
     let mut clock = None;
     for symbol in (first..first + size).step_by(24) {
         let name = names + field(image, symbol, 4);
@@ -103,5 +108,6 @@ fn hide_non_clock_symbols(image: &mut [u8]) -> Option<usize> {
             image[name] = b'x';
         }
     }
+
     clock
 }

@@ -25,19 +25,23 @@ pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
         // The delivery timeout allows either one attempt or two.
         ("delivery.timeout.ms", pick(&mut random, &["3005", "5000"])),
     ];
+
     let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;
     producer.init_transactions().await?;
     let consumer = Consumer::new(&task.consumer_config(Some(COPIER_GROUP))?).await?;
     consumer.subscribe([INPUT_TOPIC])?;
+
     for attempt in 0.. {
         let records = consumer.poll(Duration::from_secs(1)).await?;
         if records.is_empty() {
             continue;
         }
+
         let work_ms = if random.one_in(12) { 7000 } else { 600 };
         pause(&mut random, work_ms).await;
         let name = format!("{}-{attempt}", task.name);
         producer.begin_transaction()?;
+
         let outcome = match write(&producer, &consumer, &records, &name).await? {
             Ok(()) if random.one_in(8) => Ok(false),
             Ok(()) => producer.commit_transaction().await.map(|()| true),
@@ -51,6 +55,7 @@ pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
             producer.abort_transaction().await?;
             rewind(&consumer, &records)?;
         }
+
         Report::TransactionEnded {
             name,
             is_committed,
@@ -58,6 +63,7 @@ pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
         }
         .print();
     }
+
     Ok(())
 }
 
@@ -85,12 +91,14 @@ async fn write(
         {
             return Ok(Err(error));
         }
+
         let next = OffsetAndMetadata {
             leader_epoch: record.leader_epoch,
             ..OffsetAndMetadata::from(record.offset + 1)
         };
         offsets.insert(TopicPartition::new(INPUT_TOPIC, record.partition), next);
     }
+
     Ok(producer
         .send_offsets_to_transaction(&offsets, &consumer.group_metadata()?)
         .await)

@@ -26,6 +26,7 @@ pub(super) async fn send_malformed_batches(task: &ClientTask) -> Result<()> {
         &task.name,
     )
     .await?;
+
     for number in 0..BATCHES {
         let (topic, partitions) = pick(&mut random, &task.topics);
         let index = random.below(partitions as u64) as i32;
@@ -49,6 +50,7 @@ pub(super) async fn send_malformed_batches(task: &ClientTask) -> Result<()> {
             topic_data,
             ..Default::default()
         };
+
         // The invariant checker inspects the response on the wire.
         cluster
             .connection(leader, Use::General)
@@ -56,6 +58,7 @@ pub(super) async fn send_malformed_batches(task: &ClientTask) -> Result<()> {
             .send_at(&request, VERSION)
             .await?;
     }
+
     Ok(())
 }
 

@@ -183,6 +183,7 @@ impl ClientTask {
             ("allow.auto.create.topics", "false"),
             ("default.api.timeout.ms", "10000"),
         ];
+
         if let Some(group) = group {
             properties.extend([
                 ("group.id", group),
@@ -198,6 +199,7 @@ impl ClientTask {
         } else {
             properties.push(("max.partition.fetch.bytes", &small_fetch_bytes));
         }
+
         self.config(ClientKind::Consumer, &properties)
     }
 

@@ -19,6 +19,7 @@ pub(super) async fn set_quotas(task: &ClientTask, broker: i32) -> Result<()> {
         &task.name,
     )
     .await?;
+
     let value = (1000 + Random::from_entropy().below(1_000_000)) as f64;
     let entry = |number| EntryData {
         entity: vec![EntityData {
@@ -33,6 +34,7 @@ pub(super) async fn set_quotas(task: &ClientTask, broker: i32) -> Result<()> {
         }],
         ..Default::default()
     };
+
     let request = AlterClientQuotasRequest {
         entries: (0..CLIENT_IDS).map(entry).collect(),
         ..Default::default()

@@ -27,6 +27,7 @@ pub(super) async fn read(task: &ClientTask) -> Result<()> {
     loop {
         let mut servers: Vec<&str> = task.servers.split(',').collect();
         random.shuffle(&mut servers);
+
         let consumer = Consumer::new(
             &ClientTask {
                 servers: servers.join(","),
@@ -36,6 +37,7 @@ pub(super) async fn read(task: &ClientTask) -> Result<()> {
         )
         .await?;
         consumer.subscribe(task.topics.iter().map(|(topic, _)| topic))?;
+
         let polls = if random.one_in(50) {
             40
         } else {
@@ -66,8 +68,10 @@ async fn read_and_commit(consumer: &Consumer, polls: u64, random: &mut Random) -
                 .print();
             }
         }
+
         pause(random, 1000).await;
     }
+
     Ok(())
 }
 

@@ -41,6 +41,7 @@ async fn process_records(
             value: text(shared.record.value.as_deref()),
         }
         .print();
+
         let accepts = !random.one_in(8);
         consumer.acknowledge(
             shared,
@@ -52,6 +53,7 @@ async fn process_records(
         )?;
         accepted.extend(accepts.then(|| record_position(&shared.record)));
     }
+
     let work_ms = if random.one_in(20) { 6000 } else { 600 };
     pause(random, work_ms).await;
     let outcomes = consumer.commit_sync(Duration::from_secs(5)).await;

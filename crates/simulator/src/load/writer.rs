@@ -40,6 +40,7 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
             ["none", "none", "lz4", "snappy"][random.below(4) as usize],
         ),
     ];
+
     let producer = Producer::connect(&task.config(ClientKind::Producer, &properties)?).await?;
     let mut number = 0;
     loop {
@@ -47,10 +48,12 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
         for _ in 0..=random.below(3) {
             number += 1;
             let value = format!("{}-{number}", task.name);
+
             // Give half of the records the same key, so that compaction leaves offset gaps.
             let key = if random.one_in(2) { "same" } else { &value };
             let key = Some(key.as_bytes());
             let bytes = Some(value.as_bytes());
+
             // Occasionally exceed the fetch size limit, but only in some topics.
             let is_large = topic != INPUT_TOPIC && random.one_in(10);
             let headers: &[RecordHeader] = if is_large {
@@ -58,6 +61,7 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
             } else {
                 &[]
             };
+
             let record = ProducerRecord {
                 topic: &topic,
                 partition: Some(partition),
@@ -66,6 +70,7 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
                 headers,
                 ..Default::default()
             };
+
             let topic = topic.clone();
             let value = value.clone();
             let report = move |result: Result<RecordMetadata, _>| {
@@ -81,10 +86,12 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
                     .print();
                 }
             };
+
             // Ignore send errors: a rejected record has no delivery guarantee to check.
             drop(producer.send_with(record, report).await);
             tokio::time::sleep(Duration::from_millis(random.below(2))).await;
         }
+
         pause(&mut random, 1400).await;
     }
 }

@@ -63,6 +63,7 @@ impl Report {
                 },
                 _ => true,
             };
+
             let finding = check.findings.iter().find(|finding| !is_true(finding));
             let alarm = finding
                 .map(|finding| {

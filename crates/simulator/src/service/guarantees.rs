@@ -106,6 +106,7 @@ impl<'a> ClusterHealth<'a> {
                 }
             }
         }
+
         ClusterHealth {
             world,
             image: world.checker.image(),
@@ -140,6 +141,7 @@ impl<'a> ClusterHealth<'a> {
                 must_succeed: true,
             }));
         }
+
         let has_quorum = self.has_quorum();
         let damaged: Vec<_> = self
             .world
@@ -148,6 +150,7 @@ impl<'a> ClusterHealth<'a> {
             .flat_map(|machine| &machine.damage)
             .filter_map(|it| it.offsets.as_ref())
             .collect();
+
         for topic in self.image.topics.iter() {
             for (&index, partition) in &topic.partitions {
                 let key = (topic.id, index);
@@ -168,6 +171,7 @@ impl<'a> ClusterHealth<'a> {
                         .into_iter()
                         .filter(|_| topic.name == OFFSETS_TOPIC),
                 );
+
                 duties.retain(&is_due);
                 if !duties.is_empty() {
                     due_probe_targets.extend(self.targets_of(
@@ -180,6 +184,7 @@ impl<'a> ClusterHealth<'a> {
                 }
             }
         }
+
         due_probe_targets
     }
 
@@ -201,6 +206,7 @@ impl<'a> ClusterHealth<'a> {
             || leader.is_some_and(|machine| self.must_lose_leadership(machine, name));
         let finds_leader =
             leads_soundly || (must_lose_leadership && partition.isr.iter().any(is_healthy));
+
         // A replica outside the ISR may need the store to catch up, and so may a repair.
         let lacks_store =
             self.world.checker.was_tiered(key) && !self.is_store_available(has_quorum);
@@ -211,6 +217,7 @@ impl<'a> ClusterHealth<'a> {
         };
         let has_enough = able.iter().filter(|id| is_healthy(id)).count()
             >= MIN_INSYNC_REPLICAS.min(partition.replicas.len());
+
         let is_whole = self
             .world
             .damaged_segment(key)
@@ -222,7 +229,9 @@ impl<'a> ClusterHealth<'a> {
                         is_source(other) && partition.isr.contains(&self.world.machines[other].id())
                     })
             });
+
         let serves = has_quorum && finds_leader && has_enough && is_whole;
+
         // A coordinator that has loaded its groups can serve reads without any other node.
         let life = leader
             .and_then(|machine| machine.life.as_ref())
@@ -234,6 +243,7 @@ impl<'a> ClusterHealth<'a> {
                 .topic_by_id(key.0)?
                 .partition(key.1)
         });
+
         let has_loaded =
             is_whole && then.is_some_and(|then| then.leader_epoch == partition.leader_epoch);
         let debt = |duty: Guarantee| {
@@ -252,6 +262,7 @@ impl<'a> ClusterHealth<'a> {
                 must_succeed,
             })
         };
+
         duties.into_iter().filter_map(debt).collect()
     }
 

@@ -37,11 +37,13 @@ pub(crate) fn probe_availability(
     let end_ns = world.kernel.now_ns + duration_ns;
     world.log_event("service", "is checked");
     let mut probes = Probes::default();
+
     let mut remote_reads = world.checker.offloaded();
     for offsets in remote_reads.values_mut() {
         let first = random_in(&mut world.random, offsets.clone());
         *offsets = first..offsets.end.min(first + REMOTE_READ_OFFSETS);
     }
+
     // When each operation last succeeded, and since when it has been required.
     let mut done: BTreeMap<Guarantee, u64> = BTreeMap::new();
     let mut owed_since: BTreeMap<Guarantee, u64> = BTreeMap::new();
@@ -59,6 +61,7 @@ pub(crate) fn probe_availability(
             .map(|debt| &debt.duty)
             .collect_set();
         owed_since.retain(|duty, _| owed.contains(duty));
+
         for duty in owed {
             let waited_ns = now_ns - *owed_since.entry(duty.clone()).or_insert(now_ns);
             if waited_ns
@@ -83,13 +86,16 @@ pub(crate) fn probe_availability(
                 .into());
             }
         }
+
         if due_probe_targets.is_empty() && now_ns >= end_ns {
             probes.hang_up(world);
             world.log_event("service", "is as it should be");
             return Ok(());
         }
+
         probes.send(world, &due_probe_targets)?;
         world.run_for(100 * MILLISECOND)?;
+
         let tried = due_probe_targets
             .iter()
             .filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty))

@@ -82,6 +82,7 @@ impl Probes {
             .iter()
             .flat_map(|probe| probe.duties.clone())
             .collect_set();
+
         // Probe unhealthy leaders separately, since a Produce request waits for its slowest
         // partition.
         let mut writes: BTreeMap<(Host, bool), Vec<PartitionKey>> = BTreeMap::new();
@@ -98,6 +99,7 @@ impl Probes {
             let Some((host, is_sound)) = target_node.filter(|_| has_rested) else {
                 continue;
             };
+
             let broker = (host, BROKER_PORT);
             match *duty {
                 Guarantee::Answer(_, port) => {
@@ -113,6 +115,7 @@ impl Probes {
                         topics: None,
                         ..Default::default()
                     }];
+
                     self.ask(
                         world,
                         broker,
@@ -138,10 +141,12 @@ impl Probes {
                 }
             }
         }
+
         for ((host, _), keys) in writes {
             keys.chunks(PARTITIONS_PER_PRODUCE)
                 .try_for_each(|keys| self.write(world, host, keys))?;
         }
+
         Ok(())
     }
 
@@ -189,18 +194,21 @@ impl Probes {
                     ..Default::default()
                 });
             }
+
             topic_data.push(TopicProduceData {
                 topic_id,
                 partition_data,
                 ..Default::default()
             });
         }
+
         let request = ProduceRequest {
             acks: -1,
             timeout_ms: 2000,
             topic_data,
             ..Default::default()
         };
+
         self.call(
             world,
             (host, BROKER_PORT),
@@ -235,6 +243,7 @@ impl Probes {
     ) -> Result<()> {
         let duty = Guarantee::Read(key, first, last);
         let fetch_offset = self.read_positions.get(&duty).copied().unwrap_or(first);
+
         // Remote segments hold only completed transactions, so read them with `read_committed`.
         let isolation_level = i8::from(
             world
@@ -243,6 +252,7 @@ impl Probes {
                 .get(&key)
                 .is_some_and(|offsets| offsets.contains(&fetch_offset)),
         );
+
         let wanted = FetchPartition {
             partition: key.1,
             fetch_offset,
@@ -254,6 +264,7 @@ impl Probes {
             partitions: vec![wanted],
             ..Default::default()
         }];
+
         self.call(
             world,
             (host, BROKER_PORT),
@@ -274,6 +285,7 @@ impl Probes {
                 else {
                     return Vec::new();
                 };
+
                 let records = data
                     .records
                     .as_ref()
@@ -282,6 +294,7 @@ impl Probes {
                 let valid = Batches::new(&records)
                     .map_while(Result::ok)
                     .take_while(|batch| batch.verify_crc().is_ok());
+
                 let verdict = match valid
                     .map(|batch| batch.header().next_offset())
                     .max()
@@ -298,6 +311,7 @@ impl Probes {
                     }
                     None => ProbeResult::Refused(data.error_code),
                 };
+
                 vec![(duty, verdict)]
             },
         )
@@ -320,6 +334,7 @@ impl Probes {
             sent_ns,
         );
         world.checker.sent(None, socket, false, &bytes)?;
+
         let judge: ResponseCheck = Box::new(move |reader| {
             decode_response_header(reader, R::KEY, version)?;
             Ok(judge(R::Response::decode(reader, version)?))
@@ -348,11 +363,13 @@ impl Probes {
                 self.under_way.push(probe);
                 continue;
             }
+
             network.hang_up(probe.socket, now_ns);
             let mut verdicts: BTreeMap<Guarantee, ProbeResult> = BTreeMap::new();
             if let Some(frame) = frame {
                 verdicts.extend((probe.judge)(&mut Reader::new(frame.into()))?);
             }
+
             for duty in probe.duties {
                 match verdicts.remove(&duty) {
                     Some(ProbeResult::Done) => {
@@ -373,6 +390,7 @@ impl Probes {
                 }
             }
         }
+
         Ok(done)
     }
 

@@ -27,6 +27,7 @@ impl Request {
         else {
             return Ok(None);
         };
+
         let headers: BTreeMap<String, String> = head
             .headers
             .iter()
@@ -37,6 +38,7 @@ impl Request {
                 )
             })
             .collect_map();
+
         ensure!(
             !headers.contains_key("transfer-encoding"),
             "S3 takes no request without a length"
@@ -47,6 +49,7 @@ impl Request {
         if received.len() < head_len + body_len {
             return Ok(None);
         }
+
         let (method, target) = head.method.zip(head.path).context("a request line")?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();

@@ -132,9 +132,11 @@ impl Store {
         let Some(from) = network.remote_host(socket) else {
             return Ok(());
         };
+
         let (bytes, has_ended) = network.take_received(socket);
         let unfinished = self.unfinished.entry(socket).or_default();
         unfinished.extend_from_slice(&bytes);
+
         while let Some(request) = Request::parse_next(unfinished)? {
             let operation = Operation::from_request(&request)?;
             let mut possible = self.illnesses.iter().filter(|it| {
@@ -155,6 +157,7 @@ impl Store {
                 store_fault,
                 status: None,
             };
+
             self.pending.push(PendingRequest {
                 due_ns: now_ns + self.random.below(most_ns),
                 socket,
@@ -162,10 +165,12 @@ impl Store {
                 exchange,
             });
         }
+
         if has_ended {
             self.unfinished.remove(&socket);
             network.hang_up(socket, now_ns);
         }
+
         Ok(())
     }
 
@@ -186,6 +191,7 @@ impl Store {
         else {
             return Ok(None);
         };
+
         let PendingRequest {
             socket,
             request,
@@ -195,6 +201,7 @@ impl Store {
         if exchange.store_fault == Some(StoreFault::Silent) {
             return Ok(Some(exchange));
         }
+
         let mut response = self.answer(&request, exchange.store_fault, now_ns)?;
         let whole = response.encode(&request);
         let body_len = response.body.len() as u64;
@@ -218,10 +225,12 @@ impl Store {
             _ => (whole, false),
         };
         exchange.status = (!bytes.is_empty()).then_some(response.status);
+
         network.reply(socket, bytes, now_ns);
         if hangs_up {
             network.hang_up(socket, now_ns);
         }
+
         Ok(Some(exchange))
     }
 

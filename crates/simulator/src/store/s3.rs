@@ -111,6 +111,7 @@ impl Bucket {
         else {
             return Ok(error(404, "NoSuchKey"));
         };
+
         let response = match request
             .headers
             .get("range")
@@ -128,6 +129,7 @@ impl Bucket {
                     .with("Content-Range", &format!("bytes {first}-{last}/{len}"))
             }
         };
+
         Ok(response.with("ETag", tag).with(
             "Last-Modified",
             &modified.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string(),
@@ -143,10 +145,12 @@ impl Bucket {
         if has_changed || (request.headers.contains_key("if-none-match") && old_tag.is_some()) {
             return Ok(error(412, "PreconditionFailed"));
         }
+
         self.writes += 1;
         let tag = format!("\"{}\"", self.writes);
         let modified = Timestamp::from_nanosecond((WALL_OFFSET_NS + now_ns).into())?;
         let response = Response::new(200, "").with("ETag", &tag);
+
         self.objects.insert(
             key.to_owned(),
             Object {
@@ -155,6 +159,7 @@ impl Bucket {
                 tag,
             },
         );
+
         Ok(response)
     }
 
@@ -173,6 +178,7 @@ impl Bucket {
         let mut objects = String::new();
         let mut folders = String::new();
         let mut next = String::new();
+
         for name in names.iter().take(KEYS_PER_PAGE) {
             if let Some(Object {
                 content, modified, ..
@@ -185,10 +191,12 @@ impl Bucket {
             } else {
                 folders += &format!("<CommonPrefixes><Prefix>{name}</Prefix></CommonPrefixes>");
             }
+
             if names.len() > KEYS_PER_PAGE {
                 next = format!("<NextContinuationToken>{name}</NextContinuationToken>");
             }
         }
+
         Response::new(
             200,
             format!("<ListBucketResult>{objects}{folders}{next}</ListBucketResult>"),

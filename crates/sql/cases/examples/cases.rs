@@ -17,12 +17,14 @@ fn main() -> std::io::Result<ExitCode> {
             _ => paths.push(argument.into()),
         }
     }
+
     let mut out = std::io::stdout();
     let result = run(&paths, &options, &mut |outcome| {
         if outcome.verdict != CaseStatus::Passed {
             drop(writeln!(out, "{outcome}"));
         }
     });
+
     match result {
         Ok(summary) => writeln!(out, "{summary}").map(|()| u8::from(summary.failed > 0).into()),
         Err(reason) => writeln!(std::io::stderr(), "{reason}").map(|()| 2.into()),

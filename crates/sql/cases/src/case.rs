@@ -126,11 +126,13 @@ impl Case {
         if base.statements.is_empty() {
             return Err("the field 'statements' is missing".to_owned());
         }
+
         json.flag("enabled")?;
         base.reads_doubles = base
             .properties
             .remove(EXACT_NUMBERS)
             .is_some_and(|exact| exact == "false");
+
         let with_format = |format: &&str| Case {
             name: format!("{} - {format}", base.name),
             statements: base
@@ -140,6 +142,7 @@ impl Case {
                 .collect(),
             ..base.clone()
         };
+
         let mut runs: Vec<Case> = json.texts("format")?.iter().map(with_format).collect();
         let varied = base
             .properties
@@ -149,10 +152,12 @@ impl Case {
         if runs.is_empty() {
             runs.push(base);
         }
+
         let configs = json.list("config")?;
         if configs.is_empty() {
             return Ok(runs);
         }
+
         let key = varied.ok_or("it has 'config', but no property is \"{CONFIG}\"")?;
         let with_config = |run: &Case, config: &Json| {
             let mut run = Case {
@@ -162,6 +167,7 @@ impl Case {
             run.properties.insert(key.clone(), config.plain());
             run
         };
+
         Ok(runs
             .iter()
             .flat_map(|run| configs.iter().map(|config| with_config(run, config)))
@@ -196,6 +202,7 @@ fn parse_topic(json: &Json) -> Result<CaseTopic, String> {
         if json[&field("Schema")].is_null() {
             continue;
         }
+
         let mut schema = schema_text(&json[&field("Schema")], json.text(&field("Format"))?)?;
         let reference = |json: &Json| {
             Ok((
@@ -208,6 +215,7 @@ fn parse_topic(json: &Json) -> Result<CaseTopic, String> {
             .iter()
             .map(reference)
             .collect::<Result<_, String>>()?;
+
         schema.references = references
             .iter()
             .map(|(name, _)| Reference {
@@ -216,6 +224,7 @@ fn parse_topic(json: &Json) -> Result<CaseTopic, String> {
                 version: 1,
             })
             .collect();
+
         schemas.push(CaseSchema {
             part,
             id: json.number(&field("SchemaId"))?,
@@ -223,6 +232,7 @@ fn parse_topic(json: &Json) -> Result<CaseTopic, String> {
             references,
         });
     }
+
     let partitions = json.number("partitions")?.unwrap_or(1);
     let replicas = json.number("replicas")?.unwrap_or(1);
     Ok(CaseTopic {
@@ -263,6 +273,7 @@ fn parse_record(json: &Json) -> Result<Record, String> {
                     .map_err(|_| "a header's VALUE is not Base64")
             })
             .transpose()?;
+
         Ok(RecordHeader {
             key: json
                 .text("KEY")?
@@ -272,6 +283,7 @@ fn parse_record(json: &Json) -> Result<Record, String> {
             value: value.map(Into::into),
         })
     };
+
     Ok(Record {
         topic: json.required("topic")?.to_owned(),
         key: json["key"].clone(),

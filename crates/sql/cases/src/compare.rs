@@ -45,6 +45,7 @@ pub(crate) fn first_mismatch(
             timestamp.is_none_or(|timestamp| timestamp == actual.timestamp),
         ),
     ];
+
     parts
         .into_iter()
         .find(|(_, is_right)| !is_right)
@@ -70,6 +71,7 @@ pub(crate) fn check_topic(
     if expected.len() == actual.len() {
         return wrong.map_or(Ok(()), |wrong| Err(format!("Topic '{topic}', {wrong}")));
     }
+
     let first = wrong.unwrap_or_else(|| match actual.get(expected.len()) {
         Some(extra) => format!("the first extra one is {}", show_actual(extra)),
         None => format!(
@@ -77,6 +79,7 @@ pub(crate) fn check_topic(
             show_expected(expected[actual.len()])
         ),
     });
+
     Err(format!(
         "Topic {topic}. Expected <{}> records but it was <{}>; {first}",
         expected.len(),
@@ -108,6 +111,7 @@ fn show_actual(record: &DecodedRecord) -> String {
             |()| String::from_utf8_lossy(&out).into_owned(),
         )
     };
+
     format_record(
         &json(&record.key),
         record.window,
@@ -200,6 +204,7 @@ fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
                     .collect(),
                 _ => HashMap::new(),
             };
+
             let member = |name: &str| {
                 actual
                     .get(name)

@@ -34,15 +34,18 @@ impl Driver {
             Arc::new(move |incident: Incident| drop(first.set(incident.message)));
         let mut driver = TestDriver::named(&query.application_id, |app| query.build(app, &log))
             .map_err(|error| error.to_string())?;
+
         for (name, value) in query.streams_properties() {
             // Ignore errors: properties were validated, and client or thread configs do not apply.
             drop(driver.set(&name, &value));
         }
+
         if loses_final_results {
             driver
                 .set("emit.final.compat", "true")
                 .map_err(|error| error.to_string())?;
         }
+
         Ok(Driver {
             driver,
             log,
@@ -74,6 +77,7 @@ impl Driver {
         self.driver
             .pipe(topic, record)
             .map_err(|error| format!("Exception caught in process. {error}"))?;
+
         let mut written = Vec::new();
         for topic in self.driver.topics() {
             let records = self.driver.records(topic);
@@ -100,6 +104,7 @@ impl Driver {
                 ));
             }
         }
+
         Ok(written)
     }
 

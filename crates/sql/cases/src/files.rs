@@ -40,6 +40,7 @@ pub fn run(
     })?;
     let mut files = Vec::new();
     let mut jobs = Vec::new();
+
     for path in paths {
         if path.is_dir() {
             collect_files(path, options, &mut HashSet::new(), &mut files)?
@@ -47,18 +48,21 @@ pub fn run(
             files.push((path.clone(), true))
         }
     }
+
     for (file, is_named) in files {
         jobs.extend(
             load_jobs(&file, is_named, options)
                 .map_err(|reason| format!("cannot read {}: {reason}", file.display()))?,
         );
     }
+
     let found = jobs.len();
     jobs.retain(|job| {
         filter
             .as_ref()
             .is_none_or(|filter| filter.is_match(&job.name))
     });
+
     match (jobs.len(), found) {
         (_, 0) => Err(
             "there is no test case; give .json files with \"tests\", .sql files with --@test, or \
@@ -87,6 +91,7 @@ pub fn run_files(
         });
         found.map_err(|reason| about(file, reason))
     };
+
     let script = read_text(statements).map_err(|reason| about(statements, reason))?;
     let case = Case {
         statements: split(&script)
@@ -100,6 +105,7 @@ pub fn run_files(
         outputs: read(outputs, "outputs")?,
         ..Case::default()
     };
+
     let mut result = Outcome {
         name: stem(statements),
         verdict: CaseStatus::Passed,
@@ -142,6 +148,7 @@ fn collect_files(
     if !seen.insert(folder.canonicalize().map_err(failed)?) {
         return Ok(());
     }
+
     let mut entries = folder
         .read_dir()
         .and_then(|entries| {
@@ -150,12 +157,14 @@ fn collect_files(
                 .collect::<Result<Vec<_>, _>>()
         })
         .map_err(failed)?;
+
     entries.retain(|entry| {
         !entry
             .file_name()
             .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
     });
     entries.shared_sort();
+
     for entry in entries {
         if entry.is_dir() {
             collect_files(&entry, options, seen, files)?;
@@ -165,6 +174,7 @@ fn collect_files(
             files.push((entry, false));
         }
     }
+
     Ok(())
 }
 
@@ -179,10 +189,12 @@ fn load_jobs(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>,
             Ok(tests)
         };
     }
+
     let json = crate::json::parse_with_comments(&text)?;
     if json.get("tests").is_none() && is_named {
         return Err("the field 'tests' is missing".to_owned());
     }
+
     let tests = json.list("tests")?;
     let is_rest = tests.iter().any(|test| {
         test.get("responses")
@@ -190,6 +202,7 @@ fn load_jobs(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>,
             .is_some()
     });
     let mut jobs = Vec::new();
+
     for test in tests {
         for case in Case::expand_runs(&stem(file), test)? {
             let name = case.name.clone();
@@ -204,5 +217,6 @@ fn load_jobs(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>,
             });
         }
     }
+
     Ok(jobs)
 }

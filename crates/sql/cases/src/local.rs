@@ -42,6 +42,7 @@ pub(crate) fn run(case: &Case) -> Result<(), String> {
         written: BTreeMap::new(),
         incidents: Vec::new(),
     };
+
     match (run.statements().and_then(|()| run.queries()), expected) {
         (Err(CaseError::Failure(reason)), _) => Err(reason),
         (Err(CaseError::Error(forms)), None) => Err(forms.into_iter().next().unwrap_or_default()),
@@ -90,12 +91,14 @@ impl LocalCaseRun<'_> {
         let script = self.case.statements.join("\n");
         let mut pieces = split(&script);
         pieces.retain(|piece| !piece.text.is_empty());
+
         // ksqlDB's errors end with the statement, or for a syntax error the whole script.
         for piece in &pieces {
             piece
                 .check_syntax(Grammar::Server)
                 .map_err(|error| CaseError::Error(vec![format!("{error}\nStatement: {script}")]))?;
         }
+
         for (number, piece) in (1..).zip(&pieces) {
             let statement = piece.parse(&self.world.engine, Grammar::Server);
             if let Err(error) = statement
@@ -105,6 +108,7 @@ impl LocalCaseRun<'_> {
                 if number < pieces.len() {
                     return Err(format!("statement {number} failed: {error}").into());
                 }
+
                 // ksqlDB reformats a statement before it plans the query.
                 let texts = [
                     Some(piece.text.to_owned()),
@@ -121,6 +125,7 @@ impl LocalCaseRun<'_> {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -139,6 +144,7 @@ impl LocalCaseRun<'_> {
             self.written.entry(record.topic).or_default().push(raw);
             return Ok(());
         }
+
         self.world.accept_existing_topic(&mut statement);
         let applied = self
             .world
@@ -166,6 +172,7 @@ impl LocalCaseRun<'_> {
                 .push(raw.clone());
             inputs.push((record.topic.as_str(), raw));
         }
+
         for query in self.queries.values() {
             let sources: IndexSet<&str> = query
                 .sources
@@ -178,6 +185,7 @@ impl LocalCaseRun<'_> {
                 .filter(|topic| inputs.iter().all(|(own, _)| own != topic))
                 .collect();
             sort_as_map(&mut others, |topic| *topic);
+
             let earlier = others.into_iter().flat_map(|topic| {
                 self.written
                     .get(topic)
@@ -185,6 +193,7 @@ impl LocalCaseRun<'_> {
                     .flatten()
                     .map(move |raw| (topic, raw.clone()))
             });
+
             let records: Vec<_> = inputs
                 .iter()
                 .filter(|(topic, _)| sources.contains(topic))
@@ -193,6 +202,7 @@ impl LocalCaseRun<'_> {
                 .collect();
             let mut driver =
                 Driver::start(query, true).map_err(|error| CaseError::Error(vec![error]))?;
+
             for (topic, raw) in records {
                 for (topic, raw) in driver
                     .pipe(topic, &raw)
@@ -203,6 +213,7 @@ impl LocalCaseRun<'_> {
             }
             self.incidents.extend(driver.first_incident());
         }
+
         Ok(())
     }
 
@@ -212,6 +223,7 @@ impl LocalCaseRun<'_> {
         if self.queries.is_empty() {
             return Err("test did not generate any queries.".to_owned());
         }
+
         for topic in case
             .outputs
             .iter()
@@ -231,11 +243,13 @@ impl LocalCaseRun<'_> {
                 .flatten()
                 .map(|raw| codec.read(raw))
                 .collect::<Result<Vec<_>, _>>()?;
+
             let expected: Vec<_> = case
                 .outputs
                 .iter()
                 .filter(|record| record.topic == *topic)
                 .collect();
+
             check_topic(
                 topic,
                 &expected,
@@ -246,6 +260,7 @@ impl LocalCaseRun<'_> {
                 },
             )?;
         }
+
         case.json.object("post")?.map_or(Ok(()), |post| {
             post::check_post_conditions(post, &world.engine, &self.known_topics(), &*world.registry)
         })
@@ -265,6 +280,7 @@ impl LocalCaseRun<'_> {
                 .into_iter()
                 .map(|(name, info)| (name, Some(info.partitions))),
         );
+
         let known = |(name, partitions): (String, Option<i32>)| {
             let is_sink = self
                 .queries
@@ -281,6 +297,7 @@ impl LocalCaseRun<'_> {
                 given,
             })
         };
+
         names.into_iter().filter_map(known).collect()
     }
 }

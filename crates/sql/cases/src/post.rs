@@ -33,6 +33,7 @@ pub(crate) fn check_post_conditions(
             .ok_or_else(|| format!("there is no source {name}"))?;
         check_source(expected, source).map_err(|reason| format!("the source {name}: {reason}"))?;
     }
+
     let Some(post) = post.object("topics")? else {
         return Ok(());
     };
@@ -48,6 +49,7 @@ pub(crate) fn check_post_conditions(
             }
         }
     }
+
     for expected in post.list("topics")? {
         let name = expected.required("name")?;
         let namesakes = topics.iter().filter(|topic| {
@@ -63,6 +65,7 @@ pub(crate) fn check_post_conditions(
                 .collect::<Vec<_>>()
                 .join(", ")
         };
+
         let best = results
             .iter()
             .find(|result| result.is_ok())
@@ -71,6 +74,7 @@ pub(crate) fn check_post_conditions(
         best.clone()
             .map_err(|reason| format!("the topic {name}: {reason}"))?;
     }
+
     Ok(())
 }
 
@@ -127,6 +131,7 @@ fn check_source(expected: &Json, source: &Source) -> Result<(), String> {
         expected.required("type")?.to_uppercase().as_str(),
         source.kind.keyword(),
     )?;
+
     let schema = expected.text("schema")?.map(|text| {
         parse_schema(text, &NoTypes).map_err(|error| format!("the expected schema: {error}"))
     });
@@ -141,6 +146,7 @@ fn check_source(expected: &Json, source: &Source) -> Result<(), String> {
         source.value_format.format.name(),
     )?;
     check_equal_if_given("isSource", expected.flag("isSource")?, source.is_source)?;
+
     for (field, actual) in [
         ("keyFeatures", &source.key_format),
         ("valueFeatures", &source.value_format),
@@ -149,6 +155,7 @@ fn check_source(expected: &Json, source: &Source) -> Result<(), String> {
             check_features(field, expected.texts(field)?, actual)?;
         }
     }
+
     let Some(key) = expected.object("keyFormat")? else {
         return Ok(());
     };
@@ -180,6 +187,7 @@ fn check_topic(
         expected.number("partitions")?.map(Some),
         topic.partitions,
     )?;
+
     for (part, actual) in [
         (Part::Key, &layout.key_format),
         (Part::Value, &layout.value_format),
@@ -193,6 +201,7 @@ fn check_topic(
             parse_format(format.required("format")?)?,
             actual.format,
         )?;
+
         let properties: BTreeMap<String, String> =
             format["properties"].plain_members().collect_map();
         check_equal(&field(" properties"), &properties, &actual.properties)?;
@@ -207,6 +216,7 @@ fn check_topic(
             expected.number(&field("SchemaId"))?,
             given.and_then(|schema| schema.id),
         )?;
+
         let schema = &expected[&field("Schema")];
         if !schema.is_null() {
             let latest = match registry
@@ -220,6 +230,7 @@ fn check_topic(
                 }
                 Some(latest) => crate::json::parse(&latest.text)?,
             };
+
             if *schema != latest {
                 return Err(format!(
                     "expected the {} {schema} but it is {latest}",
@@ -228,12 +239,14 @@ fn check_topic(
             }
         }
     }
+
     let window = &expected["keyFormat"]["windowInfo"];
     check_equal(
         "window type",
         window.text("type")?,
         layout.window.map(|window| window.kind.name()),
     )?;
+
     // Jackson writes a duration in seconds.
     let size_ms = window
         .number::<f64>("size")?

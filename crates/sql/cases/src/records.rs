@@ -83,6 +83,7 @@ pub(crate) fn split_window<'a>(
     let Some(window) = layout.window else {
         return Ok((key, None));
     };
+
     let (rest, start) = last(key)?;
     let is_session = window.kind == WindowType::Session;
     let (rest, end) = if is_session {
@@ -90,6 +91,7 @@ pub(crate) fn split_window<'a>(
     } else {
         (rest, start.saturating_add(window.size_ms.unwrap_or(0)))
     };
+
     Ok((
         rest,
         Some(Window {
@@ -118,6 +120,7 @@ impl Codec<'_> {
                 )
             })
         };
+
         let mut key = write(Part::Key, &record.key)?;
         match (&mut key, self.layout.window, record.window) {
             (Some(key), Some(kind), Some(window)) => {
@@ -140,6 +143,7 @@ impl Codec<'_> {
                 ));
             }
         }
+
         Ok(TopicRecord {
             key,
             value: write(Part::Value, &record.value)?,
@@ -159,6 +163,7 @@ impl Codec<'_> {
                 )
             })
         };
+
         let (key, window) = raw
             .key
             .as_deref()
@@ -199,6 +204,7 @@ impl Codec<'_> {
                 .ok_or("it must be a string")
         };
         let number = || json.as_decimal().ok_or("it must be a number");
+
         Ok(Some(
             match (spec.format, columns.first().map(|column| &column.sql_type)) {
                 _ if json.is_null() => return Ok(None),
@@ -226,6 +232,7 @@ impl Codec<'_> {
                             .map_err(text_of)?
                             .ok_or_else(|| format!("the subject {subject} has no schema"))?,
                     };
+
                     let physical =
                         SchemaCodec::from_message_name(&stored, message_name(spec), options(spec))
                             .map_err(text_of)?;
@@ -252,6 +259,7 @@ impl Codec<'_> {
         let read = |stored: &StoredSchema, path: &[i32], data| {
             SchemaCodec::from_message_indexes(stored, path, options(spec))?.read(data)
         };
+
         Ok(
             match (spec.format, columns.first().map(|column| &column.sql_type)) {
                 (Format::None, _) => Value::Null,
@@ -406,6 +414,7 @@ fn to_connect(json: &Json, schema: &SchemaRef) -> Result<Value, String> {
                     .or_else(|| upper.get(&name.to_uppercase()).copied())
                     .unwrap_or(&Json::Null)
             };
+
             Struct::new(
                 schema.clone(),
                 fields

@@ -46,6 +46,7 @@ pub(crate) fn run_all(
                 .take(CONCURRENCY - running.len())
                 .map(|job| (job.name, Instant::now() + limit, spawn_case(job.work))),
         );
+
         let Some((name, deadline, result)) = running.pop_front() else {
             return summary;
         };
@@ -80,6 +81,7 @@ fn spawn_case(work: Box<dyn FnOnce() -> CaseStatus + Send>) -> Receiver<CaseStat
             });
         drop(sender.send(verdict));
     };
+
     drop(
         std::thread::Builder::new()
             .name("sql-case".to_owned())

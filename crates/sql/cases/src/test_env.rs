@@ -83,12 +83,14 @@ impl TestEnv {
                 );
             }
         }
+
         let named = || {
             case.inputs
                 .iter()
                 .chain(&case.outputs)
                 .map(|record| record.topic.as_str())
         };
+
         let mut types = TestEnv::new()?;
         for piece in split(&case.statements.join("\n")) {
             // An invalid statement is reported later, when it is executed.
@@ -105,13 +107,16 @@ impl TestEnv {
                 _ => {}
             }
         }
+
         for topic in named().filter(|topic| world.topics.describe(topic) == Ok(None)) {
             world.topics.insert(topic, DEFAULT_PARTITIONS, 1);
         }
+
         // Cases rely on how ksqlDB's runner assigns schema ids: starting at 1, topics in Java
         // `HashMap` order, key before value.
         let buckets = capacity(world.topics.all().len());
         let mut presets = Vec::new();
+
         schemas.sort_by_cached_key(|(topic, part), (_, id)| {
             (
                 id.is_none(),
@@ -120,6 +125,7 @@ impl TestEnv {
                 *part == Part::Value,
             )
         });
+
         let references = references
             .into_iter()
             .zip(FIRST_REFERENCE_ID..)
@@ -127,6 +133,7 @@ impl TestEnv {
         let own = schemas
             .into_iter()
             .map(|((topic, part), (schema, id))| (subject(&topic, part), schema, id));
+
         for (subject, schema, id) in references.chain(own) {
             let id = id.map_or_else(
                 || world.registry.register(&subject, &schema),
@@ -139,6 +146,7 @@ impl TestEnv {
                 schema,
             });
         }
+
         Ok((world, presets))
     }
 
@@ -150,6 +158,7 @@ impl TestEnv {
                 .or_else(|| value.as_str()?.parse().ok())
                 .filter(|number| *number > 0)
         };
+
         if let Some(topic) =
             topic_of(create).filter(|topic| self.topics.describe(topic) == Ok(None))
         {
@@ -231,6 +240,7 @@ fn declared_schemas(
     let Ok(source) = scratch.declare(create, session) else {
         return Vec::new();
     };
+
     let schema = |part| {
         Some((
             (source.topic.clone(), part),
@@ -241,6 +251,7 @@ fn declared_schemas(
                 .schema,
         ))
     };
+
     [Part::Key, Part::Value]
         .into_iter()
         .filter_map(schema)

@@ -62,6 +62,7 @@ fn all_record_fields_and_post_conditions_are_checked() {
                      "valueFeatures": [], "isSource": false, "keyFormat": {"format": "KAFKA", "windowType": "TUMBLING", "windowSize": 1000}}],
         "topics": {"blacklist": "nothing", "topics": [{"name": "TOTALS", "partitions": 4, "valueFormat": {"format": "AVRO"},
                    "keyFormat": {"format": "KAFKA", "windowInfo": {"type": "TUMBLING", "size": 1.0}}}]}}}]}"#;
+
     let extra = r#""timestamp": 1200 }, {"topic": "TOTALS", "value": null}"#;
     let mistakes = [
         (r#""key": "a", "#, "", "look at the key"),
@@ -142,6 +143,7 @@ fn all_record_fields_and_post_conditions_are_checked() {
             "Expected test to throw",
         ),
     ];
+
     assert_mutations_fail("a.json", case, &mistakes);
 }
 
@@ -174,6 +176,7 @@ fn every_assertion_of_a_script_can_fail() {
         ASSERT TABLE B (K INT PRIMARY KEY, V INT) WITH (KAFKA_TOPIC='B', VALUE_FORMAT='JSON');
         --@expected.message: all records have already been read
         ASSERT VALUES B VALUES (1, 2);";
+
     let mistakes = [
         (
             "(1, 2, 5)",
@@ -205,6 +208,7 @@ fn every_assertion_of_a_script_can_fail() {
             "Did not get expected exception",
         ),
     ];
+
     assert_mutations_fail("a.sql", script, &mistakes);
 }
 
@@ -251,6 +255,7 @@ fn a_file_without_readable_cases_is_an_error_and_not_a_success() {
             "line 2: there is no directive",
         ),
     ];
+
     for (name, text, part) in files {
         let reason = run_file_text(name, text).unwrap_err();
         assert!(reason.contains(part), "{reason}");
@@ -273,6 +278,7 @@ fn three_file_case_is_read_in_any_encoding() {
             .flat_map(u16::to_le_bytes)
             .collect::<Vec<_>>(),
     );
+
     let inputs = file(
         "i.json",
         "\u{feff}{\"inputs\": [{\"topic\": \"a\", \"value\": {\"b\": 1}}]}".as_bytes(),
@@ -290,6 +296,7 @@ fn three_file_case_is_read_in_any_encoding() {
             passes
         );
     }
+
     assert!(
         run_files(&statements, None, &inputs)
             .unwrap_err()

@@ -50,6 +50,7 @@ impl Backend {
         let [remote, direct] =
             [REMOTE_FLAGS, DIRECT_FLAGS].map(|flags| flags.iter().find(|flag| is_given(flag)));
         let wants_server = url.is_some() || remote.is_some();
+
         if let Some(flag) = direct.filter(|_| wants_server) {
             return Err(Usage(format!(
                 "--{flag} is for queries without a server; a server has its own brokers and \
@@ -57,11 +58,13 @@ impl Backend {
             ))
             .into());
         }
+
         let url = url
             .or(session
                 .variable("KSQL_URL")
                 .filter(|url| !url.is_empty() && !options.has("profile")))
             .map(str::to_owned);
+
         if direct.is_none()
             && (url.is_some() || wants_server || of_profile.is_some() || !names_brokers)
         {
@@ -75,6 +78,7 @@ impl Backend {
                 return Ok(Backend::Remote(server));
             }
         }
+
         Ok(Backend::Direct(Box::new(
             DirectBackend::connect(session, options).await?,
         )))
@@ -97,6 +101,7 @@ impl Backend {
         else {
             return Ok(None);
         };
+
         let catalog = server.catalog().await?;
         let mut direct = DirectBackend::connect(screen.session, options).await.ok();
         match (
@@ -138,6 +143,7 @@ impl Backend {
                 "the server has no such stream or table, so the answer is from the topic",
             )?,
         }
+
         Ok(direct.map(|direct| Backend::Direct(Box::new(direct))))
     }
 

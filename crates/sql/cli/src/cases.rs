@@ -17,6 +17,7 @@ pub(crate) fn run(
 ) -> anyhow::Result<Exit> {
     options.require_used_with("inputs", &["outputs"])?;
     options.conflict("outputs", &["filter"])?;
+
     let is_ksql = options.has("as-ksql");
     let mut written = Ok(());
     let has_failed = if let Some(outputs) = options.value("outputs")? {
@@ -44,6 +45,7 @@ pub(crate) fn run(
             written = std::mem::replace(&mut written, Ok(()))
                 .and_then(|()| print(session, outcome, is_ksql, false))
         };
+
         ottla_sql_cases::run(&paths, &settings, &mut report).map(|summary| {
             let line = if session.format() == Format::Json {
                 summary.to_json().to_string()
@@ -55,6 +57,7 @@ pub(crate) fn run(
             summary.failed > 0
         })
     };
+
     match has_failed {
         // A broken stdout pipe must not turn a test failure into a success.
         Ok(true) => Ok(Exit::FAILURE),

@@ -42,10 +42,12 @@ pub(crate) fn print(screen: &mut Screen, entities: &[Value]) -> io::Result<()> {
             .iter()
             .try_for_each(|all| screen.json(all));
     }
+
     for entity in entities {
         if screen.format == Format::Plain {
             screen.line("")?;
         }
+
         print_one(screen, entity)?;
         for warning in items(&entity["warnings"])
             .iter()
@@ -58,6 +60,7 @@ pub(crate) fn print(screen: &mut Screen, entities: &[Value]) -> io::Result<()> {
             }
         }
     }
+
     Ok(())
 }
 
@@ -108,6 +111,7 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
     } else {
         "does not exist"
     };
+
     match entity["@type"].as_str().unwrap_or_default() {
         "currentStatus" => print_message(screen, &text(&entity["commandStatus"]["message"])),
         "warning_entity" => print_message(screen, &text(&entity["message"])),
@@ -158,6 +162,7 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
                 ("Sink Kafka Topic", "sinkKafkaTopics"),
                 ("Query String", "queryString"),
             ];
+
             print_table(
                 screen,
                 &entity["queries"],
@@ -171,6 +176,7 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
                 ]
                 .concat(),
             )?;
+
             screen.line("For detailed information on a Query run: EXPLAIN <Query ID>;")
         }
         "properties" => print_properties(screen, entity),
@@ -240,6 +246,7 @@ fn print_topics(screen: &mut Screen, entity: &Value, columns: usize) -> io::Resu
             replicas
         };
         let shown = shown.iter().map(text).collect::<Vec<_>>().join(", ");
+
         [
             text(&topic["name"]),
             replicas.len().to_string(),
@@ -249,6 +256,7 @@ fn print_topics(screen: &mut Screen, entity: &Value, columns: usize) -> io::Resu
         ][..columns]
             .to_vec()
     };
+
     let headings = [
         "Kafka Topic",
         "Partitions",
@@ -256,6 +264,7 @@ fn print_topics(screen: &mut Screen, entity: &Value, columns: usize) -> io::Resu
         "Consumers",
         "ConsumerGroups",
     ];
+
     screen.table(
         &headings[..columns],
         &items(&entity["topics"]).iter().map(row).collect::<Vec<_>>(),
@@ -283,6 +292,7 @@ fn print_properties(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             value,
         ]
     };
+
     let rows: Vec<Vec<String>> = items(&sort_by_fields(&entity["properties"], &["name"]))
         .iter()
         .map(row)
@@ -355,6 +365,7 @@ fn print_fields(screen: &mut Screen, description: &Value) -> io::Result<()> {
             (Some("HEADER"), None) => "(headers)".to_owned(),
             _ => String::new(),
         };
+
         vec![
             text(&field["name"]),
             format!("{:<16} {role}", type_text(&field["schema"]))
@@ -362,6 +373,7 @@ fn print_fields(screen: &mut Screen, description: &Value) -> io::Result<()> {
                 .to_owned(),
         ]
     };
+
     screen.table(
         &["Field", "Type"],
         &items(&description["fields"])
@@ -382,8 +394,10 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
             ),
         };
     }
+
     let get = |member: &str| text(&source[member]);
     print_labeled(screen, "Type", &get("type"))?;
+
     print_labeled(
         screen,
         "Timestamp field",
@@ -392,8 +406,10 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
             .filter(|name| !name.is_empty())
             .unwrap_or("Not set - using <ROWTIME>"),
     )?;
+
     print_labeled(screen, "Key format", &get("keyFormat"))?;
     print_labeled(screen, "Value format", &get("valueFormat"))?;
+
     print_labeled(
         screen,
         "Kafka topic",
@@ -404,6 +420,7 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
             get("replication")
         ),
     )?;
+
     print_labeled(screen, "Statement", &(get("statement") + "\n"))?;
     print_fields(screen, source)?;
     print_section(
@@ -411,6 +428,7 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
         "Sources that have a DROP constraint on this source",
         items(&source["sourceConstraints"]).iter().map(text),
     )?;
+
     for (verb, member) in [("read", "readQueries"), ("write", "writeQueries")] {
         let line = |query: &Value| {
             format!(
@@ -426,14 +444,17 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
             items(&source[member]).iter().map(line),
         )?;
     }
+
     print_section(
         screen,
         "Local runtime statistics",
         [get("statistics"), get("errorStats")],
     )?;
+
     for group in items(&source["queryOffsetSummaries"]) {
         screen.line("")?;
         print_labeled(screen, "Consumer Group", &text(&group["groupId"]))?;
+
         for topic in items(&group["topicSummaries"]) {
             let row = |offsets: &Value| {
                 let [partition, start, end, offset] = [
@@ -447,6 +468,7 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
                     .map(|number| number.to_string())
                     .to_vec()
             };
+
             print_labeled(screen, "Kafka topic", &text(&topic["kafkaTopic"]))?;
             screen.table(
                 &["Partition", "Start Offset", "End Offset", "Offset", "Lag"],
@@ -454,6 +476,7 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
             )?;
         }
     }
+
     Ok(())
 }
 
@@ -470,6 +493,7 @@ fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
             .iter()
             .try_for_each(|value| print_labeled(screen, label, value))?;
     }
+
     screen.line("")?;
     print_fields(screen, query)?;
     print_section(
@@ -484,6 +508,7 @@ fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
     )?;
     print_section(screen, "Execution plan", [text(&query["executionPlan"])])?;
     print_section(screen, "Processing topology", [text(&query["topology"])])?;
+
     let overridden = query["overriddenProperties"]
         .as_object()
         .into_iter()
@@ -493,6 +518,7 @@ fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
         "Overridden Properties",
         overridden.map(|(name, value)| format!("{name} = {}", text(value))),
     )?;
+
     for error in items(&query["queryErrors"]) {
         screen.line("")?;
         print_labeled(
@@ -503,6 +529,7 @@ fn print_query(screen: &mut Screen, query: &Value) -> io::Result<()> {
         print_labeled(screen, "Error Details", &text(&error["errorMessage"]))?;
         print_labeled(screen, "Error Type", &text(&error["type"]))?;
     }
+
     Ok(())
 }
 
@@ -515,6 +542,7 @@ fn print_connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
         ("Type", &status["type"]),
         ("State", &connector["state"]),
     ];
+
     for (label, value) in facts.into_iter().chain([
         ("WorkerId", &connector["worker_id"]),
         ("Trace", &connector["trace"]),
@@ -524,11 +552,13 @@ fn print_connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             .into_iter()
             .try_for_each(|value| print_labeled(screen, label, value))?;
     }
+
     let tasks = [
         ("Task ID", "id"),
         ("State", "state"),
         ("Error Trace", "trace"),
     ];
+
     for (all, columns) in [
         (&status["tasks"], tasks),
         (
@@ -545,6 +575,7 @@ fn print_connector(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             print_table(screen, all, &columns)?;
         }
     }
+
     print_section(
         screen,
         "Related Topics",
@@ -559,6 +590,7 @@ fn print_function(screen: &mut Screen, function: &Value) -> io::Result<()> {
         "Name        : {name}\nOverview    : {overview}\nType        : {}\nVariations  : ",
         text(&function["type"])
     ))?;
+
     for variant in items(&function["functions"]) {
         let argument = |argument: &Value| {
             format!(
@@ -572,6 +604,7 @@ fn print_function(screen: &mut Screen, function: &Value) -> io::Result<()> {
                 }
             )
         };
+
         let arguments = items(&variant["arguments"])
             .iter()
             .map(argument)
@@ -582,5 +615,6 @@ fn print_function(screen: &mut Screen, function: &Value) -> io::Result<()> {
             text(&variant["returnType"])
         ))?;
     }
+
     Ok(())
 }

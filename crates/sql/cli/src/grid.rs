@@ -47,10 +47,12 @@ impl Grid {
                     }
                 })
         };
+
         let fits = |cap: &usize| {
             capped(*cap).map(|width| width + COLUMN_GAP).sum::<usize>()
                 <= limit.saturating_add(COLUMN_GAP)
         };
+
         let widest = self
             .wanted
             .iter()
@@ -59,6 +61,7 @@ impl Grid {
             .unwrap_or(0)
             .min(limit)
             .max(MIN_WIDTH);
+
         (MIN_WIDTH..=widest)
             .rev()
             .find(fits)
@@ -75,6 +78,7 @@ impl Grid {
             .iter()
             .map(|row| row.iter().map(|cell| printable(cell)).collect())
             .collect();
+
         // Widen a growing column by a margin, so that the heading is repeated less often.
         let spare = if self.drawn.is_empty() { 0 } else { 4 };
         for (wanted, cell) in rows.iter().flat_map(|row| row.iter().enumerate()) {
@@ -86,6 +90,7 @@ impl Grid {
                 *wanted = cell.width() + spare;
             }
         }
+
         let limit = limit.unwrap_or(usize::MAX);
         let Some(widths) = self.fit(limit) else {
             return rows
@@ -93,12 +98,14 @@ impl Grid {
                 .map(|row| self.record(row, limit, color))
                 .collect();
         };
+
         let mut out = String::new();
         if widths != self.drawn {
             out += if self.drawn.is_empty() { "" } else { "\n" };
             self.drawn = widths;
             out += &self.line(&self.headings, Tone::Strong, color);
         }
+
         out + &rows
             .iter()
             .map(|row| self.line(row, Tone::Normal, color))
@@ -112,6 +119,7 @@ impl Grid {
             .map(|(cell, width)| split_by_width(cell, *width))
             .collect();
         let mut out = String::new();
+
         for index in 0..parts.iter().map(Vec::len).max().unwrap_or(0) {
             let mut line = String::new();
             for ((parts, width), is_numeric) in parts.iter().zip(&self.drawn).zip(&self.is_numeric)
@@ -128,6 +136,7 @@ impl Grid {
             }
             out.extend([line.trim_end(), "\n"]);
         }
+
         out
     }
 
@@ -171,11 +180,13 @@ pub(crate) fn ksql_table(headings: &[&str], rows: &[Vec<String>], limit: usize) 
             .map(|line| line.chars().count())
             .max()
     };
+
     let widths: Vec<usize> = headings
         .iter()
         .enumerate()
         .map(|(column, heading)| longest(column).unwrap_or(0).max(heading.len()))
         .collect();
+
     let line = |cells: Vec<&str>| {
         format!(
             " {} \n",
@@ -187,6 +198,7 @@ pub(crate) fn ksql_table(headings: &[&str], rows: &[Vec<String>], limit: usize) 
                 .join(" | ")
         )
     };
+
     let rule = "-".repeat(
         limit.min(
             widths
@@ -196,6 +208,7 @@ pub(crate) fn ksql_table(headings: &[&str], rows: &[Vec<String>], limit: usize) 
                 .saturating_sub(1),
         ),
     ) + "\n";
+
     let body: String = rows
         .iter()
         .map(|row| line(row.iter().map(String::as_str).collect()))
@@ -224,6 +237,7 @@ pub(crate) fn ksql_row(cells: &[String], width: usize, overflow: Overflow) -> St
             _ => characters.chunks(width).map(String::from_iter).collect(),
         }
     };
+
     let parts: Vec<Vec<String>> = cells.iter().map(split).collect();
     let line = |index: usize| {
         parts

@@ -67,17 +67,22 @@ fn run(session: &mut Session, words: Vec<OsString>) -> anyhow::Result<Exit> {
     if options.has("help") {
         return help(session, command(), options.typed());
     }
+
     if options.has("version") {
         return version(session);
     }
+
     for notice in options.notices() {
         session.warn(notice);
     }
+
     let action = options::parse_action(&options)?;
+
     // A server accepts client properties from untrusted users.
     if !matches!(action, Action::Server(_)) {
         ottla_security::allow_commands();
     }
+
     session.set_wait_limit(options.wait_limit()?);
     match action {
         Action::Server(file) => server::run(session, &options, file),
@@ -97,6 +102,7 @@ fn run_shell(
 ) -> anyhow::Result<Exit> {
     session.log_to_stderr();
     session.report_retries();
+
     let file = options.value("file")?.filter(|path| *path != "-");
     let script = match (statements, file) {
         (Some(_), _) if options.has("file") => {
@@ -113,6 +119,7 @@ fn run_shell(
             Some(text::decode(&bytes).into_owned())
         }
     };
+
     let runtime = runtime()?;
     let mut backend = runtime.block_on(Backend::choose(session, options, url, names_brokers))?;
     let mut shell = Shell::new(session, options)?;

@@ -110,6 +110,7 @@ pub fn command() -> Command {
              ottla sql server ksql-server.properties\n  \
              ottla sql test tests/",
         );
+
     args::with_general_args(command)
         .mut_arg("help", |help| help.short('h'))
         .mut_arg("output", |output| {
@@ -142,6 +143,7 @@ pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
             [STATEMENT_FLAGS, REMOTE_FLAGS, DIRECT_FLAGS].concat(),
         ),
     };
+
     let all = [
         STATEMENT_FLAGS,
         REMOTE_FLAGS,
@@ -150,6 +152,7 @@ pub(crate) fn parse_action(options: &Options) -> Result<Action<'_>, Usage> {
         TEST_FLAGS,
     ]
     .concat();
+
     match all
         .into_iter()
         .find(|flag| !own.contains(flag) && options.has(flag))
@@ -177,6 +180,7 @@ fn parse_shell_action(options: &Options) -> Result<Action<'_>, Usage> {
     if urls.len() > 1 {
         return Err(Usage::new("specify only one server URL"));
     }
+
     match statements[..] {
         [_, _, ..] => Err(Usage::new(
             "put all statements into one pair of quotes, as in: ottla sql 'SELECT * FROM orders'",

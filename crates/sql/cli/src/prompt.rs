@@ -84,6 +84,7 @@ pub(crate) fn completions(
         .is_some_and(|last| KEYWORDS_BEFORE_SOURCE.iter().any(|word| last.is(word)));
     let start = before_word(if wants_source { "_`.-" } else { "_`" });
     let typed = line[start..position].trim_start_matches('`');
+
     let names: Vec<String> = if wants_source {
         sources.iter().map(|(name, _)| name.clone()).collect()
     } else {
@@ -110,6 +111,7 @@ pub(crate) fn completions(
             .chain(words)
             .collect()
     };
+
     let is_lower = typed.contains(char::is_lowercase);
     let offers = names.into_iter().filter(|name| {
         printable(name) == *name
@@ -118,6 +120,7 @@ pub(crate) fn completions(
                 .to_uppercase()
                 .starts_with(&typed.to_uppercase())
     });
+
     let cased = |name: String| {
         if is_lower && !name.starts_with('`') && !name.contains(char::is_lowercase) {
             name.to_lowercase()
@@ -176,10 +179,12 @@ fn run_repl(
     let mut editor =
         Editor::with_history(config, memory).context("cannot read from the terminal")?;
     editor.set_helper(Some(EditorHelper { backend, runtime }));
+
     let mut history = Some(History::from_session(shell.screen.session));
     for entry in history.iter().flat_map(History::load) {
         editor.add_history_entry(entry)?;
     }
+
     while !shell.has_ended {
         let typed = match editor.readline(if shell.screen.is_ksql {
             "ksql> "
@@ -191,6 +196,7 @@ fn run_repl(
             Err(ReadlineError::Eof) => break,
             Err(error) => return Err(error).context("cannot read from the terminal"),
         };
+
         if editor.add_history_entry(typed.trim())?
             && let Some(Err(error)) = history.as_ref().map(|history| history.add(typed.trim()))
         {
@@ -199,8 +205,10 @@ fn run_repl(
                 .warn(&format!("failed to save the shell history: {error}"))?;
             history = None;
         }
+
         let mut backend = backend.borrow_mut();
         runtime.block_on(shell.run(&mut backend, &typed, None))?;
     }
+
     Ok(Exit::SUCCESS)
 }

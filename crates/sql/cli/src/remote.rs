@@ -61,6 +61,7 @@ impl RemoteBackend {
             .transpose()?
             .unwrap_or_default();
         tls.retain(|key, _| key.starts_with("ssl."));
+
         let of_profile = profile::service(session, options, "sql")
             .ok()
             .flatten()
@@ -68,6 +69,7 @@ impl RemoteBackend {
         if let Some(service) = of_profile.as_ref().filter(|_| tls.is_empty()) {
             tls = service.tls()?;
         }
+
         if let Some(path) = options.value("ca")? {
             tls.retain(|key, _| !key.starts_with("ssl.truststore."));
             tls.extend(
@@ -75,11 +77,13 @@ impl RemoteBackend {
                     .map(|(key, value)| (format!("ssl.truststore.{key}"), value.to_owned())),
             );
         }
+
         let scheme = if tls.is_empty() { "http" } else { "https" };
         let url = profile::service_urls(url, scheme, "server", "a password")?;
         if options.has("ca") && !split_urls(&url).iter().all(|it| it.starts_with("https://")) {
             return Err(Usage::new("--ca needs a URL that begins with https://").into());
         }
+
         let variable = |name| {
             session
                 .variable(name)
@@ -91,6 +95,7 @@ impl RemoteBackend {
             .map(secret::from_file)
             .transpose()?;
         options.require_used_with("password-file", &["user"])?;
+
         let basic = |user: &str, password: &str| {
             format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
         };
@@ -107,6 +112,7 @@ impl RemoteBackend {
                 (token, _) => token.map(|token| format!("Bearer {token}")),
             },
         };
+
         let tls = (!tls.is_empty())
             .then(|| ClientTls::new(&tls.into_iter().collect()))
             .transpose()?
@@ -401,6 +407,7 @@ impl RemoteBackend {
                  backticks",
             )?;
         }
+
         let request = self.request("/query", self.body(statement, properties))?;
         let response = self
             .servers
@@ -408,6 +415,7 @@ impl RemoteBackend {
             .await
             .map_err(|error| Self::unreachable(&error))?;
         let (status, mut body) = (response.status(), response.into_body());
+
         if !status.is_success() {
             let body = Limited::new(body, MAX_LINE_BYTES)
                 .collect()
@@ -416,6 +424,7 @@ impl RemoteBackend {
                 .unwrap_or_default();
             return Err(self.response_error(status, &body, statement));
         }
+
         let mut line = Vec::new();
         let mut printed = 0;
         loop {
@@ -435,6 +444,7 @@ impl RemoteBackend {
                     body.frame().await
                 }
             };
+
             let lost = |_| {
                 Failure::new(format!(
                     "{} has closed the connection in the middle of the result",
@@ -443,6 +453,7 @@ impl RemoteBackend {
             };
             let frame = frame.transpose().map_err(lost)?;
             let is_last = frame.is_none();
+
             let data = frame.map_or(Bytes::from_static(b"\n"), |frame| {
                 frame.into_data().unwrap_or_default()
             });
@@ -455,6 +466,7 @@ impl RemoteBackend {
                         MAX_LINE_BYTES >> 20
                     ));
                 }
+
                 if line.ends_with(b"\n")
                     && !self.handle_line(
                         screen,
@@ -465,6 +477,7 @@ impl RemoteBackend {
                     return Ok(());
                 }
             }
+
             if is_last {
                 return Ok(());
             }
@@ -481,6 +494,7 @@ impl RemoteBackend {
         if line.iter().all(|byte| b"[], \r\n".contains(byte)) {
             return Ok(true);
         }
+
         let Some(printed) = printed else {
             return print_entry(
                 screen,
@@ -488,6 +502,7 @@ impl RemoteBackend {
                     .ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.servers.url()))?,
             );
         };
+
         // An error that occurs after the HTTP status was sent arrives as the last line.
         if let Ok(error) = serde_json::from_slice::<Value>(line)
             && error["@type"].is_string()
@@ -495,15 +510,18 @@ impl RemoteBackend {
         {
             return Err(SqlError::new(text(&error["message"])).into());
         }
+
         let line = String::from_utf8_lossy(line);
         if let Some(warning) = line.strip_prefix("Warning: ") {
             screen.warn(warning.trim_end())?;
             return Ok(true);
         }
+
         match screen.format == Format::Json && !screen.is_ksql {
             true => screen.json(&Cell::String(line.trim_end().to_owned().into()))?,
             false => screen.write(&line)?,
         }
+
         *printed += u64::from(line.starts_with("rowtime:"));
         Ok(screen.row_limit.is_none_or(|limit| *printed < limit))
     }
@@ -523,6 +541,7 @@ fn print_entry(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
     if let Some(error) = member(entry, "errorMessage") {
         return Err(SqlError::new(cell::text(member(error, "message").unwrap_or(error))).into());
     }
+
     if let Some(header) = member(entry, "header") {
         let schema = member(header, "schema").map(cell::text).unwrap_or_default();
         screen.begin(
@@ -531,11 +550,13 @@ fn print_entry(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
             Some(header),
         )?;
     }
+
     if let Some(message) = member(entry, "finalMessage").filter(|_| {
         screen.format == Format::Plain || screen.format == Format::Json && screen.is_ksql
     }) {
         screen.line(&cell::text(message))?;
     }
+
     match member(entry, "row").map(|row| (member(row, "columns"), member(row, "tombstone"))) {
         Some((Some(Cell::Array(cells)), tombstone)) => Ok(screen.row(
             cells.clone(),

@@ -85,6 +85,7 @@ impl<'a> Screen<'a> {
         };
         let is_ksql = options.has("as-ksql");
         let keeps_case = options.has("keep-case");
+
         Screen {
             session,
             format,
@@ -184,10 +185,12 @@ impl<'a> Screen<'a> {
             .iter()
             .map(|column| column.name.to_string())
             .collect();
+
         // A continuous query begins again when the type of a column changes.
         if self.rows.as_ref().is_some_and(|rows| rows.names == names) {
             return Ok(());
         }
+
         match (self.format, header) {
             (Format::Plain, _) => self.write(&grid::ksql_heading(
                 &names,
@@ -198,6 +201,7 @@ impl<'a> Screen<'a> {
             (Format::Json, Some(header)) if self.is_ksql => self.json(header)?,
             _ => {}
         }
+
         let grid = Grid::new(
             schema
                 .columns
@@ -219,14 +223,17 @@ impl<'a> Screen<'a> {
         let Some(rows) = &mut self.rows else {
             return Ok(true);
         };
+
         rows.count += 1;
         let wants_more = self.row_limit.is_none_or(|limit| rows.count < limit);
+
         if is_tombstone && self.format != Format::Json {
             cells
                 .iter_mut()
                 .filter(|cell| cell.is_null())
                 .for_each(|cell| *cell = Cell::String("<TOMBSTONE>".into()));
         }
+
         let texts = || cells.iter().map(cell::text).collect::<Vec<_>>();
         match self.format {
             Format::Plain => self.write(&grid::ksql_row(&texts(), width, self.overflow))?,
@@ -247,6 +254,7 @@ impl<'a> Screen<'a> {
                         .zip(cells)
                         .collect()
                 };
+
                 let mark = if self.is_ksql {
                     "tombstone"
                 } else {
@@ -256,6 +264,7 @@ impl<'a> Screen<'a> {
                 self.json(&Cell::Object(members.into()))?;
             }
         }
+
         Ok(wants_more)
     }
 

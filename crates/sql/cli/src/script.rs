@@ -56,6 +56,7 @@ pub(crate) fn split_steps(script: &str) -> Vec<(usize, Step<'_>)> {
     while let Some(first) = tokens(rest).find(|token| !token.is_trivia() && !token.is(";")) {
         let (skipped, from) = rest.split_at(first.place.start as usize);
         line += skipped.matches('\n').count();
+
         let (length, step) = parse_command(from).unwrap_or_else(|| {
             let end = tokens(from)
                 .find(|token| token.is(";"))
@@ -73,6 +74,7 @@ pub(crate) fn split_steps(script: &str) -> Vec<(usize, Step<'_>)> {
         line += from[..length].matches('\n').count();
         rest = &from[length..];
     }
+
     steps
 }
 
@@ -86,6 +88,7 @@ fn parse_command(text: &str) -> Option<(usize, Step<'_>)> {
             name.split(' ')
                 .all(|word| words.next().is_some_and(|token| token.is(word)))
         })?;
+
     let start = tokens(text)
         .filter(|token| !token.is_trivia())
         .nth(name.matches(' ').count())?

@@ -52,18 +52,22 @@ fn properties(
         all.entry("listeners".to_owned())
             .or_insert_with(|| format!("http://0.0.0.0:{DEFAULT_PORT}"));
     }
+
     overlay(&mut all, java_properties()?)?;
     if let Some(path) = options.value("command-config")? {
         overlay(&mut all, properties_file(session, path)?)?;
     }
+
     overlay(&mut all, options.client_properties()?)?;
     options.conflict("port", &["listeners"])?;
+
     if let Some(port) = options.parsed::<u16>("port")? {
         all.insert(
             "listeners".to_owned(),
             listeners::localhost_listener(&all, port),
         );
     }
+
     for (flag, key) in [
         ("listeners", "listeners"),
         ("bootstrap-server", "bootstrap.servers"),
@@ -77,9 +81,11 @@ fn properties(
                 .map(|value| (key.to_owned(), value.to_owned())),
         )?;
     }
+
     if let Some(servers) = env_servers_unless_compat(session) {
         all.entry("bootstrap.servers".to_owned()).or_insert(servers);
     }
+
     for text in options.values("override") {
         let pair = text
             .split_once('=')
@@ -87,9 +93,11 @@ fn properties(
         let (key, value) = pair.ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
         overlay(&mut all, [(key.trim().to_owned(), value.to_owned())])?;
     }
+
     if !options.has("from-environment") {
         securing::check_unread_variables(ENV_PREFIX, &all, "add --from-environment")?;
     }
+
     Ok(all)
 }
 

@@ -46,6 +46,7 @@ impl<'a> Shell<'a> {
             .transpose()?
             .unwrap_or_default();
         properties.retain(|key, _| !key.starts_with("ssl."));
+
         let mut variables = Variables::new();
         for definition in options.values("define") {
             let (name, value) = definition
@@ -53,6 +54,7 @@ impl<'a> Shell<'a> {
                 .ok_or_else(|| Usage::new("--define takes NAME=VALUE"))?;
             variables.define(name.trim(), value);
         }
+
         let positive = |flag| {
             options
                 .parsed::<std::num::NonZeroU64>(flag)
@@ -60,6 +62,7 @@ impl<'a> Shell<'a> {
         };
         let screen = Screen::new(session, options, positive("query-row-limit")?);
         let query_timeout = positive("query-timeout")?.map(Duration::from_millis);
+
         Ok(Shell {
             screen,
             has_ended: false,
@@ -78,6 +81,7 @@ impl<'a> Shell<'a> {
         file: Option<&str>,
     ) -> anyhow::Result<Exit> {
         let steps = script::split_steps(text);
+
         // Check all syntax first, so that a late typo does not leave a script half executed.
         for (line, step) in steps.iter().filter(|_| steps.len() > 1) {
             if let Step::Statement { text, .. } = step
@@ -88,6 +92,7 @@ impl<'a> Shell<'a> {
                 return self.fail(&error.into(), &text, file, *line);
             }
         }
+
         let mut worst = Exit::SUCCESS;
         for (line, step) in steps {
             let mut shown = String::new();
@@ -96,16 +101,19 @@ impl<'a> Shell<'a> {
                 Step::Statement { text, .. } => self.statement(backend, text, &mut shown).await,
             };
             self.screen.end()?;
+
             match result {
                 Err(error) => return self.fail(&error, &shown, file, line),
                 Ok(StepOutcome::Stopped(exit)) => return Ok(exit),
                 Ok(StepOutcome::WithGaps) => worst = Exit::FAILURE,
                 Ok(StepOutcome::Complete) => {}
             }
+
             if self.has_ended {
                 break;
             }
         }
+
         Ok(worst)
     }
 
@@ -124,6 +132,7 @@ impl<'a> Shell<'a> {
             session.report(error);
             return Ok(Exit::FAILURE);
         };
+
         let line = line
             + refused
                 .place
@@ -163,6 +172,7 @@ impl<'a> Shell<'a> {
         };
         let backend = topics.as_mut().unwrap_or(backend);
         *shown = backend.text_to_send(&filled);
+
         let begins = |words: &[&str]| begins_with(shown, words);
         if ["SET", "UNSET", "DEFINE", "UNDEFINE"]
             .iter()
@@ -175,10 +185,12 @@ impl<'a> Shell<'a> {
                 .await
                 .map(|()| StepOutcome::Complete);
         }
+
         // The server would report the first standard SQL keyword instead of the real typo.
         if backend.is_undecided() && is_standard(shown) {
             backend.check_syntax(shown)?;
         }
+
         self.execute(backend, shown, &mut interrupt).await
     }
 
@@ -195,6 +207,7 @@ impl<'a> Shell<'a> {
             .query_timeout
             .filter(|_| is_query)
             .unwrap_or(Duration::MAX);
+
         let done = tokio::select! {
             is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { StepOutcome::Complete } else { StepOutcome::WithGaps },
             () = tokio::time::sleep(limit) => if has_end {
@@ -206,6 +219,7 @@ impl<'a> Shell<'a> {
             },
             _ = interrupt.recv() => StepOutcome::Stopped(Exit::INTERRUPTED),
         };
+
         match (&done, &*backend) {
             (_, Backend::Remote(_)) if is_query && self.screen.format == Format::Plain => {
                 self.screen.line(if is_print {
@@ -224,6 +238,7 @@ impl<'a> Shell<'a> {
                 .warn("interrupted; the statement may still take effect")?,
             _ => {}
         }
+
         Ok(done)
     }
 
@@ -239,6 +254,7 @@ impl<'a> Shell<'a> {
                 value.to_owned()
             }
         };
+
         match statement {
             Statement::Set { name, value } => {
                 backend.check_property(&name, &value).await?;
@@ -247,6 +263,7 @@ impl<'a> Shell<'a> {
                     .get(&name)
                     .map(|old| format!(" from '{}'", shown(&name, old)))
                     .unwrap_or_default();
+
                 let (to, revert) = (
                     shown(&name, &value),
                     if from.is_empty() {
@@ -255,9 +272,11 @@ impl<'a> Shell<'a> {
                         ""
                     },
                 );
+
                 self.screen.print_status(&format!(
                     "Successfully changed local property '{name}'{from} to '{to}'.{revert}"
                 ))?;
+
                 // Request properties are unordered, so remove earlier values set under an alias.
                 self.properties.retain(|known, _| {
                     session_property(known)
@@ -295,6 +314,7 @@ impl<'a> Shell<'a> {
                 )?;
             }
         }
+
         Ok(())
     }
 
@@ -400,6 +420,7 @@ impl<'a> Shell<'a> {
                     .into());
             }
         }
+
         Ok(StepOutcome::Complete)
     }
 }

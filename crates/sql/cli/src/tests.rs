@@ -16,6 +16,7 @@ use crate::script::{Step, is_complete, split_steps};
 fn a_command_ends_with_its_line_and_a_statement_with_its_semicolon() {
     let script = "spool 'a;b.txt'\n-- x;\nSELECT ';',\n  output FROM s; run script x.sql; SET CLI \
                   wrap off\nSET 'a'='b'";
+
     let expected = [
         (1, Step::Command("SPOOL", "a;b.txt".to_owned())),
         (
@@ -35,6 +36,7 @@ fn a_command_ends_with_its_line_and_a_statement_with_its_semicolon() {
             },
         ),
     ];
+
     assert_eq!(split_steps(script), expected);
     assert_eq!(
         ["", "exit", "SELECT 1; -- done", "SELECT ';", "SELECT 1"].map(is_complete),
@@ -59,6 +61,7 @@ fn result_cell_keeps_numeric_precision() {
         cell::format_json(&cell["B"], Some(0)),
         "{\n  \"C\" : null,\n  \"D\" : \"x\\\"y\"\n}"
     );
+
     for line in include_str!("../../../../tests/golden/json/cases.jsonl").lines() {
         let [_, _, exact, ..]: [String; 5] = serde_json::from_str(line).unwrap();
         assert!(

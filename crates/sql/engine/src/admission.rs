@@ -44,6 +44,7 @@ pub(crate) fn admit(
             ..situation
         },
     )?;
+
     let (effects, completed) = plan_effects(statement, &change, &schemas, situation, topics)
         .map_err(|error| error.at(change.place))?;
     let command = Command {
@@ -59,6 +60,7 @@ pub(crate) fn admit(
         facts,
         start: None,
     };
+
     let warnings = change.warnings.clone();
     let registry = situation.registry.clone();
     Ok((
@@ -135,6 +137,7 @@ fn fetch_schemas(statement: &Statement, situation: StatementEnv<'_>) -> SqlResul
         }
         _ => {}
     }
+
     Ok(schemas)
 }
 
@@ -167,9 +170,11 @@ fn columns_from_registry(
     if has_both && !with.is_describe_output() {
         return refuse_both();
     }
+
     if !(stated.is_empty() || has_both) || !spec.format.uses_registry() {
         return Ok(None);
     }
+
     let spec = spec.with_wrapping(
         with.wraps()?
             .filter(|_| part == Part::Value)
@@ -182,6 +187,7 @@ fn columns_from_registry(
         &spec,
     )?;
     let outline = |column: &Column| (column.name.clone(), column.sql_type.clone());
+
     if has_both
         && !stated
             .iter()
@@ -190,9 +196,11 @@ fn columns_from_registry(
     {
         return refuse_both();
     }
+
     if with.schema_name(part)?.is_none() {
         inferred.require_one_definition(part)?;
     }
+
     Ok(Some(inferred))
 }
 
@@ -207,6 +215,7 @@ fn fetch_sink_schema_by_id(
     if spec.schema_id().is_none() {
         return Ok(None);
     }
+
     let inferred = infer(
         require_registry(situation, &sink.topic, spec)?,
         topic,
@@ -214,6 +223,7 @@ fn fetch_sink_schema_by_id(
         spec,
     )?;
     let lost = join_commas(mismatched_columns(columns.iter(), inferred.columns.iter()));
+
     if !lost.is_empty() {
         let part = part.name();
         let registered = join_commas(&inferred.columns);
@@ -222,6 +232,7 @@ fn fetch_sink_schema_by_id(
              schema registry is [{registered}]"
         )));
     }
+
     Ok(Some(inferred))
 }
 
@@ -231,10 +242,12 @@ fn to_inferred_schemas(statement: &Statement, schemas: &Schemas) -> SqlResult<In
         Statement::CreateAsSelect(create) => WithClause::from_create(&create.properties, false)?,
         _ => return Ok(InferredSchemas::default()),
     };
+
     let of = |part: Part, schema: &Option<InferredColumns>| -> SqlResult<Option<InferredSchema>> {
         let Some(schema) = schema else {
             return Ok(None);
         };
+
         let takes_name =
             with.has(&prefixed_property(part, "SCHEMA_ID")) && with.schema_name(part)?.is_none();
         let columns = schema
@@ -247,6 +260,7 @@ fn to_inferred_schemas(statement: &Statement, schemas: &Schemas) -> SqlResult<In
             full_name: schema.name.clone().filter(|_| takes_name),
         }))
     };
+
     Ok(InferredSchemas {
         key: of(Part::Key, &schemas[0])?,
         value: of(Part::Value, &schemas[1])?,
@@ -278,6 +292,7 @@ fn plan_effects(
             check_stores(query, situation)?;
         }
     }
+
     let mut completed = statement.clone();
     match (&mut completed, &change.put, &change.dropped) {
         (Statement::CreateSource(create), Some(source), _) => {
@@ -334,6 +349,7 @@ fn plan_effects(
         }
         _ => return Ok((effects, None)),
     }
+
     Ok((effects, Some(completed)))
 }
 
@@ -369,6 +385,7 @@ fn plan_registrations(
         if !spec.format.uses_registry() {
             continue;
         }
+
         let subject = subject(&source.topic, part);
         let latest = require_registry(situation, &source.topic, spec)?.latest(&subject);
         let is_new_subject = latest
@@ -378,12 +395,14 @@ fn plan_registrations(
                 ))
             })?
             .is_none();
+
         let schema = match inferred {
             Some(inferred) if spec.schema_id().is_some() => Some(inferred.stored.schema.clone()),
             _ if source.is_derived || is_new_subject => schema_of(spec, &columns)
                 .map_err(|error| error.prefixed("Could not register schema for topic: "))?,
             _ => None,
         };
+
         // New subject versions cannot be rolled back, so check all before adding any.
         if let Some(schema) = schema.as_ref().filter(|_| !is_new_subject) {
             let refused = |error| {
@@ -396,6 +415,7 @@ fn plan_registrations(
                 .check(&subject, schema)
                 .map_err(refused)?;
         }
+
         registrations.extend(schema.map(|schema| SchemaRegistration {
             topic: source.topic.clone(),
             part,
@@ -404,6 +424,7 @@ fn plan_registrations(
             is_new_subject,
         }));
     }
+
     Ok(registrations)
 }
 
@@ -420,6 +441,7 @@ fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
                 Some(key.clone().map_or(Constraint::Headers, Constraint::Header))
             }
         };
+
         TableElement {
             name: Identifier::new(column.name.clone()),
             sql_type: column.sql_type.clone(),
@@ -427,6 +449,7 @@ fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
         }
     };
     create.elements = source.schema.columns.iter().map(element).collect();
+
     if create.properties.get("FORMAT").is_none() {
         for part in KEY_AND_VALUE {
             create.properties.set(
@@ -435,6 +458,7 @@ fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
             );
         }
     }
+
     create
         .properties
         .set("CLEANUP_POLICY", source.cleanup_policy());

@@ -26,6 +26,7 @@ impl Engine {
                     ))
                 })
                 .collect();
+
             let owners = |name: &str| {
                 Vec::from_iter(
                     sources
@@ -34,6 +35,7 @@ impl Engine {
                         .map(|(alias, _)| alias),
                 )
             };
+
             let mut aliases =
                 Aliases::excluding_columns(sources.iter().flat_map(|(_, schema)| &schema.columns));
             let mut open: Vec<&mut Expr> = Vec::new();
@@ -51,6 +53,7 @@ impl Engine {
                 });
                 open.push(expression);
             }
+
             open.extend(
                 query
                     .joins
@@ -59,6 +62,7 @@ impl Engine {
                     .chain(&mut query.filter)
                     .chain(&mut query.having),
             );
+
             open.extend(query.group_by.iter_mut().chain(&mut query.partition_by));
             while let Some(expression) = open.pop() {
                 if let ExprKind::Column {
@@ -73,6 +77,7 @@ impl Engine {
             }
             query.emit.get_or_insert(Emit::Changes);
         }
+
         statement.to_string()
     }
 }

@@ -126,6 +126,7 @@ impl Engine {
                 command.id
             )));
         }
+
         let settings = self.settings.replay_settings(command)?;
         let Command {
             overrides,
@@ -134,6 +135,7 @@ impl Engine {
             text,
             ..
         } = command;
+
         let situation = StatementEnv {
             catalog: &self.catalog,
             settings: &settings,
@@ -224,6 +226,7 @@ impl Engine {
             QueryKind::Push
         };
         feature_flags::check_query(query, &settings)?;
+
         let analysis = Analysis::from_query(query, purpose, &self.catalog.metastore)?;
         if query.is_pull() {
             pull::rules::check(query, &analysis, &settings)?;
@@ -232,6 +235,7 @@ impl Engine {
                     .map(Select::Pull);
             }
         }
+
         let around = PlanContext {
             catalog: &self.catalog,
             settings: &settings,

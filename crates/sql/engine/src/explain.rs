@@ -22,12 +22,14 @@ impl Explanation {
         if let Some(sink) = sink {
             execution_plan += &format_step_line(0, "SINK", &sink.schema, query, &sink.name);
         }
+
         describe(
             step,
             query,
             usize::from(sink.is_some()),
             &mut execution_plan,
         );
+
         let sources = step
             .source_steps()
             .map(|reading| reading.source.name.clone())

@@ -25,12 +25,14 @@ pub(crate) fn check_statement(
                     "Cannot execute command because source table materialization is disabled.",
                 );
             }
+
             let header = create.elements.iter().find(|element| {
                 matches!(
                     element.constraint,
                     Some(Constraint::Headers | Constraint::Header(_))
                 )
             });
+
             if let Some(header) = header.filter(|_| !settings.is_on(HEADERS)) {
                 return reject_at(
                     header.name.place,
@@ -40,6 +42,7 @@ pub(crate) fn check_statement(
                     ),
                 );
             }
+
             (
                 Some((&create.name, create.kind)).filter(|_| create.or_replace),
                 None,
@@ -55,6 +58,7 @@ pub(crate) fn check_statement(
         Statement::InsertInto(insert) => (None, Some((&insert.query, true))),
         _ => (None, None),
     };
+
     if let Some((name, kind)) =
         replaced.filter(|(name, _)| exists(&name.name) && !settings.is_on(OR_REPLACE))
     {
@@ -69,14 +73,17 @@ pub(crate) fn check_statement(
             ),
         );
     }
+
     let Some((query, is_new)) = query else {
         return Ok(());
     };
+
     let count = catalog.queries.len();
     let limit = settings
         .text(QUERY_LIMIT)
         .and_then(|limit| limit.parse().ok())
         .unwrap_or(usize::MAX);
+
     if is_new && count >= limit {
         return Err(SqlError::new(format!(
             "Not executing statement(s) as it would cause the number of active, persistent queries \
@@ -86,6 +93,7 @@ pub(crate) fn check_statement(
             QUERY_LIMIT.name
         )));
     }
+
     check_query(query, settings)
 }
 
@@ -93,6 +101,7 @@ pub(crate) fn check_query(query: &Query, settings: &Settings) -> SqlResult<()> {
     if settings.is_on(LAMBDAS) {
         return Ok(());
     }
+
     let selected = query.select.iter().filter_map(|item| match item {
         SelectItem::Single { expression, .. } | SelectItem::StructAll { base: expression } => {
             Some(expression)
@@ -106,6 +115,7 @@ pub(crate) fn check_query(query: &Query, settings: &Settings) -> SqlResult<()> {
         .chain(&query.partition_by)
         .chain(&query.having)
         .chain(query.joins.iter().map(|join| &join.on));
+
     let lambda = selected
         .chain(clauses)
         .flat_map(Expr::walk)
@@ -149,6 +159,7 @@ pub(crate) fn check_writable(topic: &str, attempt: &str, settings: &Settings) ->
             return Err(SqlError::new(format!("{attempt} read-only topic: {topic}")));
         }
     }
+
     Ok(())
 }
 

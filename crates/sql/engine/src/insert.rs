@@ -52,6 +52,7 @@ impl Inserter {
                 format!("The server has disabled INSERT INTO ... VALUES functionality. {advice}"),
             );
         }
+
         let Some(source) = metastore.sources.get(name) else {
             return reject_at(
                 place,
@@ -62,11 +63,14 @@ impl Inserter {
                 ),
             );
         };
+
         if source.window.is_some() {
             return reject_at(place, "Cannot insert values into windowed stream/table!");
         }
+
         check_writable(&source.topic, "Cannot insert values into", settings)
             .map_err(|error| error.at(place))?;
+
         if source.is_source {
             return reject_at(
                 place,
@@ -76,6 +80,7 @@ impl Inserter {
                 ),
             );
         }
+
         let serde = |spec: &FormatSpec, part: Part, columns: Vec<Column>| {
             Serde::for_insert(spec, part, &columns, &source.topic, name, registry.clone())
                 .map_err(|error| insert_error(error, target))
@@ -167,6 +172,7 @@ impl Inserter {
         } else {
             &insert.columns
         };
+
         if names.len() != insert.values.len() {
             let names = join_commas(names.iter().map(|column| quoted(&column.name)));
             let values = join_commas(&insert.values);
@@ -174,6 +180,7 @@ impl Inserter {
                 "Expected a value for each column. Expected Columns: [{names}]. Got [{values}]"
             )));
         }
+
         let mut key = vec![Value::Null; schema.key().count()];
         let mut value = vec![Value::Null; schema.value().count()];
         let mut seen = std::collections::HashSet::new();
@@ -182,6 +189,7 @@ impl Inserter {
             if !seen.insert(name) {
                 return reject_at(*place, format!("Column {} is named twice.", quoted(name)));
             }
+
             let mut resolve = |to| {
                 resolve_constant(
                     expression,
@@ -193,6 +201,7 @@ impl Inserter {
                 )
                 .map_err(|error| error.at(expression.place))
             };
+
             match schema.find_key(name).or(schema.find_value(name)) {
                 Some((index, column)) if column.namespace == Namespace::Key => {
                     key[index] = resolve(&column.sql_type)?
@@ -215,17 +224,20 @@ impl Inserter {
                 }
             }
         }
+
         let missing = join_commas(
             schema
                 .key()
                 .map(|column| &column.name)
                 .filter(|name| !seen.contains(name)),
         );
+
         if self.source.kind == SourceKind::Table && !missing.is_empty() {
             return Err(SqlError::new(format!(
                 "Value for primary key column(s) {missing} is required for tables"
             )));
         }
+
         self.record(&key, &value, timestamp)
     }
 }

@@ -46,6 +46,7 @@ impl Metastore {
     pub(crate) fn did_you_mean(&self, name: &str, kind: Option<SourceKind>) -> String {
         const QUOTE_HINT: &str =
             "Hint: wrap the source name in double quotes to make it case-sensitive.";
+
         let upper = name.to_uppercase();
         let alike: Vec<_> = self
             .sources
@@ -54,6 +55,7 @@ impl Metastore {
                 source.name.to_uppercase() == upper && kind.is_none_or(|kind| kind == source.kind)
             })
             .collect();
+
         match alike[..] {
             [] => String::new(),
             [only] if only.name.chars().any(char::is_lowercase) => {
@@ -70,6 +72,7 @@ impl Metastore {
                         .map(|source| format!("\"{}\" ({})", source.name, source.kind.keyword())),
                     "or",
                 );
+
                 format!(
                     "\nDid you mean {}? {QUOTE_HINT}",
                     if alike.len() > 2 {

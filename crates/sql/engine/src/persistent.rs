@@ -55,6 +55,7 @@ impl PersistentQuery {
     ) -> SqlResult<PersistentQuery> {
         let [service, prefix] = [SERVICE_ID, PERSISTENT_PREFIX]
             .map(|property| settings.text(property).unwrap_or_default());
+
         let legal: String = identity
             .id
             .chars()
@@ -66,6 +67,7 @@ impl PersistentQuery {
                 }
             })
             .collect();
+
         let streams =
             settings.persistent_config(step.source_steps().all(|reading| reading.from_beginning));
         let query = PersistentQuery {
@@ -83,6 +85,7 @@ impl PersistentQuery {
             step,
             output,
         };
+
         // A foreign-key join's subscription topic has the longest internal topic name.
         let longest = |topic: &QueryTopic| format!("{}-subscription-registration", topic.name);
         let problem = query
@@ -221,6 +224,7 @@ impl PersistentQuery {
                 _ => {}
             }
         }
+
         topics
     }
 }

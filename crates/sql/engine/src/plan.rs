@@ -82,6 +82,7 @@ impl Plan {
             .iter()
             .filter(|each| each.is_new_subject)
             .map(|each| subject(&each.topic, each.part));
+
         let deletions = subjects.filter_map(|subject| {
             Some(
                 self.registry
@@ -90,6 +91,7 @@ impl Plan {
                     .map_err(|error| error.to_string()),
             )
         });
+
         for error in deletions
             .chain(
                 self.effects
@@ -175,11 +177,13 @@ impl Plan {
         let (Some(registry), subject) = (&self.registry, subject(topic, *part)) else {
             return Ok(());
         };
+
         let id = registry.register(&subject, schema).map_err(|error| {
             SqlError::new(format!(
                 "Could not register schema for topic: {topic}: {error}"
             ))
         })?;
+
         match registration.id {
             Some(stated) if stated != id => Err(SqlError::new(format!(
                 "Schema id registered is {id} which is different from provided {}_SCHEMA_ID \

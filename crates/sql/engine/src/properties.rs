@@ -268,6 +268,7 @@ impl Settings {
                 self.own.insert(name.clone(), value.clone());
             }
         }
+
         let budget = Arc::clone(&self.functions.budget);
         self.functions = ottla_sql_functions::Settings::from_properties(
             self.own
@@ -309,6 +310,7 @@ impl Settings {
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
         properties.extend(self.streams.clone());
+
         for (handler, switch) in [
             ("deserialization.exception.handler", FAIL_ON_UNREADABLE),
             ("production.exception.handler", FAIL_ON_PRODUCTION),
@@ -317,6 +319,7 @@ impl Settings {
                 .entry(handler.to_owned())
                 .or_insert_with(|| if self.is_on(switch) { "fail" } else { "resume" }.to_owned());
         }
+
         properties.insert(
             OFFSET_RESET.to_owned(),
             if reads_from_beginning {
@@ -326,6 +329,7 @@ impl Settings {
             }
             .to_owned(),
         );
+
         properties
     }
 

@@ -78,6 +78,7 @@ impl SourceReader {
                 message: error.to_string(),
             }
         };
+
         Ok(self
             .keys
             .decode(&self.topic, Some(bytes))

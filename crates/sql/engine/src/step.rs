@@ -216,6 +216,7 @@ impl Step {
             }
             other => other.clone(),
         };
+
         let inputs = self.inputs.iter().map(Step::as_latest_changes).collect();
         Step {
             name: self.name.clone(),

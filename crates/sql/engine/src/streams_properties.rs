@@ -107,6 +107,7 @@ pub(crate) fn check(name: &str, value: &str) -> SqlResult<()> {
         }
         _ => return Ok(()),
     };
+
     Err(SqlError::new(format!(
         "Invalid value {value} for configuration {name}: {expected}"
     )))

@@ -73,12 +73,14 @@ impl<'a> RequestedTopic<'a> {
         topic_name::validate(&source.topic).map_err(|problem| {
             SqlError::new(format!("{problem}. Name another with KAFKA_TOPIC.")).at(place)
         })?;
+
         let min_retention_ms = window
             .and_then(|window| window.retention)
             .map(|retention| retention.millis());
         let replicas = with
             .number("REPLICAS", -1)?
             .filter(|replicas| *replicas != -1);
+
         Ok(RequestedTopic {
             source,
             partitions: with.number("PARTITIONS", 1)?,
@@ -99,12 +101,14 @@ impl<'a> RequestedTopic<'a> {
         {
             return Ok(());
         }
+
         let (aspect, detail) = retention.map_or(("", String::new()), |(wanted, actual)| {
             (
                 "/retention",
                 format!(", and {wanted} retention (topic has {actual})"),
             )
         });
+
         reject_at(
             self.place,
             format!(
@@ -186,10 +190,12 @@ pub(crate) fn plan_sink_topic(
     wanted.replicas = wanted
         .replicas
         .or(Some(model.replicas).filter(|_| settings.is_on(INHERIT_REPLICAS)));
+
     let retention = wanted
         .retention_ms
         .or(model.retention_ms)
         .unwrap_or(WEEK_MS);
+
     // -1 means infinite retention, which satisfies any window.
     let retention = if retention < 0 || actual.is_some() {
         retention
@@ -202,6 +208,7 @@ pub(crate) fn plan_sink_topic(
     properties.set("PARTITIONS", partitions);
     properties.set("REPLICAS", i32::from(wanted.replicas.unwrap_or(-1)));
     properties.set("RETENTION_MS", retention);
+
     let mut topic = wanted.new_topic(partitions);
     topic
         .configs

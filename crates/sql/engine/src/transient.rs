@@ -97,7 +97,9 @@ impl TransientQuery {
             .copartitioned
             .iter()
             .try_for_each(|pair| pair.check(around.topics))?;
+
         let is_scalable = purpose == QueryKind::Push && is_scalable(query, analysis, around);
+
         // A scalable push query emits only new records, even for a table.
         let step = if is_scalable {
             step.as_latest_changes()
@@ -106,6 +108,7 @@ impl TransientQuery {
         };
         let streams =
             settings.streams_config(step.source_steps().all(|reading| reading.from_beginning));
+
         Ok(TransientQuery {
             schema: step.schema.value().cloned().collect(),
             sources,
@@ -139,6 +142,7 @@ impl TransientQuery {
             is_changelog: self.is_scalable && self.kind == SourceKind::Table,
             room: None,
         };
+
         let repeats_key = self.repeats_key.clone();
         let is_table = self.kind == SourceKind::Table;
         builder.transient(&self.step, move |key, row| {
@@ -162,6 +166,7 @@ impl TransientQuery {
                         Some(KeyField::End) => window.map(|(_, end)| end).into(),
                         None => Value::Null,
                     };
+
                     rows(OutputRow {
                         columns: repeats_key.iter().map(field).collect(),
                         tombstone: true,

@@ -14,6 +14,7 @@ pub fn rescale_exact(number: BigDecimal, precision: u32, scale: u32) -> Result<B
             to_java_string(&number)
         }
     };
+
     if decimal::integer_digit_count(&number) > i64::from(whole) {
         return Err(format!(
             "Numeric field overflow: A field with precision {precision} and scale {scale} must \
@@ -21,9 +22,11 @@ pub fn rescale_exact(number: BigDecimal, precision: u32, scale: u32) -> Result<B
             shown()
         ));
     }
+
     if own == i64::from(scale) {
         return Ok(number);
     }
+
     decimal::set_scale(&number, scale.into()).ok_or_else(|| {
         let digits = number.digits();
         format!(

@@ -29,18 +29,21 @@ impl Delimited {
                 "The quoteChar character and the delimiter cannot be the same ('\"')",
             ));
         }
+
         let is_nested = |column: &&Column| {
             matches!(
                 column.sql_type,
                 SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)
             )
         };
+
         if let Some(Column { name, sql_type, .. }) = columns.iter().find(is_nested) {
             return Err(SqlError::new(format!(
                 "The 'DELIMITED' format does not support type '{}', column: `{name}`",
                 sql_type.base_name()
             )));
         }
+
         Ok(Delimited {
             columns: columns.to_vec(),
             delimiter,
@@ -58,12 +61,14 @@ impl Delimited {
             (field, *rest) = rest.split_at(rest.find(ends).unwrap_or(rest.len()));
             return Ok(field.into());
         };
+
         let mut field = String::new();
         loop {
             let (text, after) = quoted
                 .split_once('"')
                 .ok_or("A quoted field has no closing quote")?;
             field.push_str(text);
+
             let Some(more) = after.strip_prefix('"') else {
                 *rest = after
                     .trim_start_matches(|letter: char| letter.is_whitespace() && !ends(letter));
@@ -74,6 +79,7 @@ impl Delimited {
                     Err("Text follows a closing quote".to_owned())
                 };
             };
+
             field.push('"');
             quoted = more;
         }
@@ -83,6 +89,7 @@ impl Delimited {
         if let Some(time) = iso_time(text, sql_type, self.keeps_microseconds) {
             return Ok(time);
         }
+
         let unfit = || format!("Cannot read \"{text}\" as {sql_type}");
         Ok(match sql_type {
             SqlType::Boolean if text.eq_ignore_ascii_case("true") => Value::Boolean(true),
@@ -126,6 +133,7 @@ impl RowCodec for Delimited {
         if rest.is_empty() && !self.is_internal {
             return Err(RecordError::bad_record("No fields in record"));
         }
+
         let mut row = Vec::with_capacity(self.columns.len());
         let mut count = 0;
         loop {
@@ -141,12 +149,14 @@ impl RowCodec for Delimited {
                     RecordError::bad_record(format!("{reason}, column: `{}`", column.name))
                 })?);
             }
+
             count += 1;
             let Some(more) = rest.strip_prefix(self.delimiter) else {
                 break;
             };
             rest = more;
         }
+
         match self.columns.len() {
             expected if expected == count => Ok(row),
             expected => Err(RecordError::bad_record(format!(
@@ -160,6 +170,7 @@ impl RowCodec for Delimited {
             if index > 0 {
                 out.extend_from_slice(self.delimiter.encode_utf8(&mut [0; 4]).as_bytes());
             }
+
             let text: Cow<'_, str> = match value {
                 Value::Null => continue,
                 Value::String(text) => Cow::Borrowed(text),
@@ -175,6 +186,7 @@ impl RowCodec for Delimited {
                     return Err(type_mismatch(&column.sql_type));
                 }
             };
+
             if self.needs_quotes(&text, index == 0) {
                 out.push(b'"');
                 out.extend_from_slice(text.replace('"', "\"\"").as_bytes());
@@ -183,6 +195,7 @@ impl RowCodec for Delimited {
                 out.extend_from_slice(text.as_bytes());
             }
         }
+
         Ok(true)
     }
 }

@@ -266,6 +266,7 @@ impl FormatSpec {
             .map(String::as_str)
             .filter(|key| !self.format.properties().contains(key))
             .collect();
+
         if !unknown.is_empty() {
             return Err(SqlError::new(format!(
                 "{} does not support the following configs: [{}]",
@@ -273,6 +274,7 @@ impl FormatSpec {
                 unknown.join(", ")
             )));
         }
+
         if let Some((key, _)) = self
             .properties
             .iter()
@@ -288,6 +290,7 @@ impl FormatSpec {
                 all.join(", ")
             )));
         }
+
         match self.property(property::SCHEMA_ID) {
             Some(id) if self.schema_id().is_none() => Err(SqlError::new(format!(
                 "The schema id '{id}' is not a number"

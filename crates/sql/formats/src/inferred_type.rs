@@ -148,6 +148,7 @@ impl InferredType {
             Array, Boolean, Dates, Declared, EpochTimes, LocalTimes, Map, Struct, Text, Times,
             Unknown,
         };
+
         let is_time = |kind: &InferredType| {
             matches!(
                 kind,
@@ -158,6 +159,7 @@ impl InferredType {
                     | Declared(SqlType::Date | SqlType::Timestamp)
             )
         };
+
         match (self, other) {
             (kind, Unknown) | (Unknown, kind) => kind,
             (Array(own), Array(other)) => Array(own.merge(*other).into()),
@@ -217,6 +219,7 @@ fn merge_members(mut members: Vec<Member>, others: Vec<Member>) -> Vec<Member> {
             (false, own.spelling.to_uppercase())
         }
     };
+
     let mut places: HashMap<_, usize> = members.iter().map(key).zip(0..).collect();
     for other in others {
         match places
@@ -231,6 +234,7 @@ fn merge_members(mut members: Vec<Member>, others: Vec<Member>) -> Vec<Member> {
             None => members.push(other),
         }
     }
+
     assign_names(members, false)
 }
 

@@ -81,6 +81,7 @@ pub fn infer(
             spec.format
         ))
     })?;
+
     let found = match (id, &subject) {
         (Some(id), _) => registry.schema(SchemaId::Id(id), subject.as_deref()),
         (None, Some(subject)) => registry.latest(subject),
@@ -96,6 +97,7 @@ pub fn infer(
         .map_err(failed)?
         .ok_or_else(|| not_found(topic, id, part))?;
     let actual = stored.schema.schema_type;
+
     if actual != expected {
         return Err(SqlError::new(format!(
             "{} schema is not in the expected format. You may want to set {}_FORMAT to \
@@ -105,11 +107,13 @@ pub fn infer(
             part.name().to_uppercase()
         )));
     }
+
     let spec = if part == Part::Key {
         spec.clone().with_wrapping(spec.format.key_wrapping(1))
     } else {
         spec.clone()
     };
+
     let unusable = |reason: &dyn std::fmt::Display| {
         SqlError::new(format!(
             "Unable to verify if the {} schema for {source} is compatible with ksqlDB.\nReason: \
@@ -118,6 +122,7 @@ pub fn infer(
             stored.schema.text
         ))
     };
+
     let columns =
         columns_of(&stored, part, &spec, id.is_some()).map_err(|error| unusable(&error))?;
     if part == Part::Key && columns.len() > 1 {
@@ -127,6 +132,7 @@ pub fn infer(
             stored.schema.text
         )));
     }
+
     let parsed = stored.parse().map_err(|error| unusable(&error))?;
     let names = if actual == SchemaType::Protobuf {
         top_level_names(&*parsed)
@@ -162,6 +168,7 @@ fn not_found(topic: Option<&str>, id: Option<i32>, part: Part) -> SqlError {
             id.unwrap_or_default()
         ),
     };
+
     SqlError::new(
         opening + "- The schema is registered on a different instance of the Schema Registry",
     )
@@ -180,6 +187,7 @@ fn columns_of(
         .ok_or_else(|| SqlError::new("the schema allows values of every type"))?;
     let root = sql_type(schema, keeps_case)?
         .ok_or_else(|| SqlError::new("Unsupported type at root of schema"))?;
+
     let fields = match root {
         bare if spec.is_unwrapped() => vec![Field::new(
             if part == Part::Key {
@@ -203,11 +211,13 @@ fn columns_of(
             ));
         }
     };
+
     let namespace = if part == Part::Key {
         Namespace::Key
     } else {
         Namespace::Value
     };
+
     Ok(fields
         .into_iter()
         .map(|field| Column {
@@ -280,12 +290,14 @@ pub(crate) fn spec_for_insert(
     if part == Part::Value && (spec.format != Format::Protobuf || spec.schema_id().is_some()) {
         return Ok(spec.clone());
     }
+
     let subject = subject(topic, part);
     let latest = registry.latest(&subject).map_err(|error| {
         SqlError::new(format!(
             "Could not get latest schema for subject {subject}: {error}"
         ))
     })?;
+
     let latest = match (latest, part) {
         (Some(latest), _) => latest,
         (None, Part::Value) => return Ok(spec.clone()),
@@ -296,6 +308,7 @@ pub(crate) fn spec_for_insert(
             )));
         }
     };
+
     if part == Part::Key {
         let own = StoredSchema {
             id: 0,
@@ -303,6 +316,7 @@ pub(crate) fn spec_for_insert(
             dependencies: Vec::new(),
         };
         let mut existing = columns_of(&latest, part, spec, false)?;
+
         if existing != columns_of(&own, part, spec, false)? {
             existing
                 .iter_mut()
@@ -316,6 +330,7 @@ pub(crate) fn spec_for_insert(
             )));
         }
     }
+
     Ok(spec.clone().with(
         property::SCHEMA_ID,
         spec.schema_id().unwrap_or(latest.id).to_string(),

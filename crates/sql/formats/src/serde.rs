@@ -44,6 +44,7 @@ impl Serde {
                 .sql_type
                 .contains(&|inner| matches!(inner, SqlType::Map(..)))
         };
+
         if let Some(column) = columns.iter().find(has_map).filter(|_| part == Part::Key) {
             return Err(SqlError::new(format!(
                 "Map keys, including types that contain maps, are not supported as they may lead \
@@ -52,6 +53,7 @@ impl Serde {
                 column.name, column.sql_type
             )));
         }
+
         spec.validate_properties()?;
         let layout = layout(spec, part, columns, registry).map_err(|reason| {
             SqlError::new(format!(
@@ -63,6 +65,7 @@ impl Serde {
                 spec.wrapping.map_or("", |wrapping| wrapping.name())
             ))
         })?;
+
         Ok(Serde {
             layout,
             part,
@@ -206,6 +209,7 @@ fn layout(
     if spec.wrapping.is_some() && columns.len() != 1 {
         return Err(SqlError::new("Unwrapping only valid for single field"));
     }
+
     if let Some(wrapping) = spec
         .wrapping
         .filter(|wrapping| !spec.format.supports(*wrapping))
@@ -215,6 +219,7 @@ fn layout(
             wrapping.name()
         )));
     }
+
     let is_odd_map =
         |inner: &SqlType| matches!(inner, SqlType::Map(key, _) if **key != SqlType::String);
     if columns
@@ -231,6 +236,7 @@ fn layout(
         };
         refusal.map_or(Ok(()), |refusal| Err(SqlError::new(refusal)))?;
     }
+
     Ok(Some(match spec.format {
         Format::None | Format::Kafka if columns.is_empty() => return Ok(None),
         Format::None => {

@@ -46,6 +46,7 @@ pub(crate) fn check(from: &SqlType, to: &SqlType) -> SqlResult<()> {
             _ => from.is_number() && to.is_number(),
         }
     }
+
     if is_supported(from, to) {
         Ok(())
     } else {
@@ -62,6 +63,7 @@ pub(crate) fn convert(value: &Value, from: &SqlType, to: &SqlType, mode: Mode) -
         let part = convert(value, from, to, mode)?;
         add_element_size(&part, &mut size).map(|()| part)
     };
+
     Ok(match (value, from, to) {
         _ if from == to => value.clone(),
         (Value::Null, _, SqlType::String)
@@ -130,6 +132,7 @@ fn from_text(text: &str, to: &SqlType, mode: Mode) -> Outcome {
                     .is_some_and(|front| front.eq_ignore_ascii_case(text))
             })
     };
+
     let value = match to {
         SqlType::Boolean if begins(["true", "yes"]) => Some(true.into()),
         SqlType::Boolean => {
@@ -147,6 +150,7 @@ fn from_text(text: &str, to: &SqlType, mode: Mode) -> Outcome {
         SqlType::Timestamp => Some(Value::Timestamp(parse_partial_timestamp(text)?)),
         _ => None,
     };
+
     value.ok_or_else(|| Failure::new(format!("For input string: \"{text}\"")))
 }
 
@@ -202,6 +206,7 @@ pub(crate) fn implicit_common_type(
     is_literal: bool,
 ) -> Option<SqlType> {
     use SqlType::{Array, BigInt, Boolean, Bytes, Decimal, Double, Integer, Map, Struct};
+
     let is_allowed = match (from, to) {
         _ if from == to => true,
         (Integer | BigInt | Decimal { .. }, Decimal { .. }) => {
@@ -243,6 +248,7 @@ pub(crate) fn implicit_common_type(
         }
         _ => false,
     };
+
     is_allowed.then(|| to.clone())
 }
 

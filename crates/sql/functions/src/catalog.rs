@@ -35,6 +35,7 @@ pub fn functions() -> &'static [Function] {
         all.shared_sort_by_key(|function| function.name);
         all
     });
+
     &ALL
 }
 

@@ -47,8 +47,10 @@ impl<'a> Context<'a> {
             meter,
             over: None,
         };
+
         let outcome = code(&mut context);
         context.meter.held = before;
+
         match (context.over, outcome) {
             (None, Ok(value)) => Ok(value),
             (None, Err(failure)) => {

@@ -51,6 +51,7 @@ impl Settings {
                     .parse()
                     .map_err(|_| invalid("Expected value to be either true or false"))
             };
+
             let limit = || match value.trim().parse::<i32>() {
                 Ok(limit) => Ok(usize::try_from(limit).unwrap_or(usize::MAX)),
                 Err(_) => Err(invalid("Not a number of type INT")),
@@ -63,6 +64,7 @@ impl Settings {
                 _ => {}
             }
         }
+
         Ok(settings)
     }
 }

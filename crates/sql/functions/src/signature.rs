@@ -75,6 +75,7 @@ impl ParamType {
                 .map(ParamType::parse)
                 .collect::<Option<Vec<_>>>()
         };
+
         if let Some((inputs, result)) = text.strip_prefix('(').and_then(|text| text.split_once(')'))
         {
             return Some(ParamType::Lambda(
@@ -82,6 +83,7 @@ impl ParamType {
                 ParamType::parse(result)?.into(),
             ));
         }
+
         let (name, inner) = text
             .strip_suffix('>')
             .and_then(|text| text.split_once('<'))
@@ -160,6 +162,7 @@ impl ParamType {
                  mean."
             ))
         };
+
         match self {
             ParamType::Plain(plain) => Ok(plain.clone()),
             ParamType::Generic(name) => bindings.generic(*name).cloned().ok_or_else(unknown),
@@ -293,6 +296,7 @@ pub(crate) fn resolve_overload<'a>(
         .filter(|exact| !exact.is_empty())
         .unwrap_or_else(|| taking(may_cast));
     candidates.shared_sort_by_key(|signature| std::cmp::Reverse(signature.rank()));
+
     let given = || join_commas(actuals);
     let problem = match candidates[..] {
         [] => format!(
@@ -307,6 +311,7 @@ pub(crate) fn resolve_overload<'a>(
         ),
         [best, ..] => return Ok(best),
     };
+
     let valid: String = signatures
         .iter()
         .map(|signature| format!("{name}({})\n", join_commas(&signature.formals)))

@@ -30,12 +30,14 @@ pub fn parse_partial_timestamp(text: &str) -> Result<i64, Failure> {
     const FORMAT: &str = "yyyy-MM-dd'T'HH:mm:ss.SSS";
     static PATTERN: LazyLock<DateTimeFormatter> =
         LazyLock::new(|| DateTimeFormatter::from_pattern(FORMAT).expect("a valid pattern"));
+
     let (date, time) = text.split_once('T').map_or_else(
         || (complete_date(text), ""),
         |(date, time)| (date.to_owned(), time),
     );
     let (time, offset) = time.split_at(time.find('+').or(time.find('-')).unwrap_or(time.len()));
     let time = time.strip_suffix('Z').unwrap_or(time);
+
     let read = || {
         let zone = ZoneId::parse(if offset.is_empty() { "Z" } else { offset });
         let zone = zone.map_err(|cause| format!("Failed to parse timezone '{offset}': {cause}"))?;
@@ -45,6 +47,7 @@ pub fn parse_partial_timestamp(text: &str) -> Result<i64, Failure> {
         );
         PATTERN.parse(&whole)?.instant(&zone)
     };
+
     read().map_err(|failure| {
         Failure::new(format!(
             "Failed to parse timestamp '{text}': {failure}\nRequired format is: \"{FORMAT}\", with \
@@ -95,6 +98,7 @@ pub(crate) fn parse_date(text: &str) -> Outcome<i32> {
             .ok()
             .filter(|_| (1..=month_length(year, month)).contains(&day))
     };
+
     read().ok_or_else(|| {
         Failure::new(format!(
             "Failed to parse date '{text}'\nRequired format is: \"yyyy-MM-dd\". The end may be \

@@ -383,6 +383,7 @@ impl Display for Query {
                     .join(",\n  ")
             ),
         }?;
+
         write!(f, "\nFROM {}", self.from)?;
         self.joins
             .iter()
@@ -391,6 +392,7 @@ impl Display for Query {
             .iter()
             .try_for_each(|window| write!(f, "\nWINDOW {window} "))?;
         optional("\nWHERE ", self.filter.as_ref().map(sql)).fmt(f)?;
+
         for (clause, expressions) in [
             ("\nGROUP BY ", &self.group_by),
             ("\nPARTITION BY ", &self.partition_by),
@@ -401,6 +403,7 @@ impl Display for Query {
             )
             .fmt(f)?;
         }
+
         let emit = self.emit.map(|emit| {
             if emit == Emit::Final {
                 "FINAL"
@@ -408,6 +411,7 @@ impl Display for Query {
                 "CHANGES"
             }
         });
+
         write!(
             f,
             "{}{}{}",
@@ -424,6 +428,7 @@ impl Display for Properties {
         if self.0.is_empty() {
             return Ok(());
         }
+
         let mut sorted: Vec<_> = self.0.iter().collect();
         sorted.shared_sort_by_key(|property| &property.name);
         let name = |name: &str| {
@@ -433,6 +438,7 @@ impl Display for Properties {
                 string(name)
             }
         };
+
         write!(
             f,
             " WITH ({})",
@@ -527,6 +533,7 @@ impl Display for Statement {
         };
         let unless_there = |flag: &bool| text_if(*flag, "IF NOT EXISTS ");
         let if_there = |flag: &bool| text_if(*flag, "IF EXISTS ");
+
         match self {
             Self::Query(query) => query.fmt(f),
             Self::CreateSource(create) => {
@@ -612,6 +619,7 @@ impl Display for Statement {
                     };
                     format!("{}={value}", string(&entry.name))
                 });
+
                 write!(
                     f,
                     "CREATE {} CONNECTOR {}{name} WITH ({})",

@@ -154,10 +154,12 @@ pub(crate) fn tokens_from(mut text: &str, origin: Span) -> impl Iterator<Item = 
         mut column,
         ..
     } = origin;
+
     std::iter::from_fn(move || {
         if text.is_empty() {
             return None;
         }
+
         let (kind, length) = scan(text);
         let (token, rest) = text.split_at(length);
         let place = Span {
@@ -166,6 +168,7 @@ pub(crate) fn tokens_from(mut text: &str, origin: Span) -> impl Iterator<Item = 
             line,
             column,
         };
+
         for character in token.chars() {
             match character {
                 '\n' => (line, column) = (line.saturating_add(1), 1),
@@ -173,6 +176,7 @@ pub(crate) fn tokens_from(mut text: &str, origin: Span) -> impl Iterator<Item = 
                 _ => column = column.saturating_add(1),
             }
         }
+
         text = rest;
         start = place.end;
         Some(Token {

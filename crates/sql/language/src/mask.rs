@@ -59,11 +59,13 @@ pub(crate) fn mark_secret_tokens(words: &[&Token<'_>]) -> Vec<bool> {
     let sets = words
         .first()
         .is_some_and(|first| ["SET", "ALTER", "DEFINE"].iter().any(|word| first.is(word)));
+
     let is_secret = |index: usize| {
         let word = words[index];
         if word.kind == TokenKind::Symbol || words.get(index + 1).is_some_and(|next| next.is("=")) {
             return false;
         }
+
         let key = index
             .checked_sub(2)
             .filter(|key| words[key + 1].is("="))
@@ -77,5 +79,6 @@ pub(crate) fn mark_secret_tokens(words: &[&Token<'_>]) -> Vec<bool> {
             None => sets && key.is_some_and(|key| is_secret_name(&key)),
         }
     };
+
     (0..words.len()).map(is_secret).collect()
 }

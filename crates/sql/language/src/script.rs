@@ -53,6 +53,7 @@ pub fn split(script: &str) -> Vec<StatementText<'_>> {
             .get(place.start as usize..place.end as usize)
             .unwrap_or_default()
     };
+
     for token in tokens(script) {
         if token.kind == TokenKind::Directive {
             let (name, value) = token.text[3..]
@@ -76,6 +77,7 @@ pub fn split(script: &str) -> Vec<StatementText<'_>> {
             open = Some(open.unwrap_or(token.place).through(token.place));
         }
     }
+
     if let Some(place) = open.or_else(|| {
         directives.last().map(|last| Span {
             start: last.place.end,
@@ -89,6 +91,7 @@ pub fn split(script: &str) -> Vec<StatementText<'_>> {
             terminated: false,
         });
     }
+
     pieces
 }
 
@@ -152,6 +155,7 @@ pub fn substitute(text: &str, variables: &Variables) -> SqlResult<String> {
     if variables.is_empty() {
         return Ok(text.to_owned());
     }
+
     let mut result = String::with_capacity(text.len());
     for token in tokens(text) {
         match token.kind {
@@ -168,10 +172,12 @@ pub fn substitute(text: &str, variables: &Variables) -> SqlResult<String> {
             TokenKind::String => substitute_in_string(token.text, variables, &mut result),
             _ => result += token.text,
         }
+
         if result.len() > MAX_STATEMENT_BYTES {
             return Err(too_long_error(result.len()));
         }
     }
+
     Ok(result)
 }
 
@@ -185,6 +191,7 @@ fn as_one_token(value: &str, variable: Token<'_>) -> SqlResult<String> {
             inner.replace("''", "'").replace('\'', "''")
         ));
     }
+
     let unsigned = value.strip_prefix('-').unwrap_or(value);
     let fits = tokens(unsigned)
         .next()
@@ -200,6 +207,7 @@ fn as_one_token(value: &str, variable: Token<'_>) -> SqlResult<String> {
     if fits {
         return Ok(value.to_owned());
     }
+
     let rule =
         "must be a name that is not reserved, a number, TRUE, FALSE or a string in single quotes";
     Err(SqlError::new(format!(
@@ -232,5 +240,6 @@ fn substitute_in_string(mut rest: &str, variables: &Variables, result: &mut Stri
             }
         }
     }
+
     *result += rest;
 }

@@ -201,6 +201,7 @@ fn secrets_are_hidden_even_if_the_statement_is_broken() {
         format!("{masked} SELECT 'a' FROM s;")
     );
     assert!(!formatted(good).contains("hunter2"));
+
     for broken in [
         good.replace("'pass'=", "'pass' "),
         good.replace("2',", "2,"),
@@ -213,6 +214,7 @@ fn secrets_are_hidden_even_if_the_statement_is_broken() {
             parse_error(&broken)
         );
     }
+
     assert_eq!(
         mask_secrets("SET 'ssl.key.password'='x';"),
         "SET 'ssl.key.password'='[string]';"
@@ -254,6 +256,7 @@ fn variables_cannot_inject_sql() {
     ] {
         variables.define(name, value);
     }
+
     let filled = substitute(
         "SELECT 1-${n}, '${quote} $${n} ${none}', ${text} FROM ${NAME};",
         &variables,
@@ -263,6 +266,7 @@ fn variables_cannot_inject_sql() {
         filled,
         "SELECT 1- -1, 'it''s ${n} ${none}', 'a'' OR ''b' FROM s;"
     );
+
     for text in ["${more}", "${all}", "${quote}", "${none}"] {
         assert!(
             substitute(text, &variables)
@@ -271,6 +275,7 @@ fn variables_cannot_inject_sql() {
                 .starts_with("Illegal argument at Line: 1, Col: 1.")
         );
     }
+
     variables.define("big", "x".repeat(100_000));
     assert!(
         substitute(&format!("'{}'", "${big}".repeat(100_000)), &variables)
@@ -299,6 +304,7 @@ fn the_deepest_expressions_need_little_stack_and_deeper_ones_are_refused() {
         ("CASE WHEN a THEN ", " END"),
         ("CASE ", " WHEN a THEN a END"),
     ];
+
     let check = move || {
         for (before, after) in shapes {
             let nested = |levels: usize| {
@@ -308,11 +314,13 @@ fn the_deepest_expressions_need_little_stack_and_deeper_ones_are_refused() {
                     after.repeat(levels)
                 ))
             };
+
             let deepest = nested(MAX_DEPTH - 1).unwrap();
             assert_eq!(
                 parse_expression(&format_expression(&deepest, Quoting::IfNeeded)).unwrap(),
                 deepest.clone()
             );
+
             for levels in [MAX_DEPTH, 5_000] {
                 assert!(
                     nested(levels)
@@ -323,6 +331,7 @@ fn the_deepest_expressions_need_little_stack_and_deeper_ones_are_refused() {
                 );
             }
         }
+
         for text in [
             "ARRAY<".repeat(5_000),
             format!("INT{}", " ARRAY".repeat(5_000)),
@@ -334,6 +343,7 @@ fn the_deepest_expressions_need_little_stack_and_deeper_ones_are_refused() {
                     .contains("too large to parse")
             );
         }
+
         assert!(
             parse_expression(&"(".repeat(5_000))
                 .unwrap_err()
@@ -341,6 +351,7 @@ fn the_deepest_expressions_need_little_stack_and_deeper_ones_are_refused() {
                 .contains("too large to parse")
         );
     };
+
     std::thread::Builder::new()
         .stack_size(1 << 20)
         .spawn(check)
@@ -400,6 +411,7 @@ fn expressions() -> impl Strategy<Value = String> {
         "count(*)",
         "2x",
     ];
+
     proptest::sample::select(leaves.to_vec()).prop_map(str::to_owned).prop_recursive(4, 24, 2, |inner| {
         #[rustfmt::skip]
         let shapes = [

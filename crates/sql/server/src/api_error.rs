@@ -74,6 +74,7 @@ impl ApiError {
         let Some(statement) = statement else {
             return json!({ "@type": "generic_error", "error_code": code, "message": message });
         };
+
         let mut error = json!({ "@type": "statement_error", "error_code": code, "message": message, "statementText": statement, "entities": entities });
         if let Some(Span {
             start,
@@ -84,6 +85,7 @@ impl ApiError {
         {
             error["place"] = json!({ "start": start, "end": end, "line": line, "column": column });
         }
+
         error
     }
 

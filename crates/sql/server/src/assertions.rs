@@ -58,6 +58,7 @@ pub(crate) async fn assert_topic(
             ),
         ));
     }
+
     let objection = || async {
         let found = match node
             .kafka
@@ -69,6 +70,7 @@ pub(crate) async fn assert_topic(
             None => return Ok(exists.then(|| format!("Topic {topic} does not exist"))),
             Some(found) => found.partitions,
         };
+
         let actual = [
             ("PARTITIONS", found.len()),
             (
@@ -78,6 +80,7 @@ pub(crate) async fn assert_topic(
                     .map_or(0, |partition| partition.replicas.len()),
             ),
         ];
+
         Ok(actual.into_iter().find_map(|(name, actual)| {
             let expected = properties
                 .get(name)?
@@ -114,6 +117,7 @@ pub(crate) async fn assert_schema(
         .map(|subject| format!(" subject name {subject}"))
         .chain(id.map(|id| format!(" id {id}")))
         .collect::<String>();
+
     let objection = || {
         let registry = registry.clone();
         let subject = subject.clone();
@@ -121,6 +125,7 @@ pub(crate) async fn assert_schema(
             "Schema with{named} {}",
             if exists { "does not exist" } else { "exists" }
         );
+
         blocking(move || {
             let found = match id {
                 Some(id) => registry.schema(SchemaId::Id(id), subject.as_deref()),

@@ -78,6 +78,7 @@ impl Budgets {
         let permits = std::thread::available_parallelism()
             .map_or(1, NonZero::get)
             .max(MIN_PERMITS);
+
         Ok(Budgets {
             client_rows,
             persistent_rows,
@@ -104,11 +105,13 @@ impl Budgets {
         if more == 0 {
             return Ok(());
         }
+
         let taken = u32::try_from(more).ok().and_then(|more| {
             Arc::clone(&self.free_files)
                 .try_acquire_many_owned(more)
                 .ok()
         });
+
         files.0.push(taken.ok_or_else(|| {
             let needed = demand.files();
             let free = self.free_files.available_permits();
@@ -124,6 +127,7 @@ impl Budgets {
                 ),
             )
         })?);
+
         Ok(())
     }
 
@@ -135,6 +139,7 @@ impl Budgets {
     ) -> Result<FilePermits, ApiError> {
         let mut files = FilePermits::default();
         self.reserve_files(&mut files, demand)?;
+
         files.1 = Some(
             self.client_files
                 .take(client, demand.files())
@@ -152,6 +157,7 @@ impl Budgets {
                     )
                 })?,
         );
+
         Ok(files)
     }
 
@@ -222,6 +228,7 @@ mod tests {
         };
         let held = [&greedy; 3].map(take);
         assert!(held.iter().all(|taken| matches!(taken, (Ok(_), Ok(_)))));
+
         let (Err(files), Err(rows)) = take(&greedy) else {
             panic!("one client has got everything")
         };

@@ -51,6 +51,7 @@ fn properties(
             context.sibling("connect").unwrap_or_default(),
         ),
     ]);
+
     let mut lent = InheritedSecurity {
         users: context.users()?,
         ..InheritedSecurity::default()
@@ -64,12 +65,14 @@ fn properties(
         {
             algorithm.push_str("none");
         }
+
         let trust = security.trust;
         all.extend(
             prefixed(STREAMS_PREFIX, security.client)
                 .into_iter()
                 .chain(prefixed("listener.name.https.", security.tls)),
         );
+
         // Send cluster passwords only to co-located services, never to user-configured URLs.
         if !given.contains_key(&registry_url) {
             all.extend(prefixed(REGISTRY, trust.clone()));
@@ -83,12 +86,14 @@ fn properties(
             );
             lent.has_registry_login = !given.contains_key(REGISTRY_USER);
         }
+
         lent.has_own_connect = !given.contains_key(CONNECT_URL);
         if lent.has_own_connect {
             all.extend(prefixed("ksql.connect.", trust));
         }
         lent.kept_topics = context.sibling_topics.keys().cloned().collect();
     }
+
     overlay(&mut all, given)?;
     Ok((all, lent))
 }
@@ -138,6 +143,7 @@ mod tests {
                 user: "admin".to_owned(),
                 password: Secret::new("hunter2"),
             };
+
             let context = ServiceContext {
                 security: Some(security),
                 ..ServiceContext::default()
@@ -153,6 +159,7 @@ mod tests {
                 .filter(|value| value.contains("hunter2"))
                 .count()
         };
+
         assert_eq!(
             [
                 logins(&[]),

@@ -57,6 +57,7 @@ impl CommandTopic {
     ) -> anyhow::Result<(CommandTopic, ReadPosition)> {
         let name = config.command_topic();
         let cannot_open = || format!("cannot open the command topic {name}");
+
         // Check before reading the topic, so a concurrently started query does not look orphaned.
         let leftover = find_orphaned_resource(kafka, config)
             .await
@@ -69,6 +70,7 @@ impl CommandTopic {
                  another ksql.service.id, or delete the groups and topics that begin with {prefix}"
             )
         };
+
         if kafka
             .describe(&name)
             .await
@@ -80,6 +82,7 @@ impl CommandTopic {
             }
             create(kafka, config).await.with_context(cannot_open)?;
         }
+
         let topic = CompactedTopic::open(
             kafka.cluster(),
             NewTopic {
@@ -89,6 +92,7 @@ impl CommandTopic {
         )
         .await
         .with_context(cannot_open)?;
+
         if topic.partitions != 1 {
             bail!(
                 "the command topic {name} has {} partitions, and must have one; choose another \
@@ -96,6 +100,7 @@ impl CommandTopic {
                 topic.partitions
             );
         }
+
         let producer = kafka.producer(config.command_timeout)?;
         let ledger = Mutex::new(Ledger::new(engine));
         let commands = CommandTopic {
@@ -106,6 +111,7 @@ impl CommandTopic {
             progress: Default::default(),
             writing: Default::default(),
         };
+
         let mut position = ReadPosition::default();
         let mut attempts = kafka.cluster().attempts("reading");
         while !position.is_at_end() {
@@ -117,6 +123,7 @@ impl CommandTopic {
                 Err(broken) => bail!("the command topic {name} {broken}"),
             }
         }
+
         if position.start() > 0 {
             bail!(
                 "the command topic {name} has lost the statements before offset {}; restore it, or \
@@ -124,12 +131,14 @@ impl CommandTopic {
                 position.start()
             );
         }
+
         if commands.ledger().is_terminated {
             bail!("this service was terminated; to start over, delete the topic {name}");
         }
         if let Some(leftover) = leftover.filter(|_| position.offset() == 0) {
             return Err(was_deleted(leftover));
         }
+
         check_retention(kafka, &name).await?;
         commands
             .progress
@@ -156,6 +165,7 @@ impl CommandTopic {
     ) -> std::result::Result<(), ReadError> {
         let mut taken = Ok(());
         let strays = self.ledger().strays;
+
         let mut take = |_: &BatchHeader, records: &[Record]| {
             if taken.is_ok() {
                 let take = |record: &Record| {
@@ -166,6 +176,7 @@ impl CommandTopic {
             }
         };
         self.topic.read(position, wait, &mut take).await?;
+
         if let count @ 1.. = self.ledger().strays - strays {
             warn!(
                 "Skipped {count} records of the command topic {} that are not statements; only \
@@ -173,6 +184,7 @@ impl CommandTopic {
                 self.name()
             );
         }
+
         taken.map_err(ReadError::Broken)
     }
 
@@ -192,9 +204,11 @@ impl CommandTopic {
                     },
                 )
                 .await;
+
             if self.ledger().counted != counted {
                 changed(&self.ledger());
             }
+
             let (problem, is_broken) = match read {
                 Ok(()) if position.start() > 0 => (
                     Some(format!(
@@ -217,6 +231,7 @@ impl CommandTopic {
                 ),
                 Err(broken) => (Some(format!("The command topic {name} {broken}")), true),
             };
+
             match &problem {
                 Some(problem) if is_broken => error!(
                     "{problem}. Queries keep running, but this server accepts no more changes"
@@ -228,6 +243,7 @@ impl CommandTopic {
                 None if failures > 2 => info!("Resumed reading the command topic {name}"),
                 _ => {}
             }
+
             failures = if problem.is_some() {
                 failures.saturating_add(1)
             } else {
@@ -241,6 +257,7 @@ impl CommandTopic {
             if is_broken {
                 return;
             }
+
             if failures > 0 {
                 sleep(RETRY_BACKOFF).await;
             }
@@ -255,6 +272,7 @@ impl CommandTopic {
             progress.wait_for(|progress| progress.offset > offset || progress.is_broken),
         )
         .await;
+
         match &*self.progress.borrow() {
             Progress {
                 problem: Some(problem),
@@ -330,6 +348,7 @@ impl CommandTopic {
             value: Some(&value),
             ..Default::default()
         };
+
         let too_large = |error| {
             ApiError::new(
                 BAD_STATEMENT,
@@ -337,12 +356,14 @@ impl CommandTopic {
             )
         };
         self.producer.check_size(&record).map_err(too_large)?;
+
         let unwritten = |error| {
             ApiError::new(
                 SERVER_ERROR,
                 format!("Could not write the statement into the command topic: {error}"),
             )
         };
+
         let read = match self
             .producer
             .send(record)
@@ -358,6 +379,7 @@ impl CommandTopic {
             }
             Err(error) => self.catch_up().await.and(Err(unwritten(error))),
         };
+
         self.ledger().outcome_of(&token).ok_or_else(|| {
             let cause = read.err().map_or_else(
                 || "Failed to read the statement back from the command topic".to_owned(),
@@ -414,6 +436,7 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
         ("retention.bytes", "-1"),
         ("unclean.leader.election.enable", "false"),
     ];
+
     // With a single replica, fsync every write so that commands survive a power loss.
     configs.extend(
         for_ever
@@ -421,6 +444,7 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
             .chain((replicas == 1).then_some(("flush.messages", "1")))
             .map(|(key, value)| (key.to_owned(), value.to_owned())),
     );
+
     let topic = NewTopic {
         name,
         num_partitions: Some(1),
@@ -428,6 +452,7 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
         configs,
         ..Default::default()
     };
+
     match kafka.create(topic).await {
         Err(error) if !error.is(ErrorCode::TopicAlreadyExists) => Err(error.into()),
         _ => Ok(()),
@@ -445,6 +470,7 @@ async fn check_retention(kafka: &Kafka, name: &str) -> anyhow::Result<()> {
         .flatten()
         .flatten()
         .collect();
+
     for (key, needed) in [
         ("cleanup.policy", "delete"),
         ("retention.ms", "-1"),
@@ -462,5 +488,6 @@ async fn check_retention(kafka: &Kafka, name: &str) -> anyhow::Result<()> {
             );
         }
     }
+
     Ok(())
 }

@@ -134,6 +134,7 @@ impl Config {
         let shown = given.clone();
         warnings.extend(config_providers::resolve_strictly(&mut given, |_| true)?);
         given.retain(|key, _| !key.starts_with("config.providers"));
+
         let keys = &mut Keys(given);
         if keys
             .0
@@ -145,6 +146,7 @@ impl Config {
                  name a topic, or remove the key"
             );
         }
+
         let service_id = keys
             .0
             .get("ksql.service.id")
@@ -152,6 +154,7 @@ impl Config {
             .to_owned();
         topic_name::validate(&format!("{service_id}_command_topic"))
             .map_err(|problem| anyhow!("ksql.service.id: {problem}"))?;
+
         let shared_tls: Properties = keys
             .0
             .iter()
@@ -167,6 +170,7 @@ impl Config {
         let brokers_have_tls =
             protocol.is_some_and(|protocol| protocol.to_ascii_uppercase().contains("SSL"));
         let ports = read_listeners(keys, lent, brokers_have_tls, warnings)?;
+
         let hidden = keys
             .list("ksql.hidden.topics")
             .unwrap_or_else(|| SYSTEM_TOPICS.split(',').map(str::to_owned).collect());
@@ -218,6 +222,7 @@ impl Config {
             },
             service_id,
         };
+
         let idle = keys.take(&|key| IGNORED_KEYS.contains(&key).then_some(key));
         if !idle.is_empty() {
             warnings.push(format!(
@@ -225,6 +230,7 @@ impl Config {
                 idle.into_keys().collect::<Vec<_>>().join(", ")
             ));
         }
+
         let own = keys.take(&|key| key.strip_prefix(STREAMS_PREFIX));
         config.streams.extend(
             keys.take(&|key| (!key.starts_with("ksql.")).then_some(key))
@@ -236,6 +242,7 @@ impl Config {
             .streams
             .entry("bootstrap.servers".to_owned())
             .or_insert_with(|| "localhost:9092".to_owned());
+
         if let Some(key) = ["application.id", "application.server"]
             .iter()
             .find(|key| config.streams.contains_key(**key))
@@ -245,6 +252,7 @@ impl Config {
                  ksql.advertised.listener"
             );
         }
+
         if let Some((key, _)) = keys.0.iter().find(|(_, value)| !value.trim().is_empty()) {
             let hint =
                 suggest::closest(key, default_properties().into_iter().map(|(name, _)| name));
@@ -256,6 +264,7 @@ impl Config {
                 ))
             );
         }
+
         config
             .engine
             .extend(prefixed(STREAMS_PREFIX, config.streams.clone()));
@@ -312,7 +321,9 @@ fn read_listeners(
     {
         keys.0.retain(|key, _| !is_client_tls(key));
     }
+
     const ADVERTISED: &str = "ksql.advertised.listener";
+
     let advertised = keys.text(ADVERTISED).map(|text| {
         let is_whole = |url: &Uri| {
             matches!(url.scheme_str(), Some("http" | "https"))
@@ -323,10 +334,12 @@ fn read_listeners(
             format!("{ADVERTISED} must be a URL such as http://sql-1:{DEFAULT_PORT}")
         })
     });
+
     let mut limits = Limits::with_fd_fraction(4);
     limits.read_timeout = keys
         .number("ksql.idle.connection.timeout.seconds")?
         .map_or(limits.read_timeout, Duration::from_secs);
+
     let mut logins = access::logins(keys, lent.users.clone(), "ksql", JAVA_OPTIONS)?;
     if let Some(logins) = logins
         .as_mut()
@@ -334,6 +347,7 @@ fn read_listeners(
     {
         logins.kept_topics = lent.kept_topics.as_slice().into();
     }
+
     let advertised: Option<Uri> = advertised.transpose()?;
     let host = advertised
         .as_ref()
@@ -345,6 +359,7 @@ fn read_listeners(
                 url.scheme_str() == Some("http") && url.port_u16() == Some(port),
             )
         });
+
     Ok(ListenerConfig {
         listeners: listeners::read(
             keys,
@@ -373,11 +388,13 @@ fn read_connect_config(
 ) -> anyhow::Result<Option<ConnectConfig>> {
     const SOURCE: &str = "ksql.connect.basic.auth.credentials.source";
     const FILE: &str = "ksql.connect.basic.auth.credentials.file";
+
     let url = if keys.0.contains_key(CONNECT_URL) {
         keys.text(CONNECT_URL)
     } else {
         Some("http://localhost:8083".to_owned())
     };
+
     let user = match keys
         .text(SOURCE)
         .map(|source| source.to_ascii_uppercase())
@@ -398,6 +415,7 @@ fn read_connect_config(
         }
         Some(other) => bail!("{SOURCE} must be NONE or FILE, not {other:?}"),
     };
+
     let tls = keys.take(&|key| {
         key.strip_prefix("ksql.connect.")
             .filter(|key| key.starts_with("ssl."))
@@ -407,6 +425,7 @@ fn read_connect_config(
         .transpose()
         .context("in ksql.connect.ssl.*")?;
     let timeout = keys.millis("ksql.connect.request.timeout.ms", 30_000)?;
+
     let Some(url) = url else { return Ok(None) };
     if url.contains('@')
         || !url
@@ -418,6 +437,7 @@ fn read_connect_config(
              {CONNECT_USER}"
         );
     }
+
     let authorization = user
         .map(|user| HeaderValue::try_from(format!("Basic {}", STANDARD.encode(user))))
         .transpose()?;

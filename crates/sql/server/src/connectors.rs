@@ -46,9 +46,11 @@ fn with_key_transforms(mut config: Map<String, Value>) -> Map<String, Value> {
     {
         return config;
     }
+
     let Some(column) = config.remove("key") else {
         return config;
     };
+
     let mut aliases: Vec<String> = config
         .get("transforms")
         .and_then(Value::as_str)
@@ -56,6 +58,7 @@ fn with_key_transforms(mut config: Map<String, Value>) -> Map<String, Value> {
         .into_iter()
         .collect();
     aliases.retain(|own| !own.trim().is_empty());
+
     for (alias, class, key) in [
         ("ksqlCreateKey", "ValueToKey", "fields"),
         ("ksqlExtractString", "ExtractField$Key", "field"),
@@ -67,6 +70,7 @@ fn with_key_transforms(mut config: Map<String, Value>) -> Map<String, Value> {
         );
         config.insert(format!("transforms.{alias}.{key}"), column.clone());
     }
+
     config.insert("transforms".to_owned(), aliases.join(",").into());
     config
 }
@@ -115,6 +119,7 @@ impl ConnectClient<'_> {
                 ),
             ));
         };
+
         let failed = |error: &dyn std::fmt::Display| {
             ApiError::new(
                 SERVER_ERROR,
@@ -130,6 +135,7 @@ impl ConnectClient<'_> {
         let mut request = request
             .body(body.map_or_else(Bytes::new, |body| body.to_string().into()))
             .map_err(|error| failed(&error))?;
+
         let login = connect
             .authorization
             .as_ref()
@@ -137,6 +143,7 @@ impl ConnectClient<'_> {
         request
             .headers_mut()
             .extend(login.map(|value| (AUTHORIZATION, value.clone())));
+
         let response = client.send(request).await.map_err(|error| failed(&error))?;
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         match response.status() {
@@ -188,6 +195,7 @@ impl ConnectClient<'_> {
         if_not_exists: bool,
     ) -> Result<Value> {
         const ERROR_PREFIX: &str = "Failed to create connector";
+
         // Check existence by listing, since fetching one connector needs extra permissions.
         if self
             .get("/connectors", ERROR_PREFIX)
@@ -202,6 +210,7 @@ impl ConnectClient<'_> {
                 Err(ApiError::from_status(StatusCode::CONFLICT, message))
             };
         }
+
         let given = config.0.iter().filter(|entry| !entry.value.is_null());
         let config = with_key_transforms(
             given
@@ -218,6 +227,7 @@ impl ConnectClient<'_> {
             .into_iter()
             .flatten()
             .find(|plugin| plugin["class"] == class);
+
         if let Some(actual) = plugin
             .and_then(|plugin| plugin["type"].as_str())
             .filter(|actual| *actual != kind_name(kind))
@@ -230,6 +240,7 @@ impl ConnectClient<'_> {
                 ),
             ));
         }
+
         let created = self
             .call(
                 Method::POST,
@@ -238,6 +249,7 @@ impl ConnectClient<'_> {
                 ERROR_PREFIX,
             )
             .await?;
+
         let mut info = created.ok_or_else(|| {
             ApiError::new(
                 SERVER_ERROR,
@@ -249,6 +261,7 @@ impl ConnectClient<'_> {
             .and_then(Value::as_object_mut)
             .into_iter()
             .flatten();
+
         // Mask the values, because any config key may hold a secret.
         config
             .filter(|(key, _)| !matches!(key.as_str(), "connector.class" | "name"))
@@ -353,6 +366,7 @@ mod tests {
         let expanded = |config: &Value| {
             Value::Object(with_key_transforms(config.as_object().unwrap().clone()))
         };
+
         let expected = json!({
             "connector.class": JDBC_SOURCE,
             "transforms": "own,ksqlCreateKey,ksqlExtractString",
@@ -369,6 +383,7 @@ mod tests {
             expanded(&json!({ "connector.class": JDBC_SOURCE, "key": "id" }))["transforms"],
             "ksqlCreateKey,ksqlExtractString"
         );
+
         let other = json!({ "connector.class": "Other", "key": "id" });
         assert_eq!(expanded(&other), other);
     }

@@ -52,6 +52,7 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
             .into_iter()
             .filter(|transient| can_manage_query(caller, transient))
     };
+
     Ok(match listing {
         Listing::Properties => properties(node, &session.properties),
         Listing::Topics { all, extended } => topics(node, caller, all, extended).await?,
@@ -107,6 +108,7 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
             format!("{STREAMS_PREFIX}{name}")
         }
     };
+
     let mut all: BTreeMap<_, _> = default_properties()
         .into_iter()
         .map(|(name, value)| (name.to_owned(), value))
@@ -116,6 +118,7 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
         .filter(|name| !node.config.given.contains_key(*name) && !overrides.contains_key(*name))
         .cloned()
         .collect();
+
     let given = node.config.given.iter().map(|(name, value)| {
         (
             if node.config.streams.contains_key(name) {
@@ -126,11 +129,13 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
             value,
         )
     });
+
     all.extend(
         given
             .chain(overrides.iter().map(|(name, value)| (long(name), value)))
             .map(|(name, value)| (name, Some(value.as_str()))),
     );
+
     let property = |(name, value): (&String, &Option<&str>)| {
         let is_secret = is_secret_name(name)
             || name.ends_with("command")
@@ -153,6 +158,7 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
         .filter(|topic| all || !(topic.is_internal || node.config.is_hidden_topic(&topic.name)))
         .map(|topic| topic.name)
         .collect();
+
     let readers = if extended {
         consumer_counts(node).await?
     } else {
@@ -169,6 +175,7 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
         }
         info
     };
+
     let topics: Value = admin
         .describe_topics(&names)
         .await
@@ -199,6 +206,7 @@ async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String
             .map(|group| group.group_id)
             .collect::<Vec<_>>()
     });
+
     let mut count = |topic: &str, group: &str, members| {
         *readers
             .entry(topic.to_owned())
@@ -206,6 +214,7 @@ async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String
             .entry(group.to_owned())
             .or_default() += members
     };
+
     for group in admin
         .describe_consumer_groups(&others)
         .await
@@ -222,6 +231,7 @@ async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String
                 .for_each(|topic| count(topic, &group.group_id, 1));
         }
     }
+
     for group in admin
         .describe_streams_groups(&streams)
         .await
@@ -237,6 +247,7 @@ async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String
             .flat_map(|it| &it.source_topics)
             .for_each(|topic| count(topic, &group.group_id, group.members.len()));
     }
+
     Ok(readers)
 }
 
@@ -347,6 +358,7 @@ async fn source(
     let readers: Vec<_> = queries()
         .filter(|query| query.sources.iter().any(|read| read.name == source.name))
         .collect();
+
     let writers: Vec<_> = queries()
         .filter(|query| {
             query
@@ -355,6 +367,7 @@ async fn source(
                 .is_some_and(|sink| sink.name == source.name)
         })
         .collect();
+
     let mut partitions = Vec::new();
     let mut offsets = Vec::new();
     let mut statistics = String::new();
@@ -365,6 +378,7 @@ async fn source(
             Ok(None) => warnings.push(json!({ "message": format!("The topic {} does not exist any more.", source.topic) })),
             Err(error) => warnings.push(json!({ "message": format!("Error from Kafka: {error}") })),
         }
+
         for query in writers
             .iter()
             .chain(readers.iter().filter(|query| query.sink.is_none()))
@@ -373,6 +387,7 @@ async fn source(
             let lag = lag(&node.kafka, query, &seen).await;
             statistics += &format!("{}: {}\n", query.id, format_progress(&seen, lag));
             warnings.extend(seen.stall().map(|stall| json!({ "message": format!("The query {} makes no progress: {stall}", query.id) })));
+
             if let Some(streams) = seen.streams.clone() {
                 let own = Arc::clone(query);
                 let windows = blocking(move || Ok(windows::describe(&own, &streams))).await;
@@ -383,6 +398,7 @@ async fn source(
                         .map(|windows| format!("{}: {windows}\n", query.id)),
                 );
             }
+
             errors += &format!("{}: {}\n", query.id, format_dropped_records(&seen));
             warnings.extend(
                 seen.streams
@@ -394,11 +410,13 @@ async fn source(
             offsets.push(offset_summary(node, query).await);
         }
     }
+
     let is_seen = |name: &str| {
         engine
             .source(name)
             .is_none_or(|other| can_see_topic(caller, &other.topic))
     };
+
     // The statement reveals its inputs, which cannot be authorized once its query has ended.
     let shows_statement = !source.is_derived
         || caller.is_unrestricted()
@@ -411,6 +429,7 @@ async fn source(
             .map(|query| running_query(node, query))
             .collect::<Value>()
     };
+
     json!({
         "name": &*source.name, "windowType": source.window.map(|window| window.kind.name().to_uppercase()),
         "readQueries": summaries(&readers), "writeQueries": summaries(&writers), "fields": fields(&source.schema.columns),
@@ -470,6 +489,7 @@ async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
         .map(|source| &*source.topic)
         .chain(committed.keys().map(|it| &*it.topic))
         .collect_set();
+
     for topic in topics {
         let Ok(Some(described)) = kafka.describe(topic).await else {
             continue;
@@ -485,6 +505,7 @@ async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
         });
         summaries.push(json!({ "kafkaTopic": topic, "offsets": offsets.collect::<Value>() }));
     }
+
     json!({ "groupId": query.application_id, "topicSummaries": summaries })
 }
 
@@ -527,6 +548,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         };
         json!({ "timestamp": time, "errorMessage": error.to_string(), "type": kind })
     };
+
     let stall = seen
         .stall()
         .map(|stall| (node.kafka.clock.now_ms(), StreamsError::Unavailable(stall)));
@@ -540,6 +562,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         });
         json!({ "taskId": task.id.to_string(), "topicOffsets": offsets.collect::<Value>(), "timeCurrentIdlingStarted": null })
     });
+
     let mut description = explanation(
         &query.id,
         &query.statement,
@@ -547,6 +570,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
         &query.overrides,
         "PERSISTENT",
     );
+
     for (name, value) in [
         ("state", seen.state().into()),
         (
@@ -584,6 +608,7 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
     if let Some(owner) = owner_of(query) {
         description["owner"] = format!("User:{}", owner.user).into();
     }
+
     description
 }
 
@@ -593,6 +618,7 @@ pub(crate) fn query(node: &Node, caller: &Caller, id: &Identifier) -> Result<Val
         .engine
         .query(&id.name)
         .map(|query| persistent_query(node, query));
+
     match persistent.or_else(|| {
         push_query(
             node,

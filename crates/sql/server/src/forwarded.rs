@@ -93,12 +93,14 @@ impl PeerResponse {
             (self.body, self.whole_bytes) = (None, self.received.len());
             return Ok(());
         };
+
         let frame = frame
             .map_err(|_| self.failure("the connection ended in the middle of the response"))?;
         let piece = frame.into_data().unwrap_or_default();
         if let Some(last_break) = piece.iter().rposition(|byte| *byte == b'\n') {
             self.whole_bytes = self.received.len() + last_break + 1;
         }
+
         self.received.extend_from_slice(&piece);
         if self.received.len() - self.whole_bytes > MAX_LINE_BYTES {
             let message = format!(
@@ -108,6 +110,7 @@ impl PeerResponse {
             );
             return Err(ApiError::new(SERVER_ERROR, message));
         }
+
         Ok(())
     }
 
@@ -121,6 +124,7 @@ impl PeerResponse {
             .split(|byte| *byte == b'\n')
             .filter(|line| !line.is_empty());
         let columns = &self.pull.query.schema.columns;
+
         if !self.has_columns {
             let head = lines.next().unwrap_or_default();
             let names = columns
@@ -134,6 +138,7 @@ impl PeerResponse {
             }
             self.has_columns = true;
         }
+
         let row = |line| {
             read_row(
                 &serde_json::from_slice::<Vec<&RawValue>>(line).ok()?,

@@ -43,6 +43,7 @@ impl GuaranteeSelector {
                 warning: None,
             };
         }
+
         let obstacle = match (replaced, exactly_once_conflict(&query.streams_properties())) {
             (Some(old), _) if !old.is_exactly_once() => {
                 return GuaranteeChoice {
@@ -53,6 +54,7 @@ impl GuaranteeSelector {
             (None, None) => self.probe_transactions(kafka, query).await,
             (_, conflict) => conflict,
         };
+
         GuaranteeChoice {
             is_exactly_once: obstacle.is_none(),
             warning: obstacle.map(|obstacle| at_least_once_warning(&query.id, &obstacle)),
@@ -64,6 +66,7 @@ impl GuaranteeSelector {
         if let Some(shortage) = shortage_of_replicas(kafka).await {
             return Some(shortage);
         }
+
         let wait = if self.has_timed_out.load(Ordering::Relaxed) {
             LATER_PROBE_TIMEOUT
         } else {
@@ -73,12 +76,14 @@ impl GuaranteeSelector {
         let answers = timeout(wait, kafka.admin.fence_producers(&ids)).await;
         self.has_timed_out
             .store(answers.is_err(), Ordering::Relaxed);
+
         let Ok(answers) = answers else {
             return Some(format!(
                 "no transaction coordinator has answered; the brokers may be too few for \
                  {REPLICAS} or {MIN_IN_SYNC}"
             ));
         };
+
         let error = answers.into_values().find_map(Result::err)?;
         Some(if error.is(ErrorCode::TransactionalIdAuthorizationFailed) {
             format!(
@@ -117,6 +122,7 @@ fn exactly_once_conflict(properties: &Properties) -> Option<String> {
     if reads_uncommitted("main.consumer.") || reads_uncommitted("global.consumer.") {
         return Some("isolation.level is read_uncommitted".to_owned());
     }
+
     // Default to the Streams timeout, which is shorter than the producer's default.
     let transaction_ms = millis(&["producer.", ""], "transaction.timeout.ms").unwrap_or(10_000);
     if millis(&[""], "commit.interval.ms").is_some_and(|commit_ms| commit_ms >= transaction_ms) {
@@ -124,9 +130,11 @@ fn exactly_once_conflict(properties: &Properties) -> Option<String> {
             "commit.interval.ms is not below transaction.timeout.ms, which is {transaction_ms}"
         ));
     }
+
     if value(&["producer.", ""], "enable.idempotence").is_some_and(|is_on| is_on == "false") {
         return Some("enable.idempotence is false".to_owned());
     }
+
     let idempotent = client_config(
         ClientKind::Producer,
         properties,
@@ -147,11 +155,13 @@ async fn shortage_of_replicas(kafka: &Kafka) -> Option<String> {
     if kafka.describe(TRANSACTION_LOG).await.ok()?.is_some() {
         return None;
     }
+
     let keys = [REPLICAS.to_owned()];
     let described = kafka
         .admin
         .describe_configs(&resources, Some(&keys), false, false)
         .await;
+
     let replicas: usize = described
         .into_values()
         .flatten()
@@ -160,6 +170,7 @@ async fn shortage_of_replicas(kafka: &Kafka) -> Option<String> {
         .value?
         .parse()
         .ok()?;
+
     // A broker that is starting or down counts, so that it does not weaken the guarantee.
     let brokers = kafka.admin.describe_cluster(true).await.ok()?.brokers.len();
     (replicas > brokers).then(|| {
@@ -179,6 +190,7 @@ mod tests {
                     .unwrap(),
             )
         };
+
         for (line, named) in [
             (
                 "consumer.isolation.level=read_uncommitted",
@@ -191,6 +203,7 @@ mod tests {
         ] {
             assert!(conflict_of(line).expect(line).contains(named), "{line}");
         }
+
         assert_eq!(
             conflict_of(
                 "commit.interval.ms=10000\ntransaction.timeout.ms=20000\nisolation.level=read_committed"

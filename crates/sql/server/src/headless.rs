@@ -39,15 +39,18 @@ pub(crate) fn load(
         &|engine, statement, text, session| engine.dry_run(statement, text, session, &sandbox),
     )
     .map_err(in_file)?;
+
     if rehearsed.queries().next().is_none() {
         bail!("{file} has no persistent query; add CREATE ... AS SELECT or INSERT INTO ... SELECT");
     }
+
     if let Some((id, group)) = find_renumbered_query(&rehearsed, groups) {
         bail!(
             "{file}: the query {id} has changed its place in the file, and would lose its offsets \
              and state; restore the order, or delete the group {group} to reset it"
         );
     }
+
     // An INSERT INTO's id is just a number, so reordering would give it another query's group.
     for query in rehearsed.queries().filter(|query| {
         query.id.starts_with("INSERTQUERY_") && groups.contains(&query.application_id)
@@ -62,6 +65,7 @@ pub(crate) fn load(
             .iter()
             .map(|source| source.topic.clone())
             .collect_set();
+
         if !inputs.is_empty() && inputs != own {
             bail!(
                 "{file}: the query {id} stands in the place of one that read {}, and would lose \
@@ -70,6 +74,7 @@ pub(crate) fn load(
             );
         }
     }
+
     run(
         &pieces,
         &mut engine,
@@ -77,6 +82,7 @@ pub(crate) fn load(
         &|engine, statement, text, session| engine.execute(statement, text, session, &topics),
     )
     .map_err(in_file)?;
+
     Ok(engine)
 }
 
@@ -131,6 +137,7 @@ fn run(
                 )),
             }
         };
+
         one().map_err(|refusal| (piece.place.line, refusal))
     })
 }

@@ -84,6 +84,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
         node.address.clone(),
         BTreeMap::<&String, [BTreeSet<(bool, String, i32)>; 2]>::new(),
     )]);
+
     for group in node
         .kafka
         .admin
@@ -101,6 +102,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
         ) else {
             continue;
         };
+
         for member in group.members {
             let Some((host, port)) = member.user_endpoint else {
                 continue;
@@ -111,6 +113,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
                 format!("{host}:{port}")
             };
             let held = servers.entry(address).or_default().entry(id).or_default();
+
             for (held, tasks) in held
                 .iter_mut()
                 .zip([member.assignment.active, member.assignment.standby])
@@ -130,6 +133,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
                             .iter()
                             .map(|partition| (false, topic.clone(), *partition))
                     }));
+
                     let changelogs = subtopology
                         .state_changelog_topics
                         .iter()
@@ -147,6 +151,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
             }
         }
     }
+
     let mut probes = JoinSet::new();
     for address in servers
         .keys()
@@ -164,6 +169,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
                 .then_some(address)
         });
     }
+
     let alive: Vec<_> = probes.join_all().await.into_iter().flatten().collect();
     let now = node.kafka.clock.now_ms();
     let stores = |held: &BTreeSet<(bool, String, i32)>| {
@@ -178,6 +184,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
             .map(|it| json!({ "topic": it.1, "partition": it.2 }))
             .collect::<Value>()
     };
+
     let statuses = servers.into_iter().map(|(address, queries)| {
         let queries = queries.iter().map(|(id, [active, standby])| {
             let held = json!({
@@ -192,6 +199,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
         });
         (address, status)
     });
+
     json!({ "clusterStatus": statuses.collect::<Map<_, _>>() })
 }
 
@@ -225,6 +233,7 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
         "Requests to other servers for the rows of pull queries.",
         &counts.forwarded,
     );
+
     count(
         "ottla_sql_inserted_rows",
         "Rows that clients have inserted.",
@@ -240,6 +249,7 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
         "Entries of the processing log.",
         &counts.processing_log.incidents,
     );
+
     count(
         "ottla_sql_processing_log_dropped_entries",
         "Entries that the processing log could not keep.",
@@ -250,18 +260,21 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
         "Push queries and PRINT statements that run.",
         node.transients.all().len() as f64,
     );
+
     let is_degraded = node.commands.progress.borrow().problem.is_some();
     text.value(
         "ottla_sql_degraded",
         "1 while the server cannot follow its command topic.",
         f64::from(is_degraded),
     );
+
     let queries: Vec<_> = node
         .view()
         .engine
         .queries()
         .map(|query| (query.id.clone(), node.persistent.seen(&query.id)))
         .collect();
+
     let in_state = |state| {
         (
             Labels::one("state", state),
@@ -271,11 +284,13 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
                 .count() as f64,
         )
     };
+
     text.gauge(
         "ottla_sql_persistent_queries",
         "Persistent queries by their state.",
         ["RUNNING", "PAUSED", "ERROR", "UNRESPONSIVE"].map(in_state),
     );
+
     let each = |value: fn(&crate::persistent::QueryStatus) -> f64| {
         queries
             .iter()
@@ -291,12 +306,14 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
         "How often a query has failed.",
         each(|seen| seen.failures as f64),
     );
+
     text.gauge(
         "ottla_sql_query_lag",
         "Offsets that a query has yet to commit or restore.",
         lags.iter()
             .map(|(id, lag)| (Labels::one("query", id), *lag as f64)),
     );
+
     let losses = queries.iter().flat_map(|(id, seen)| {
         dropped_by_reason(seen.counters()).map(|(reason, count)| {
             (
@@ -305,6 +322,7 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
             )
         })
     });
+
     text.counter(
         "ottla_sql_query_dropped_records",
         "Records that gave no result.",

@@ -44,10 +44,12 @@ pub(crate) async fn insert_values(
         )
     };
     let engine = node.engine_of(&session.caller, &view.engine)?;
+
     if let Some(source) = engine.source(&target) {
         permissions::authorize_topic(&session.caller, AclOperation::Write, &source.topic)?;
         check_topic(node, &source.topic).await.map_err(failed)?;
     }
+
     let record = blocking(move || Ok(engine.insert_values(&insert, &properties, now)?)).await?;
     write(node, &[record]).await.1.map_err(failed)?;
     session
@@ -76,6 +78,7 @@ async fn check_topic(node: &Node, topic: &str) -> Result<()> {
 async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
     let mut deliveries = Vec::new();
     let mut written = 0;
+
     let mut outcome = Ok(());
     for NewRecord {
         topic,
@@ -95,6 +98,7 @@ async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
             outcome = Err(ApiError::new(BAD_STATEMENT, error));
             break;
         }
+
         match node.producer.send(record).await {
             Ok(delivery) => deliveries.push(delivery),
             Err(error) => {
@@ -103,6 +107,7 @@ async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
             }
         }
     }
+
     for delivery in deliveries {
         if let Err(error) = delivery.wait().await {
             outcome = Err(ApiError::new(SERVER_ERROR, error));
@@ -110,6 +115,7 @@ async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
         }
         written += 1;
     }
+
     node.counts
         .inserted_rows
         .fetch_add(written, Ordering::Relaxed);
@@ -134,11 +140,13 @@ impl Lines {
                 self.upload = None;
                 break;
             };
+
             self.rest.extend_from_slice(&piece);
             if let Some(after) = piece.iter().rev().position(|byte| *byte == b'\n') {
                 let rest = self.rest.split_off(self.rest.len() - after);
                 return Ok(Some(std::mem::replace(&mut self.rest, rest)));
             }
+
             if self.rest.len() > MAX_LINE_BYTES {
                 return Err(ApiError::new(
                     BAD_REQUEST,
@@ -146,6 +154,7 @@ impl Lines {
                 ));
             }
         }
+
         Ok(Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_empty()))
     }
 }
@@ -174,6 +183,7 @@ pub(crate) async fn stream(
             .position(|byte| *byte == b'\n')
             .unwrap_or(first.len()),
     );
+
     let arguments: Arguments = run_blocking(|| read_body(&first))?;
     let session = run_blocking(|| {
         Session::from_request(&arguments, &node.config, Caller::from_request(request))
@@ -190,6 +200,7 @@ pub(crate) async fn stream(
     session
         .caller
         .changed(&format!("began to insert rows into {target}"));
+
     let is_array = MediaType::negotiate(request.headers(), false) == MediaType::Array;
     let mut response = if is_array {
         response("application/json", "[")
@@ -203,6 +214,7 @@ pub(crate) async fn stream(
         written: 0,
     };
     let node = Arc::clone(node);
+
     tokio::spawn(async move {
         let outcome =
             insert_streamed_rows(&node, inserter, &session, rows, &mut lines, &mut acks).await;
@@ -214,6 +226,7 @@ pub(crate) async fn stream(
         )
         .0
     });
+
     Ok(response)
 }
 
@@ -294,6 +307,7 @@ async fn insert_streamed_rows(
             .caller
             .wait_until_revoked(AclOperation::Write, &topics)
     );
+
     loop {
         let view = node.view();
         let known = Arc::clone(inserter.source());
@@ -307,10 +321,12 @@ async fn insert_streamed_rows(
                 format!("{} was dropped.", known.name),
             ));
         };
+
         // Detect a changed source: a stale schema would drop columns or write unreadable rows.
         if !Arc::ptr_eq(source, &known) {
             inserter = inserter_for(node, &view, &known.name, session).await?;
         }
+
         let inserter = Arc::clone(&inserter);
         let now = node.kafka.clock.now_ms();
         let (records, readable) = blocking(move || {
@@ -325,9 +341,11 @@ async fn insert_streamed_rows(
             Ok((records, readable))
         })
         .await?;
+
         let (written, outcome) = write(node, &records).await;
         acks.written += written;
         outcome.and(readable)?;
+
         rows = loop {
             tokio::select! {
                 biased;
@@ -353,6 +371,7 @@ fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
         .ok()
         .and_then(|line| read_object(line, sql_name, &is_column));
     let mut given = given.ok_or_else(|| refuse("Invalid JSON in inserts stream".to_owned()))?;
+
     let mut take = |Column {
                         name,
                         sql_type,
@@ -368,11 +387,13 @@ fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
         Some(value) => value
             .ok_or_else(|| refuse(format!("Can't coerce a field into type {sql_type}: {name}"))),
     };
+
     let key: Vec<_> = schema.key().map(&mut take).collect::<Result<_>>()?;
     let value: Vec<_> = schema.value().map(&mut take).collect::<Result<_>>()?;
     let timestamp = take(&Column::value(ROWTIME, SqlType::BigInt))?
         .as_i64()
         .unwrap_or(now);
+
     if let Some(header) = schema
         .headers()
         .find(|column| given.contains_key(&*column.name))
@@ -382,6 +403,7 @@ fn record(inserter: &Inserter, line: &[u8], now: i64) -> Result<NewRecord> {
             header.name
         )));
     }
+
     inserter
         .record(&key, &value, timestamp)
         .map_err(|error| refuse(error.message))

@@ -120,6 +120,7 @@ pub(crate) fn read_value(
     if text == "null" {
         return Some(Value::Null);
     }
+
     match sql_type {
         SqlType::Boolean => text.parse().ok().map(Value::Boolean),
         SqlType::Integer => text.parse().ok().map(Value::Integer),

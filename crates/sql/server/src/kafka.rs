@@ -104,6 +104,7 @@ impl Kafka {
             ],
         ]
         .concat();
+
         let config = client_config(ClientKind::Producer, &self.properties, &fixed)?;
         Ok(Producer::start(
             &config,
@@ -245,8 +246,10 @@ impl Kafka {
         let Some(described) = self.describe(topic).await? else {
             return Ok(None);
         };
+
         let resources = [ConfigResource::topic(topic)];
         let keys = ["retention.ms".to_owned()];
+
         // Tolerate errors: the user may have Read but not DescribeConfigs on the topic.
         let configs = self
             .admin
@@ -255,6 +258,7 @@ impl Kafka {
             .into_values()
             .flatten()
             .flatten();
+
         let retention_ms = configs
             .filter(|entry| entry.name == keys[0])
             .find_map(|entry| entry.value?.parse().ok());

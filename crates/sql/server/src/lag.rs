@@ -46,11 +46,13 @@ async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
     for topic in topics {
         partitions.extend(partitions_of(&kafka.describe(topic).await.ok()??));
     }
+
     let (starts, ends) = tokio::join!(
         kafka.offsets(&partitions, OffsetSpec::Earliest),
         kafka.offsets(&partitions, OffsetSpec::Latest)
     );
     let mut lag = 0;
+
     for partition in &partitions {
         let start = *starts.get(partition)?;
         let end = *ends.get(partition)?;
@@ -63,5 +65,6 @@ async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
         };
         lag += (end - next).max(0);
     }
+
     Some(lag)
 }

@@ -45,11 +45,13 @@ pub fn java_properties() -> anyhow::Result<Properties> {
             .iter()
             .any(|it| name.starts_with(it))
     };
+
     let mut all = securing::java_option_properties(is_own)?;
     let idle: Vec<String> = all
         .extract_if(.., |name, _| !securing::is_security_key(name))
         .map(|(name, _)| name)
         .collect();
+
     for name in idle
         .iter()
         .filter(|name| !SCRIPT_KEYS.contains(&name.as_str()))
@@ -59,5 +61,6 @@ pub fn java_properties() -> anyhow::Result<Properties> {
              --override"
         );
     }
+
     Ok(all)
 }

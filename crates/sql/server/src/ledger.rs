@@ -92,12 +92,14 @@ impl Ledger {
             self.strays += 1;
             return Ok(());
         };
+
         if entry.follows > self.counted {
             return Err(format!(
                 "has lost statements before offset {offset}; restore it from a backup, or choose \
                  another ksql.service.id"
             ));
         }
+
         let outcome_of = match entry.action {
             _ if entry.follows < self.counted || self.is_terminated => EntryOutcome::Lost,
             Action::Command(command) => {
@@ -126,9 +128,11 @@ impl Ledger {
             }
         };
         self.counted += u64::from(matches!(outcome_of, EntryOutcome::Accepted { .. }));
+
         if self.outcomes.len() == MAX_OUTCOMES {
             self.outcomes.pop_front();
         }
+
         self.outcomes.push_back((entry.token, outcome_of));
         Ok(())
     }
@@ -145,6 +149,7 @@ impl Ledger {
             .resumed
             .iter()
             .for_each(|query| *self.resumes.entry(query.id.clone()).or_default() += 1);
+
         let query_id = applied.started.as_ref().map(|query| query.id.clone());
         self.statuses.insert(
             command.id.clone(),
@@ -153,6 +158,7 @@ impl Ledger {
                 query_id,
             },
         );
+
         Ok(applied)
     }
 
@@ -235,6 +241,7 @@ mod tests {
         for (offset, value) in [&first, &second].into_iter().enumerate() {
             ledger.take(offset as i64, value).unwrap();
         }
+
         assert!(matches!(
             (ledger.outcome_of("a"), ledger.outcome_of("b")),
             (

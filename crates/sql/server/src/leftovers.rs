@@ -59,6 +59,7 @@ async fn try_to_remove(
         Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => None,
         described => described.transpose()?,
     };
+
     anyhow::ensure!(
         group.as_ref().is_none_or(|group| group.members.is_empty()),
         "another server still runs the query"
@@ -79,6 +80,7 @@ async fn try_to_remove(
     for topic in &topics {
         kafka.delete(topic).await?;
     }
+
     if let Some(registry) = registry.clone().filter(|_| !topics.is_empty()) {
         let subjects: Vec<_> = topics
             .iter()
@@ -94,6 +96,7 @@ async fn try_to_remove(
         };
         tokio::task::spawn_blocking(delete).await??;
     }
+
     // Deleting a group does not delete its configs, so remove them explicitly.
     let resource = ConfigResource::new(ConfigResourceType::Group, application);
     let configs = kafka
@@ -103,6 +106,7 @@ async fn try_to_remove(
         .into_values()
         .flatten()
         .flatten();
+
     let own = configs.filter(|entry| entry.source == ConfigSource::DynamicGroupConfig);
     let deletions: Vec<_> = own
         .map(|entry| AlterConfigOp {
@@ -111,6 +115,7 @@ async fn try_to_remove(
             value: None,
         })
         .collect();
+
     if !deletions.is_empty() {
         kafka
             .admin
@@ -119,6 +124,7 @@ async fn try_to_remove(
             .into_values()
             .collect::<Result<(), _>>()?;
     }
+
     match kafka.admin.delete_groups(&groups).await.remove(application) {
         Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound) => {}
         Some(Err(error)) => return Err(error.into()),
@@ -127,5 +133,6 @@ async fn try_to_remove(
             topics.len()
         ),
     }
+
     Ok(())
 }

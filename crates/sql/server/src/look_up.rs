@@ -62,11 +62,13 @@ impl LookUp {
         if self.left == 0 {
             return Ok(Step::End);
         }
+
         let may_wait = !self.remote_rows.is_complete();
         let forwarded = self.remote_rows.next_row()?;
         if may_wait {
             self.deadline += now.elapsed();
         }
+
         let budgets = &self.config.budgets;
         let row = match forwarded {
             Some(row) => row,
@@ -84,6 +86,7 @@ impl LookUp {
                 }
             }
         };
+
         self.left -= 1;
         Ok(Step::Row(if self.is_for_server {
             row.iter().map(to_forwarded_value).collect()
@@ -117,8 +120,10 @@ impl LookUp {
                     break;
                 }
             }
+
             now = Instant::now();
         }
+
         Ok(events)
     }
 

@@ -77,6 +77,7 @@ impl Outbox {
             };
             event = Event::Large(Box::new(event), RowReservation { _charge, _turn });
         }
+
         if let Some(place) = self
             .events
             .reserve_many(slots_for(bytes))
@@ -86,6 +87,7 @@ impl Outbox {
         {
             place.send(event);
         }
+
         Ok(())
     }
 

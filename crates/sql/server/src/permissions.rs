@@ -79,6 +79,7 @@ pub(crate) fn check_statement(
     if caller.is_unrestricted() {
         return Ok(());
     }
+
     // Unknown sources pass here, because the engine rejects them later.
     let on_source = |operation, name: &str| {
         engine.source(name).map_or(Ok(()), |source| {
@@ -91,6 +92,7 @@ pub(crate) fn check_statement(
             .chain(query.joins.iter().map(|join| &join.relation));
         relations.try_for_each(|relation| on_source(Read, &relation.source.name))
     };
+
     match statement {
         Statement::Query(query) => reads(query),
         // Require Describe: planning errors reveal a replaced source's columns and dependents.
@@ -141,6 +143,7 @@ pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Resul
     if caller.is_unrestricted() || plan.is_empty() {
         return Ok(());
     }
+
     let mut after = before.clone();
     let applied = after.apply(&plan.command)?;
     let differs = |from: &Engine, source: &Arc<Source>| {
@@ -160,9 +163,11 @@ pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Resul
             .filter(|source| differs(before, source) && !source.is_derived)
             .map(|source| (Read, &*source.topic)),
     );
+
     if let Some(query) = &applied.started {
         needs.extend(query.sources.iter().map(|source| (Read, &*source.topic)));
     }
+
     for query in applied
         .started
         .iter()
@@ -178,9 +183,11 @@ pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Resul
                 .map(|source| (Write, &*source.topic)),
         );
     }
+
     needs.extend(plan.topics_with_new_schemas().map(|topic| (Write, topic)));
     needs.extend(plan.deleted_topic().map(|topic| (Delete, topic)));
     needs.extend(plan.new_topic().map(|topic| (Create, topic)));
+
     // As in Kafka, `Create` on the cluster allows creating any topic.
     let creates_all = |topic| {
         caller.may(Create, Resource::CLUSTER)

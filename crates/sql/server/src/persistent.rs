@@ -300,6 +300,7 @@ impl QuerySupervisor {
                     .desired
                     .send_replace(DesiredState::Retire(Arc::clone(declared)))
             });
+
         for (query, is_paused, resumes) in &desired_queries {
             let desired = DesiredState::Run {
                 query: Arc::clone(query),
@@ -314,6 +315,7 @@ impl QuerySupervisor {
                     desired_rx,
                     seeing,
                 ));
+
                 runs.insert(
                     query.id.clone(),
                     SupervisedQuery {
@@ -324,10 +326,12 @@ impl QuerySupervisor {
                 );
                 continue;
             };
+
             let is_resumed = std::mem::replace(&mut run.resumes, *resumes) != *resumes;
             if is_resumed {
                 self.query_env.jobs.clear_crashes(&query.application_id);
             }
+
             if is_resumed
                 || !matches!(&*run.desired.borrow(), DesiredState::Run { query: known, is_paused: was } if Arc::ptr_eq(known, query) && was == is_paused)
             {
@@ -444,6 +448,7 @@ async fn supervise(
     let pauses = Backoff::new(config.first_retry, config.longest_retry);
     let mut failures = 0;
     let mut retries = RestartPolicy::default();
+
     loop {
         let desired = desired_rx.borrow_and_update().clone();
         let DesiredState::Run { query, is_paused } = desired else {
@@ -453,6 +458,7 @@ async fn supervise(
             }
             return;
         };
+
         seen.send_modify(|seen| seen.is_paused = is_paused);
         let job = query_env.jobs.job(&application, &query.statement);
         if let Some(reason) = job.quarantine() {
@@ -462,6 +468,7 @@ async fn supervise(
             }
             continue;
         }
+
         let began = Instant::now();
         let confinement = QueryGuard::new(config, &query.statement, Some(job.clone()));
         let outcome = run_query_once(
@@ -472,22 +479,26 @@ async fn supervise(
             &seen,
         )
         .await;
+
         job.stopped();
         seen.send_modify(|seen| {
             seen.denial = None;
             (seen.earlier, seen.streams, seen.has_failed) =
                 (seen.counters(), None, outcome.is_err())
         });
+
         let Err(failure) = outcome else { continue };
         if began.elapsed() > config.longest_retry {
             failures = 0;
         }
+
         let pause = (!retries.should_stop_restarting(
             &failure,
             began.elapsed(),
             confinement.restart_would_duplicate(),
         ))
         .then(|| pauses.exact(failures));
+
         let failure = match pause {
             Some(pause) => {
                 error!(
@@ -512,6 +523,7 @@ async fn supervise(
                 StreamsError::State(message)
             }
         };
+
         seen.send_modify(|seen| {
             seen.errors
                 .push_back((query_env.kafka.clock.now_ms(), failure));
@@ -520,6 +532,7 @@ async fn supervise(
             seen.failures = seen.failures + 1;
             seen.started = Some(Arc::clone(&query));
         });
+
         tokio::select! {
             () = sleep(pause.unwrap_or_default()), if pause.is_some() => failures += 1,
             changed = desired_rx.changed() => if changed.is_err() {
@@ -566,6 +579,7 @@ async fn run_query_once(
         .reserve_files(files, query)
         .await
         .map_err(|refusal| StreamsError::Unavailable(refusal.message))?;
+
     // Check before the first record, or each restart would let some through.
     let users = query_env.users.as_deref();
     let mut denial = owners::denial(users, query).await.map_err(|error| {
@@ -578,6 +592,7 @@ async fn run_query_once(
     );
     confinement.set_command_topic_id(query_env.command_topic);
     confinement.forbid_sink_auto_create(query.sink.as_deref());
+
     let streams = Arc::new(
         hosted(
             run_blocking(|| query_env.application(query)),
@@ -586,6 +601,7 @@ async fn run_query_once(
         .start()
         .await?,
     );
+
     info!("Started the query {}", query.id);
     loop {
         let is_paused = match &*desired_rx.borrow_and_update() {
@@ -595,14 +611,17 @@ async fn run_query_once(
             } if Arc::ptr_eq(desired_queries, query) => *is_paused,
             _ => break,
         };
+
         if let Some(reason) = &denial {
             warn!("{reason}");
         }
+
         if is_paused || denial.is_some() {
             streams.pause()
         } else {
             streams.resume()
         }
+
         seen.send_modify(|seen| {
             seen.denial.clone_from(&denial);
             (seen.streams, seen.started, seen.is_paused) = (
@@ -611,6 +630,7 @@ async fn run_query_once(
                 is_paused,
             )
         });
+
         let recovers = async {
             if streams.running().await.is_ok() {
                 seen.send_modify(|seen| seen.has_failed = false);
@@ -618,6 +638,7 @@ async fn run_query_once(
             std::future::pending().await
         };
         let checking = owners::changed_denial(users, query, denial.clone());
+
         tokio::select! {
             changed = checking => denial = changed,
             ended = streams.ended() => return ended.and(Err(StreamsError::State("the application has stopped".to_owned()))),
@@ -627,6 +648,7 @@ async fn run_query_once(
             },
         }
     }
+
     let giving_up = async {
         sleep(LAST_RECORD_WAIT).await;
         confinement.give_up();
@@ -636,11 +658,13 @@ async fn run_query_once(
         stopped = streams.stop() => stopped,
         never = giving_up => never,
     };
+
     if let Err(error) = stopped {
         warn!(
             "The query {} failed to commit while stopping: {error}",
             query.id
         );
     }
+
     Ok(())
 }

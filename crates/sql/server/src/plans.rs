@@ -87,6 +87,7 @@ impl Plans {
         {
             self.by_prefix.put(beginning.as_bytes(), pull);
         }
+
         // Plans hold evaluated keys and bounds, which go stale with calls like UNIX_TIMESTAMP.
         let calls = filter.is_some_and(|filter| {
             filter

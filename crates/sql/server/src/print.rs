@@ -46,6 +46,7 @@ pub(crate) async fn start(
             .view()
             .engine
             .starts_at_beginning(&session.properties)?;
+
     let Some(topic) = node
         .kafka
         .describe(&print.topic)
@@ -59,6 +60,7 @@ pub(crate) async fn start(
             .await
             .unwrap_or_default()
             .into_iter();
+
         let alike: String = topics
             .filter(|it| {
                 it.name.eq_ignore_ascii_case(&print.topic) && can_see_topic(caller, &it.name)
@@ -72,6 +74,7 @@ pub(crate) async fn start(
             format!("Could not find topic '{}', {rule}{alike}", print.topic),
         ));
     };
+
     if topic.is_internal || print.topic == node.commands.name() {
         return Err(ApiError::new(
             BAD_STATEMENT,
@@ -81,6 +84,7 @@ pub(crate) async fn start(
             ),
         ));
     }
+
     let hides_secrets = node
         .kafka
         .admin
@@ -88,9 +92,11 @@ pub(crate) async fn start(
         .await
         .map_err(to_api_error)?
         == Some(TopicOwner::ConnectConfigs);
+
     let slot =
         node.transients
             .admit(caller.holder(), "print", text, None, node.config.push_limit)?;
+
     let files = node.config.budgets.reserve_client_files(
         &caller.holder(),
         &FileDemand {
@@ -99,6 +105,7 @@ pub(crate) async fn start(
             stateful_tasks: 0,
         },
     )?;
+
     let consumer = Consumer::new(&node.kafka.consumer_config().map_err(to_api_error)?)
         .await
         .map_err(to_api_error)?;
@@ -113,6 +120,7 @@ pub(crate) async fn start(
     for partition in &partitions {
         consumer.position(partition).await.map_err(to_api_error)?;
     }
+
     let window = node
         .view()
         .engine
@@ -127,6 +135,7 @@ pub(crate) async fn start(
     let registry = node.registries.of(caller)?;
     let caller = caller.clone();
     let kafka = node.kafka.clone();
+
     let mut sides =
         [(Part::Key, window), (Part::Value, None)].map(|(part, window)| PartFormatter {
             window,
@@ -140,6 +149,7 @@ pub(crate) async fn start(
             last_schema: None,
             format: None,
         });
+
     let (outbox, more) = Outbox::new(&node.config, caller.holder(), None);
     tokio::spawn(async move {
         let ended = tokio::select! {
@@ -156,6 +166,7 @@ pub(crate) async fn start(
         drop(slot);
         room.send(ended.map_or_else(Event::Failed, |()| Event::End(None)));
     });
+
     Ok(QueryResponse {
         head: None,
         ready: Vec::new(),
@@ -197,6 +208,7 @@ async fn run(
             if left == 0 || (seen - 1) % u64::from(print.interval) != 0 {
                 continue;
             }
+
             left -= 1;
             let hidden = record
                 .key
@@ -206,12 +218,14 @@ async fn run(
                 .and_then(|(key, value)| {
                     ottla_connect_rest::stored_secrets::without_stored_secrets(key, value)
                 });
+
             let texts = [
                 key.text(&record, record.key.as_deref()).await,
                 value
                     .text(&record, hidden.as_deref().or(record.value.as_deref()))
                     .await,
             ];
+
             let mut lines = Vec::new();
             for ((label, side), announced) in [("Key", &*key), ("Value", &*value)]
                 .into_iter()
@@ -228,6 +242,7 @@ async fn run(
                     .flat_map(|(decoder, _)| decoder.notices().take());
                 lines.extend(notices.map(|notice| format!("Warning: {}", notice.text)));
             }
+
             lines.push(format!(
                 "rowtime: {}, key: {}, value: {}, partition: {}",
                 format_timestamp(record.timestamp),
@@ -235,6 +250,7 @@ async fn run(
                 texts[1],
                 record.partition
             ));
+
             for line in lines {
                 outbox
                     .send(Event::Line(escape::line(&line).into_owned()))
@@ -242,6 +258,7 @@ async fn run(
             }
         }
     }
+
     Ok(())
 }
 
@@ -302,6 +319,7 @@ impl PartFormatter {
         if let Some(id) = decoder.missing(&record.topic, &record.headers, bytes) {
             decoder.fetch(&record.topic, id).await;
         }
+
         let mut json = Vec::new();
         let decoded = decoder.decode(&record.topic, &record.headers, bytes, &mut json);
         let Ok(Decoded::Json {
@@ -311,9 +329,11 @@ impl PartFormatter {
         else {
             return None;
         };
+
         if unknown_fields > 0 {
             decoder.notices().warn(&unknown_fields_notice(self.part));
         }
+
         if self.last_schema.is_none_or(|(last, _)| last != id) {
             let registry = Arc::clone(registry);
             let stored = blocking(move || Ok(registry.schema(id, None).ok().flatten()))
@@ -329,6 +349,7 @@ impl PartFormatter {
             });
             self.last_schema = Some((id, format));
         }
+
         Some((
             self.last_schema?.1,
             String::from_utf8_lossy(&json).into_owned(),
@@ -362,9 +383,11 @@ fn format_schemaless(bytes: &[u8]) -> (&'static str, String) {
             text.to_owned(),
         );
     }
+
     if let Ok(bytes) = bytes.try_into() {
         return ("KAFKA_INT", i32::from_be_bytes(bytes).to_string());
     }
+
     match bytes
         .try_into()
         .map(|bytes| (i64::from_be_bytes(bytes), f64::from_be_bytes(bytes)))

@@ -64,6 +64,7 @@ pub(crate) async fn start(
             _ => {}
         }
     }
+
     let topic = config
         .topic
         .clone()
@@ -73,8 +74,10 @@ pub(crate) async fn start(
                 .map(|producer| (topic, producer))
         })
         .transpose()?;
+
     let (sender, incidents) = mpsc::channel(QUEUE_SIZE);
     tokio::spawn(write(incidents, topic, Arc::clone(counts)));
+
     let counts = Arc::clone(counts);
     let clock = Arc::clone(&kafka.clock);
     let includes_rows = config.includes_rows;
@@ -107,6 +110,7 @@ async fn write(
             time / 1000,
             if time / 1000 == second { lines + 1 } else { 1 },
         );
+
         if lines <= MAX_LINES_PER_SECOND {
             let record = incident
                 .record
@@ -121,9 +125,11 @@ async fn write(
                 ))
             );
         }
+
         let Some((topic, producer)) = &topic else {
             continue;
         };
+
         let value = entry(time, incident).to_string();
         let of_delivery = Arc::clone(&counts);
         let record = ProducerRecord {
@@ -132,6 +138,7 @@ async fn write(
             value: Some(value.as_bytes()),
             ..Default::default()
         };
+
         match producer.send(record).await {
             Ok(delivery) => drop(tokio::spawn(async move {
                 of_delivery

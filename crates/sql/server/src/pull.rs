@@ -94,6 +94,7 @@ pub(crate) async fn run(
     let number = node.counts.pull_queries.fetch_add(1, Ordering::Relaxed);
     let query = &pull.query;
     permissions::authorize_topic(caller, AclOperation::Read, query.topic())?;
+
     let streams = node.persistent.streams(&query.query).ok_or_else(|| {
         let error = node
             .persistent
@@ -107,9 +108,11 @@ pub(crate) async fn run(
             error.unwrap_or_default()
         ))
     })?;
+
     let is_for_server = share
         .as_ref()
         .is_some_and(|share| share.application.is_some());
+
     let mut remote = BTreeMap::<String, Vec<i32>>::new();
     let local = match share {
         Some(share)
@@ -132,6 +135,7 @@ pub(crate) async fn run(
                     .collect_set();
                 owners.retain(|owner| wanted.contains(&owner.partition));
             }
+
             for owner in owners.iter().filter(|owner| !owner.is_local) {
                 let active = owner.active.as_ref().ok_or_else(|| {
                     unavailable(format_args!(
@@ -144,6 +148,7 @@ pub(crate) async fn run(
                     .or_default()
                     .push(owner.partition);
             }
+
             owners
                 .iter()
                 .filter(|owner| owner.is_local)
@@ -151,6 +156,7 @@ pub(crate) async fn run(
                 .collect()
         }
     };
+
     let own = query.rows(
         streams
             .store_in(query.typed_store(), &local)
@@ -166,6 +172,7 @@ pub(crate) async fn run(
         && query
             .key_count()
             .is_some_and(|keys| keys <= FIRST_BATCH_ROWS);
+
     let mut look_up = LookUp {
         config: Arc::clone(&node.config),
         schema: Arc::clone(&query.schema),
@@ -177,6 +184,7 @@ pub(crate) async fn run(
         deadline: Instant::now() + node.config.budgets.pull_timeout,
         deferred_row: None,
     };
+
     let head = Some((format!("query_{number}"), Arc::clone(&query.schema)));
     let is_complete = |ready: &[Event]| matches!(ready.last(), Some(Event::End(_)));
     let mut ready = if is_short && query.is_plain {
@@ -184,6 +192,7 @@ pub(crate) async fn run(
     } else {
         Vec::new()
     };
+
     if is_complete(&ready) {
         return Ok(QueryResponse {
             head,
@@ -191,6 +200,7 @@ pub(crate) async fn run(
             more: None,
         });
     }
+
     let (mut permit, (outbox, more)) = (
         acquire_permit(node, caller)?,
         Outbox::new(
@@ -199,6 +209,7 @@ pub(crate) async fn run(
             Some(Arc::clone(&query.schema)),
         ),
     );
+
     if is_short && !query.is_plain {
         let events = outbox.events.clone();
         (ready, look_up, permit) =
@@ -212,6 +223,7 @@ pub(crate) async fn run(
             });
         }
     }
+
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
         look_up.send_rest(&outbox);
@@ -250,6 +262,7 @@ async fn forward_to_owners(
         request
             .headers_mut()
             .extend(caller.login().map(|login| (AUTHORIZATION, login.clone())));
+
         let opening = node.peers.open(request);
         let pull = Arc::clone(pull);
         let max_wait = node.config.forward_timeout;
@@ -263,10 +276,12 @@ async fn forward_to_owners(
             Ok::<_, ApiError>((rows, peer))
         });
     }
+
     let mut forwarded = RemoteRows::default();
     while let Some(answer) = asking.join_next().await {
         let (rows, peer) = answer.map_err(|error| ApiError::new(SERVER_ERROR, error))??;
         forwarded.add(rows, peer);
     }
+
     Ok(forwarded)
 }

@@ -152,6 +152,7 @@ pub(crate) async fn start(
     topics
         .iter()
         .try_for_each(|topic| permissions::authorize_topic(caller, AclOperation::Read, topic))?;
+
     permissions::check_sources(&node.kafka, &query.sources).await?;
     let slot = node.transients.admit(
         caller.holder(),
@@ -160,11 +161,13 @@ pub(crate) async fn start(
         Some(query.clone()),
         node.config.push_limit,
     )?;
+
     check_topics(&node.kafka, &query.sources).await?;
     let query_env = &node.persistent.query_env;
     let stateful_tasks = query_env
         .stateful_tasks(query.max_stateful_tasks(), &query.sources)
         .await;
+
     let files = node.config.budgets.reserve_client_files(
         &caller.holder(),
         &FileDemand {
@@ -173,6 +176,7 @@ pub(crate) async fn start(
             stateful_tasks,
         },
     )?;
+
     let schema = Arc::new(query.schema.clone());
     let (outbox, more) = Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&schema)));
     let left = AtomicU64::new(query.limit.map_or(u64::MAX, u64::from));
@@ -185,6 +189,7 @@ pub(crate) async fn start(
     if query.limit == Some(0) {
         outlet.close(Ok(()));
     }
+
     let rows = Arc::clone(&outlet);
     let confinement = QueryGuard::new(&node.config, text, None);
     let id = format!(
@@ -201,6 +206,7 @@ pub(crate) async fn start(
         &query.sources,
         |topic| query.from_beginning(topic),
     );
+
     // Transient queries leave nothing in the cluster, so disable the dead letter queue.
     let streams = streams.property("errors.dead.letter.queue.topic.name", "");
     let streams = if query.ends {
@@ -211,6 +217,7 @@ pub(crate) async fn start(
     .start()
     .await
     .map_err(to_api_error)?;
+
     // Wait before sending the header, which promises that no later record is missed.
     if !query.ends {
         let late = |_| {
@@ -224,11 +231,13 @@ pub(crate) async fn start(
             .map_err(late)?
             .map_err(to_api_error)?;
     }
+
     slot.transient.set_running();
     let head = Some((slot.transient.id.clone(), schema));
     let kafka = node.kafka.clone();
     let sources = query.sources;
     let caller = caller.clone();
+
     tokio::spawn(async move {
         let ended = tokio::select! {
             () = outlet.outbox.events.closed() => Ok(()),
@@ -238,13 +247,16 @@ pub(crate) async fn start(
             denied = caller.wait_until_revoked(AclOperation::Read, &topics) => Err(denied.into()),
             gone = await_topic_deletion(&kafka, &sources) => Err(gone),
         };
+
         outlet.left.store(0, Ordering::Relaxed);
         confinement.give_up();
         drop((streams, files));
+
         // A query that is blocked on its client still counts towards the push query limit.
         let Ok(room) = outlet.outbox.events.reserve().await else {
             return;
         };
+
         drop(slot);
         let last = outlet.end.get().map_or_else(
             || ended.map(|()| COMPLETED),
@@ -252,6 +264,7 @@ pub(crate) async fn start(
         );
         room.send(last.map_or_else(Event::Failed, |message| Event::End(Some(message))));
     });
+
     Ok(QueryResponse {
         head,
         ready: Vec::new(),

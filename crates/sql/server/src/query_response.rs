@@ -148,15 +148,18 @@ impl BodyWriter {
             out: Vec::with_capacity(512),
             charge: None,
         };
+
         let Some((id, schema)) = head else {
             return Ok(BodyWriter {
                 media: MediaType::Delimited,
                 ..writer
             });
         };
+
         writer
             .out
             .extend((media != MediaType::Delimited).then_some(b'['));
+
         match media {
             MediaType::Delimited | MediaType::Array => {
                 writer.element(|out| write_columns(out, &id, &schema.columns))
@@ -176,11 +179,13 @@ impl BodyWriter {
                     &columns,
                     None,
                 )?);
+
                 let text = schema_of(&FormatSpec::new(Format::Protobuf), &columns)?
                     .map(|schema| schema.text.to_string());
                 writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string(), "protoSchema": text } }));
             }
         }
+
         writer.schema = Some(schema);
         Ok(writer)
     }
@@ -206,9 +211,11 @@ impl BodyWriter {
         if self.is_ended {
             return;
         }
+
         let schema = self.schema.clone();
         let has_objects = matches!(self.media, MediaType::Objects | MediaType::Protobuf);
         let is_last = event.is_last();
+
         let columns = schema.as_ref().map_or(&[][..], |schema| &schema.columns);
         match event {
             Event::Row(row) => match self.protobuf.as_ref().map(|serde| serde.to_bytes("", &row)) {
@@ -230,6 +237,7 @@ impl BodyWriter {
             Event::Failed(refusal) => self.json(&refusal.to_json()),
             Event::Tombstone(_) | Event::End(_) => {}
         }
+
         if is_last {
             self.is_ended = true;
             self.out
@@ -291,6 +299,7 @@ impl QueryResponse {
         } else {
             "text/plain; charset=utf-8"
         };
+
         // Nested column types can make the header far larger than the statement.
         let is_nested = self.head.as_ref().is_some_and(|(_, schema)| {
             schema.columns.iter().any(|column| {
@@ -300,6 +309,7 @@ impl QueryResponse {
                 )
             })
         });
+
         let writer = if is_nested && self.more.is_some() {
             run_blocking(|| BodyWriter::new(media, self.head))
         } else {
@@ -307,10 +317,12 @@ impl QueryResponse {
         };
         let mut writer = writer.map_err(|error| ApiError::new(BAD_STATEMENT, error.message))?;
         self.ready.into_iter().for_each(|event| writer.write(event));
+
         let mut response = response(content_type, writer.take(ends_with_message));
         let Some(mut more) = self.more else {
             return Ok(response);
         };
+
         let body = continue_body(&mut response);
         tokio::spawn(async move {
             while !writer.is_ended {
@@ -318,20 +330,24 @@ impl QueryResponse {
                     () = body.closed() => return,
                     event = more.recv() => writer.write(event.unwrap_or_else(truncation_error)),
                 }
+
                 while writer.out.len() < CHUNK_BYTES
                     && writer.charge.is_none()
                     && let Ok(event) = more.try_recv()
                 {
                     writer.write(event);
                 }
+
                 let piece = writer.take(ends_with_message);
                 if !piece.is_empty() && body.send(piece).await.is_err() {
                     return;
                 }
+
                 // Yield, so that a fast client reading wide rows cannot starve other requests.
                 tokio::task::yield_now().await;
             }
         });
+
         Ok(response)
     }
 
@@ -349,6 +365,7 @@ impl QueryResponse {
         {
             return;
         }
+
         let mut ready = self.ready.into_iter();
         loop {
             let event = match (ready.next(), &mut self.more) {
@@ -358,6 +375,7 @@ impl QueryResponse {
                 },
                 (event, _) => event,
             };
+
             let text = match event.unwrap_or_else(truncation_error) {
                 Event::End(_) => {
                     return socket

@@ -49,11 +49,13 @@ impl Registries {
         else {
             return Ok(self.own.clone());
         };
+
         let login = caller.user_info();
         let mut known = self.of_callers.lock();
         if let Some(registry) = known.get(&login) {
             return Ok(Some(Arc::clone(registry)));
         }
+
         let mut properties = properties.clone();
         properties.insert(REGISTRY_USER.to_owned(), login.clone());
         let registry = HttpRegistry::from_server_properties(&properties)
@@ -62,6 +64,7 @@ impl Registries {
         if known.len() >= MAX_CALLERS {
             known.clear();
         }
+
         known.extend(registry.clone().map(|registry| (login, registry)));
         Ok(registry)
     }

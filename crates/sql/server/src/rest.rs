@@ -126,6 +126,7 @@ impl Rest {
         if *node.stopping.borrow() {
             return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."));
         }
+
         let path = segments(uri.path());
         let handler = match routes::find(ROUTES, request.method(), &path) {
             Ok(route) => route.handler,
@@ -139,11 +140,13 @@ impl Rest {
             }
             Err(_) => return Err(ApiError::new(NOT_FOUND, "Not Found")),
         };
+
         let operand = || {
             percent_decode_str(&path[1..].join("/"))
                 .decode_utf8_lossy()
                 .into_owned()
         };
+
         // Box the other routes' futures, to keep this future small for pull queries.
         let entity = match handler {
             Handler::Query { is_older_route } => {
@@ -194,6 +197,7 @@ impl Rest {
             Handler::Metadata => health::metadata(node),
             Handler::ClusterId => health::cluster_id(node),
         };
+
         Ok(json_response(&entity))
     }
 }

@@ -61,6 +61,7 @@ mod tests {
                 )
             })
         };
+
         let refused = |_| StreamsError::Cluster("the changelog is not authorized".to_owned());
         assert_eq!(waits(&refused, true), [false, true]);
         assert_eq!(waits(&refused, false), [false, false]);

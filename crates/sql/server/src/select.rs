@@ -54,6 +54,7 @@ pub(crate) fn handle_websocket(
             "This route needs a WebSocket; without one, use /query.",
         )
     })?;
+
     let node = Arc::clone(node);
     let caller = Caller::from_request(request);
     tokio::spawn(async move {
@@ -98,6 +99,7 @@ async fn plan_and_start(
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
+
     if let Some(pull) = node
         .view()
         .plans
@@ -108,6 +110,7 @@ async fn plan_and_start(
             .map(|answer| (answer, false))
             .map_err(|refusal| refusal.about(&pull.text));
     }
+
     let text = match &split_statements(script)?[..] {
         [only] => only.text,
         all => {
@@ -121,8 +124,10 @@ async fn plan_and_start(
             .about(script));
         }
     };
+
     let (text, statement) = session.prepare(text, &node.view().engine, &node.config)?;
     permissions::check_statement(caller, &node.view().engine, &statement)?;
+
     let started = match statement {
         Statement::Query(query) => select(node, body, share, session, query.into(), &text).await,
         Statement::Print(print) => print::start(node, &session, print, &text)
@@ -136,6 +141,7 @@ async fn plan_and_start(
             .about(&text));
         }
     };
+
     started.map_err(|mut refusal| {
         if refusal.code == BAD_STATEMENT && !refusal.message.contains("\nStatement: ") {
             refusal.message += &format!("\nStatement: {text}");
@@ -168,6 +174,7 @@ async fn select(
     for join in &query.joins {
         node.view_with_source(&join.relation.source.name).await;
     }
+
     let view = node.view_with_source(&query.from.source.name).await;
     let topics = node.kafka.topics();
     let properties = session.properties;
@@ -177,6 +184,7 @@ async fn select(
             .engine
             .source(&query.from.source.name)
             .is_some_and(|source| source.kind == SourceKind::Table);
+
     // Planning a short lookup is fast unless it needs the registry or evaluates calls.
     let is_quick = is_lookup
         && text.len() < MAX_INLINE_REQUEST_BYTES
@@ -185,6 +193,7 @@ async fn select(
             .engine
             .source(&query.from.source.name)
             .is_some_and(|it| !it.key_format.format.uses_registry());
+
     let engine = node.engine_of(caller, &view.engine)?;
     let overrides = properties.clone();
     let plan = move || Ok(engine.select(&query, &overrides, &topics)?);
@@ -200,6 +209,7 @@ async fn select(
         }
         Select::Pull(query) => query,
     };
+
     let pull = Arc::new(PullPlan {
         query,
         text: text.to_owned(),

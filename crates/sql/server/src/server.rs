@@ -171,6 +171,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
         let socket = http_server::bind(&endpoint.host, endpoint.port, &endpoint.url()).await?;
         let bound = socket.local_addr()?;
         endpoint.port = bound.port();
+
         if ports.options.logins.is_none() && !bound.ip().is_loopback() {
             warn!(
                 "{} has no login, so all who reach it can read, write and delete topics; set \
@@ -178,11 +179,13 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
                 endpoint.url()
             );
         }
+
         listeners.push(Listener {
             socket,
             tls: endpoint.tls.clone(),
         });
     }
+
     let wanted = ports.advertised.as_ref().and_then(|url| url.scheme_str());
     let own = ports
         .listeners
@@ -194,6 +197,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
             advertised_host(own.tls.is_some(), &config.streams["bootstrap.servers"])
         })
     };
+
     let (host, port) = match &ports.advertised {
         Some(url) => (
             url.host()
@@ -211,6 +215,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
             own.port,
         ),
     };
+
     ports.options.names.own = ports
         .listeners
         .iter()
@@ -219,6 +224,7 @@ async fn bind(ports: &mut ListenerConfig, config: &Config) -> anyhow::Result<Bou
         .chain(&ports.host_name)
         .cloned()
         .collect();
+
     let limits = http_client::Limits {
         response_timeout: config.forward_timeout,
         ..Default::default()
@@ -264,6 +270,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     } else {
         None
     };
+
     StreamsPool::check(&config.streams)?;
     let url = bound.as_ref().map_or("", |bound| bound.urls[0].as_str());
     report_bound(url, BTreeMap::new());
@@ -282,11 +289,13 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         )),
         None => None,
     };
+
     let log = processing_log::start(&kafka, &config.processing_log, &counts.processing_log).await?;
     let address = loaded.as_ref().map(|(bound, _)| bound.address.clone());
     let command_topic = loaded
         .as_ref()
         .map(|(_, (commands, _))| commands.topic_id());
+
     let mut query_env = QueryEnv::new(
         Arc::clone(&config),
         kafka.clone(),
@@ -296,16 +305,19 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         address,
         command_topic,
     );
+
     query_env.users = ports
         .options
         .logins
         .as_ref()
         .and_then(|it| it.cluster_users());
+
     let mut server = Server {
         urls: Vec::new(),
         persistent: Arc::new(QuerySupervisor::new(query_env)),
         served: None,
     };
+
     let Some((
         BoundPorts {
             listeners,
@@ -324,6 +336,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
                 config.service_id
             );
         }
+
         let groups = kafka.groups().await?;
         let load = move || {
             headless::load(
@@ -334,6 +347,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
                 &groups,
             )
         };
+
         let engine = tokio::task::spawn_blocking(load).await??;
         for query in engine.queries().filter(|query| !query.has_own_guarantee) {
             warn!(
@@ -344,6 +358,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
                 )
             );
         }
+
         server.persistent.reconcile(
             engine
                 .queries()
@@ -353,6 +368,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         );
         return Ok(server);
     };
+
     let node = Arc::new(Node {
         producer: kafka.producer(config.insert_timeout)?,
         persistent: Arc::clone(&server.persistent),
@@ -372,6 +388,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         counts,
     });
     node.follow(&node.commands.ledger());
+
     finish_removals(&node).await?;
     let follower = Arc::clone(&node);
     let (close_ports, closed) = oneshot::channel::<()>();
@@ -390,6 +407,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         listeners,
         Box::pin(async { _ = closed.await }),
     ));
+
     server.urls = urls;
     server.served = Some(ServingState {
         node: Arc::clone(&node),
@@ -397,6 +415,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         serving,
         close_ports: Some(close_ports),
     });
+
     let log = &node.config.processing_log;
     let is_new = node.commands.ledger().counted == 0;
     if let Some((stream, topic)) = log
@@ -413,6 +432,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         .await
         .context("cannot declare the processing log's stream")?;
     }
+
     Ok(server)
 }
 

@@ -214,6 +214,7 @@ impl Session {
             Statement::Undefine { name } => _ = self.variables.undefine(name),
             _ => return Ok(false),
         }
+
         Ok(true)
     }
 }
@@ -232,6 +233,7 @@ pub(crate) fn split_statements(script: &str) -> Result<Vec<StatementText<'_>>> {
             ),
         ));
     }
+
     // Statements with variables, as in `LIMIT ${n}`, may parse only after substitution.
     for piece in pieces.iter().filter(|piece| !piece.text.contains("${")) {
         piece.check_syntax(Grammar::Server).map_err(|error| {
@@ -239,6 +241,7 @@ pub(crate) fn split_statements(script: &str) -> Result<Vec<StatementText<'_>>> {
             ApiError::from(SqlError { place, ..error }).about(piece.text)
         })?;
     }
+
     Ok(pieces)
 }
 

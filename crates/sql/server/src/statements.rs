@@ -67,14 +67,17 @@ pub(crate) async fn run(
         .into_iter()
         .map(|piece| piece.text.to_owned())
         .collect();
+
     // Best effort: reads may be stale. A change catches up again, and is rejected if that fails.
     let _ = timeout(Duration::from_secs(1), node.commands.catch_up()).await;
+
     if texts.len() > 1 {
         let node = Arc::clone(node);
         let texts = texts.clone();
         let session = session.clone();
         blocking(move || dry_run(&node, &texts, session)).await?;
     }
+
     let mut entities = Vec::new();
     let mut bytes = 0;
     for text in &texts {
@@ -87,6 +90,7 @@ pub(crate) async fn run(
             );
             Err(ApiError::new(BAD_REQUEST, message).about(text))
         };
+
         match outcome {
             Ok(entity) => {
                 bytes += entity.as_ref().map_or(0, |entity| entity.to_string().len());
@@ -98,6 +102,7 @@ pub(crate) async fn run(
             }
         }
     }
+
     Ok(entities)
 }
 
@@ -156,6 +161,7 @@ fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
         let mut step = || {
             check_kind(&statement)?;
             permissions::check_statement(&session.caller, &engine, &statement)?;
+
             match &statement {
                 _ if session.apply_local(&statement, &node.config)?
                     || push_query_to_terminate(node, &statement).is_some() => {}
@@ -167,6 +173,7 @@ fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
                             &engine.plan(&statement, &text, &session.properties, &sandbox)?,
                         )?;
                     }
+
                     let applied =
                         engine.dry_run(&statement, &text, &session.properties, &sandbox)?;
                     check_id(node, &applied, &ended)?;
@@ -191,10 +198,12 @@ fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
                 }
                 _ => {}
             }
+
             Ok(())
         };
         step().map_err(|refusal: ApiError| refusal.about(&text))?;
     }
+
     Ok(())
 }
 
@@ -249,6 +258,7 @@ async fn execute_parsed(
     if session.apply_local(&statement, &node.config)? {
         return Ok(None);
     }
+
     if let Some(transient) = push_query_to_terminate(node, &statement) {
         permissions::check_owner(caller, &transient)?;
         transient.end(Ok(()));
@@ -257,6 +267,7 @@ async fn execute_parsed(
             json!({ "@type": "terminate_query", "queryId": transient.id, "wasTerminated": true }),
         ));
     }
+
     Ok(Some(match statement {
         _ if is_command(&statement) => command(node, text, session).await?,
         Statement::InsertValues(insert) => {
@@ -283,6 +294,7 @@ async fn execute_parsed(
                 Statement::Query(_) => "PUSH",
                 _ => "PERSISTENT",
             };
+
             let explain = move || {
                 Ok(describe::explanation(
                     "",
@@ -353,17 +365,20 @@ fn plan_and_provision(
 ) -> Result<Option<ProvisionedPlan>> {
     let topics = node.kafka.topics();
     let statement = engine.parse(text)?;
+
     // Authorize again: the catalog may have changed since the first check.
     permissions::check_statement(caller, &engine, &statement)?;
     let mut plan = node
         .engine_of(caller, &engine)?
         .plan(&statement, text, properties, &topics)?;
     permissions::check_plan(caller, &engine, &plan)?;
+
     if !plan.is_empty() {
         // Test that the command applies, because every server will have to apply it.
         let known = engine.clone();
         let applied = engine.apply(&plan.command)?;
         check_id(node, &applied, &[])?;
+
         // A query stored without enough resources could displace an older one at the next start.
         if let Some(query) = applied
             .started
@@ -376,6 +391,7 @@ fn plan_and_provision(
                     .reserve_files(&mut FilePermits::default(), query),
             )?;
         }
+
         if let Some(query) = &applied.started {
             Handle::current().block_on(permissions::check_sources(&node.kafka, &query.sources))?;
             Handle::current().block_on(record_start(
@@ -386,11 +402,13 @@ fn plan_and_provision(
                 known.query(&query.id).map(|old| &**old),
             ))?;
         }
+
         match plan.perform(&topics) {
             Err(_) if topics.lost_create_race() => return Ok(None),
             performed => performed?,
         }
     }
+
     Ok(Some(ProvisionedPlan {
         plan: Arc::new(plan),
         created: topics.created(),
@@ -447,10 +465,12 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
         }
     };
     info!("{}: {}", plan.command.id, applied.message);
+
     session.caller.changed(&mask_secrets(text));
     for query in &applied.terminated {
         node.persistent.await_end(&query.id).await;
     }
+
     let cleaning = Arc::clone(&plan);
     let topics = node.kafka.topics();
     blocking(move || {
@@ -460,6 +480,7 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
     })
     .await?;
     drop(turn);
+
     for (queries, is_paused) in [(&applied.paused, true), (&applied.resumed, false)] {
         for query in queries {
             let _ = timeout(
@@ -469,6 +490,7 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
             .await;
         }
     }
+
     let mut warnings = plan.warnings.clone();
     let mut message = applied.message.as_str();
     for query in &applied.resumed {
@@ -477,6 +499,7 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
             warnings.push(denial);
         }
     }
+
     if let Some(query) = &applied.started {
         warnings.extend(
             node.persistent
@@ -486,6 +509,7 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
                 .map(|error| format!("The query does not run yet: {error}")),
         );
     }
+
     Ok(json!({
         "@type": "currentStatus", "statementText": plan.command.statement, "commandId": plan.command.id,
         "commandStatus": { "status": "SUCCESS", "message": message, "queryId": applied.started.as_ref().map(|query| &query.id) },
@@ -519,16 +543,19 @@ async fn append_command(
         let own = Arc::clone(node);
         let text = text.to_owned();
         let session = session.clone();
+
         let Some(attempt) =
             blocking(move || plan_and_provision(&own, engine, &text, &session)).await?
         else {
             sleep(RACE_BACKOFF).await;
             continue;
         };
+
         let plan = Arc::clone(&attempt.plan);
         if plan.is_empty() {
             return Ok(StoreOutcome::NoOp(plan));
         }
+
         performed.push(attempt);
         if let EntryOutcome::Accepted { offset, applied } = node
             .commands
@@ -546,6 +573,7 @@ async fn append_command(
             });
         }
     }
+
     Err(ApiError::from_status(
         hyper::StatusCode::SERVICE_UNAVAILABLE,
         "The statement repeatedly conflicted with writes from other servers. Try again.",

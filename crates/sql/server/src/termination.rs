@@ -40,6 +40,7 @@ fn topics_to_delete(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<P
     let sources = engine
         .sources()
         .filter(|source| !of_users.contains(&source.topic) && is_named(&source.topic));
+
     let with_parts = sources.map(|source| {
         let parts = [
             (Part::Key, &source.key_format),
@@ -54,6 +55,7 @@ fn topics_to_delete(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<P
                 .collect(),
         )
     });
+
     with_parts.collect()
 }
 
@@ -67,8 +69,10 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
     for (topic, _) in topics_to_delete(&node.view().engine, &patterns) {
         permissions::authorize_topic(caller, AclOperation::Delete, &topic)?;
     }
+
     // Holding this lock delays server shutdown.
     let _turn = node.commands.writing.lock().await;
+
     let offset = loop {
         node.commands.catch_up().await?;
         let follows = Some(node.commands.ledger())
@@ -77,6 +81,7 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
         let follows = follows.ok_or_else(|| {
             ApiError::new(BAD_REQUEST, "The service has been terminated already.")
         })?;
+
         if let EntryOutcome::Accepted { offset, .. } = node
             .commands
             .write(COMMAND_ID, follows, Action::Terminate {})
@@ -85,6 +90,7 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
             break offset;
         }
     };
+
     node.persistent.await_removals().await;
     let failed = |error: &dyn std::fmt::Display| {
         ApiError::new(
@@ -92,6 +98,7 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
             format!("The service was terminated, but cleanup failed: {error}"),
         )
     };
+
     for (topic, parts) in topics_to_delete(&node.view().engine, &patterns) {
         node.kafka
             .delete(&topic)
@@ -107,6 +114,7 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
         };
         blocking(delete).await?.map_err(|error| failed(&error))?;
     }
+
     node.kafka
         .delete(node.commands.name())
         .await

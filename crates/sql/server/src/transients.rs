@@ -82,6 +82,7 @@ impl Transients {
             let mut counts = HashMap::<&ClientKey, usize>::new();
             all.values()
                 .for_each(|it| *counts.entry(&it.owner).or_default() += 1);
+
             let newest = all.values().max_by_key(|it| (counts[&it.owner], it.number));
             let Some(newest) = newest
                 .filter(|it| counts[&it.owner] > counts.get(&owner).map_or(1, |own| own + 1))
@@ -92,6 +93,7 @@ impl Transients {
                     format!("{full}. End one, or raise {PUSH_LIMIT}."),
                 ));
             };
+
             let message = format!(
                 "{full}, most of them yours, so this query was evicted for another client. Close a \
                  query, or raise {PUSH_LIMIT}."
@@ -99,6 +101,7 @@ impl Transients {
             newest.end(Err(ApiError::new(TOO_MANY_PUSH_QUERIES, message)));
             all.remove(&newest.id);
         }
+
         let number = all.values().map(|it| it.number + 1).max().unwrap_or(0);
         let id = format!("{kind}_{}", Random::from_entropy().next_u64() >> 1);
         let transient = Arc::new(Transient {

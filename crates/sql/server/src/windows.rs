@@ -37,8 +37,10 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
                     return Ok(format!("not counted among more than {MAX_SCANNED_WINDOWS}"));
                 }
             }
+
             closings.retain(|closing, _| *closing > time);
             open += closings.values().sum::<usize>();
+
             next = next
                 .into_iter()
                 .chain(
@@ -49,6 +51,7 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
                 )
                 .min();
         }
+
         let next = next.map(|(closing, partition, time)| {
             let [closing, time] = [closing, time].map(format_timestamp);
             format!(
@@ -58,6 +61,7 @@ pub(crate) fn describe(query: &PersistentQuery, streams: &RunningStreams) -> Opt
         });
         Ok(format!("{open}{}", next.unwrap_or_default()))
     };
+
     Some(format!(
         "open-windows: {}",
         count().unwrap_or_else(|error| format!("unknown, because {error}"))

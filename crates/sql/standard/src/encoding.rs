@@ -189,6 +189,7 @@ impl<'a> KeyReader<'a> {
         if self.take()? == [NULL] {
             return Some(Value::Null);
         }
+
         match ty {
             Type::Decimal { .. } => self.decimal().map(Value::from),
             Type::String | Type::TimeText(_) => {

@@ -75,6 +75,7 @@ impl Frame {
                     let value = self.evaluate(argument)?;
                     self.stack.push(value);
                 }
+
                 let values = &self.stack[start..];
                 let outcome = if !function.accepts_null && values.iter().any(Value::is_null) {
                     Ok(Value::Null)
@@ -144,8 +145,10 @@ impl Frame {
         let Value::Array(items) = self.evaluate(array)? else {
             return Ok(state);
         };
+
         let mut results = Vec::new();
         self.charge(size_of_val(&*items))?;
+
         for value in items.iter() {
             match iteration {
                 Iteration::Transform { item } => {
@@ -163,6 +166,7 @@ impl Frame {
                 }
             }
         }
+
         Ok(if matches!(iteration, Iteration::Reduce { .. }) {
             state
         } else {

@@ -10,6 +10,7 @@ pub(crate) fn explain(program: &QueryPlan, tables: &[Table]) -> Vec<String> {
     let is_sorted = !program.order.is_empty() && Pipeline::new(program).is_none();
     let mut lines = Vec::from_iter(is_sorted.then(|| "Sort".to_owned()));
     describe(&program.root, lines.len(), tables, &mut lines);
+
     let ctes = program
         .shared
         .iter()
@@ -27,6 +28,7 @@ pub(crate) fn explain(program: &QueryPlan, tables: &[Table]) -> Vec<String> {
             describe(plan, 1, tables, &mut lines);
         }
     }
+
     lines
 }
 
@@ -63,10 +65,12 @@ fn describe_scan(Read { scan, steps, .. }: &Read, table: &Table) -> String {
             .iter()
             .map(|partitions| format!("{ROWPARTITION} in {partitions:?}")),
     );
+
     for (name, range) in [(ROWOFFSET, &scan.offsets), (ROWTIME, &scan.times)] {
         parts.extend((*range.start() > i64::MIN).then(|| format!("{name} >= {}", range.start())));
         parts.extend((*range.end() < i64::MAX).then(|| format!("{name} <= {}", range.end())));
     }
+
     parts.extend(
         steps
             .iter()

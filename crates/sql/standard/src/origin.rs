@@ -16,6 +16,7 @@ impl Origin {
             input.origin == Origin::Inferred
                 && (is_same_kind || ty.is_nested() || input.ty.is_nested())
         };
+
         match inputs {
             [only]
                 if matches!(only.origin, Origin::DayCount | Origin::EpochDifference(_))

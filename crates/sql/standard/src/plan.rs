@@ -318,6 +318,7 @@ impl Op {
             .into_iter()
             .flat_map(Expr::columns)
             .collect();
+
         match self {
             Op::Aggregate(Grouping { keys, calls }) => {
                 used.extend(keys);
@@ -348,6 +349,7 @@ impl Op {
             Op::Shared { outer, .. } => used.extend(outer),
             _ => {}
         }
+
         used
     }
 }

@@ -25,15 +25,18 @@ pub(crate) fn run_ad_hoc_query(
     let mut query = parse_query(text, run.engine)?;
     let follows = query.emit.is_some();
     let follow_limit = query.limit.take_if(|_| follows);
+
     if let Some(arrow) = tokens(text).find(|token| token.is("=>") && !run.settings.allows_lambdas) {
         return Err(SqlError::new("Lambdas are not enabled at this time.")
             .at(arrow.place)
             .into());
     }
+
     let mut tables = resolve_tables(run, &query.tables(), text)?;
     if !follows {
         warn_of_open_transactions(run, &tables)?;
     }
+
     let mentions = ColumnUsage::analyze(
         text,
         query
@@ -42,32 +45,38 @@ pub(crate) fn run_ad_hoc_query(
             .map(|name| name.to_uppercase())
             .collect(),
     );
+
     let limits = Limits {
         max_bytes: run.max_bytes(),
         is_cancelled: run.worker.is_cancelled(),
     };
+
     // Skip the schema look-ahead with a limit: the query may never reach those records.
     let mut checks_ahead = !follows && query.limit.is_none() && run.row_limit.is_none();
     let mut followed_output =
         follows.then(|| Output::new(run, LogicalSchema::new(Vec::new()), None));
     let mut skips_existing = follows && run.request.starts_at_end;
+
     loop {
         let planned = plan_with_resampling(run, &query, &mut tables, &mentions)?;
         if follows && !planned.is_streaming() {
             return Err(SqlError::new(NOT_STREAMING).into());
         }
+
         if explains {
             let lines = planned.explain(&Vec::from_iter(
                 tables.iter().map(|table| table.layout().to_engine_table()),
             ));
             return show_plan(run, "standard SQL", &planned.schema, &lines.join("\n"));
         }
+
         if std::mem::take(&mut skips_existing) {
             tables
                 .iter_mut()
                 .flat_map(|table| table.snapshot.spans.values_mut())
                 .for_each(|span| span.start = span.end);
         }
+
         let mut attempt = Attempt::new(
             run,
             &mut tables,
@@ -75,15 +84,18 @@ pub(crate) fn run_ad_hoc_query(
             &mentions.interest,
             &mut checks_ahead,
         )?;
+
         if let Some(output) = followed_output.take() {
             attempt.output =
                 output.resumed(planned.schema.clone(), follow_limit, attempt.tables())?;
             attempt.tail = Some(Tail::new(run, &query, &planned, follow_limit.is_some()));
         }
+
         // Print warnings before the rows, because the user may not wait for the end.
         let told = mixed_type_warnings(&attempt, &mentions);
         told.iter()
             .try_for_each(|warning| attempt.output.warn(warning.clone()))?;
+
         let outcome = planned.run(&mut attempt, &limits);
         if outcome
             .as_ref()
@@ -92,10 +104,12 @@ pub(crate) fn run_ad_hoc_query(
             followed_output = follows.then_some(attempt.output);
             continue;
         }
+
         if let Err(error) = outcome {
             attempt.output.flush()?;
             return Err(error);
         }
+
         let mut warnings = mixed_type_warnings(&attempt, &mentions);
         warnings.retain(|warning| !told.contains(warning));
         warnings
@@ -135,6 +149,7 @@ fn plan_with_resampling(
                 && table.search(interest, run)?
             {}
         }
+
         let PlanError {
             mut error,
             lacks_name,
@@ -142,14 +157,17 @@ fn plan_with_resampling(
             Ok(planned) => return Ok(planned),
             Err(refusal) => refusal,
         };
+
         if add_aliases(tables, interest, run)? {
             continue;
         }
+
         for table in tables.iter_mut().filter(|_| lacks_name) {
             if table.search(interest, run)? {
                 continue 'guess;
             }
         }
+
         for offer in tables.iter().filter_map(Table::offer) {
             error.message += &offer.explanation();
             offer

@@ -122,6 +122,7 @@ impl<'a, 't> Attempt<'a, 't> {
             checks_ahead,
             output: Output::new(run, planned.schema.clone(), None),
         };
+
         // Fetch all offsets up front: a blocked sink could make later requests time out.
         planned
             .scans()
@@ -168,6 +169,7 @@ impl<'a, 't> Attempt<'a, 't> {
                 && self.tables[scan.table].may_change()
                 && task.size <= MAX_CHECKED_RECORDS
         };
+
         if let Some(scan) = self.scanning.as_mut().filter(is_open) {
             // Holding rows is cheapest. Records take less memory, but are then decoded twice.
             if self.output.buffered_bytes() < self.run.max_bytes() / 16 {
@@ -183,6 +185,7 @@ impl<'a, 't> Attempt<'a, 't> {
                 return Err(RestartQuery.into());
             }
         }
+
         self.output.release(self.tables)
     }
 
@@ -198,6 +201,7 @@ impl<'a, 't> Attempt<'a, 't> {
         else {
             return Ok(None);
         };
+
         let record = reading.current();
         let unknown = decoder.take_unknown_data();
         let output = &mut self.output;
@@ -216,6 +220,7 @@ impl<'a, 't> Attempt<'a, 't> {
         };
         let is_used =
             |name: &str| self.interest.has_star || self.interest.names(name) || is_scanned(name);
+
         if is_wider && output.is_held() && !table.layout().reads_like(&watch.layout, is_used) {
             // Scale the look-ahead with the wasted work, to keep restarts few.
             let until =
@@ -229,6 +234,7 @@ impl<'a, 't> Attempt<'a, 't> {
             )?;
             return Err(RestartQuery.into());
         }
+
         if is_wider
             && !output.is_held()
             && self
@@ -238,10 +244,12 @@ impl<'a, 't> Attempt<'a, 't> {
         {
             return Err(RestartQuery.into());
         }
+
         if let Some(loss) = unknown.loss().filter(|_| !watch.has_warned_of_loss) {
             watch.has_warned_of_loss = true;
             output.warn_of_loss(&record, &loss)?;
         }
+
         match verdict {
             DecodeOutcome::Row => return Ok(Some(Entry::Row)),
             DecodeOutcome::Tombstone => return Ok(Some(Entry::Tombstone)),
@@ -261,6 +269,7 @@ impl<'a, 't> Attempt<'a, 't> {
                 output.skip_unreadable(&record, &message, is_wider.then_some(table))?
             }
         }
+
         Ok(None)
     }
 
@@ -271,14 +280,17 @@ impl<'a, 't> Attempt<'a, 't> {
         let Some(scanning) = &mut self.scanning else {
             return Ok(false);
         };
+
         let has_more = scanning.reading.fetch()?;
         if let Some(tail) = self.tail.as_mut().filter(|_| !has_more) {
             self.output.release(self.tables)?;
             tail.poll(&mut scanning.reading, &self.tables[scanning.table])?;
             return Ok(self.output.wants_rows());
         }
+
         let task = &mut self.tasks[scanning.task];
         task.is_done |= !has_more;
+
         // Offset gaps may mean compaction, or records deleted during the scan. A blocked sink can
         // make this check time out, which must not fail a finished query.
         let has_gaps = !has_more && scanning.reading.count < task.size;
@@ -295,9 +307,11 @@ impl<'a, 't> Attempt<'a, 't> {
                  query ran"
             ))?;
         }
+
         if self.output.is_overdue() {
             self.release()?;
         }
+
         Ok(has_more)
     }
 }
@@ -349,6 +363,7 @@ impl Host for Attempt<'_, '_> {
                 Entry::Row
             }));
         }
+
         while let Some(scanning) = &mut self.scanning {
             scanning.has_record = scanning.reading.advance();
             if !scanning.has_record {
@@ -357,10 +372,12 @@ impl Host for Attempt<'_, '_> {
                 }
                 break;
             }
+
             let record = scanning.reading.current();
             if !scanning.times.contains(&record.timestamp) {
                 continue;
             }
+
             let entry = match scanning.decoder.read(&record, row)? {
                 DecodeOutcome::Row if !scanning.decoder.has_unknown_data() => Some(Entry::Row),
                 verdict => self.handle_decode_outcome(verdict)?,
@@ -369,6 +386,7 @@ impl Host for Attempt<'_, '_> {
                 return Ok(entry);
             }
         }
+
         Ok(None)
     }
 

@@ -51,6 +51,7 @@ impl Cluster {
         {
             return Err(ottla_sql_language::SqlError::new(owner.query_error(topic)).into());
         }
+
         let count = self
             .admin
             .cluster()
@@ -58,6 +59,7 @@ impl Cluster {
             .await?
             .partitions
             .len();
+
         let partitions: Vec<_> = (0..)
             .take(count)
             .map(|partition| TopicPartition::new(topic, partition))
@@ -69,6 +71,7 @@ impl Cluster {
                 IsolationLevel::ReadCommitted,
             )
             .await?;
+
         // Get the high watermark first, so that a concurrent write does not count as blocked.
         let written = self
             .offsets(
@@ -77,6 +80,7 @@ impl Cluster {
                 IsolationLevel::ReadUncommitted,
             )
             .await?;
+
         let ends = self
             .offsets(
                 &partitions,
@@ -84,6 +88,7 @@ impl Cluster {
                 IsolationLevel::ReadCommitted,
             )
             .await?;
+
         let held_up = written
             .values()
             .zip(ends.values())
@@ -189,12 +194,15 @@ impl Cluster {
             .map(|partition| partition.topic.to_string())
             .collect();
         topics.dedup();
+
         let limit = with_latency_allowance(self.admin.cluster(), METADATA_TIMEOUT);
+
         // Ignore a timeout; the next check retries.
         let Ok(described) = tokio::time::timeout(limit, self.admin.describe_topics(&topics)).await
         else {
             return Ok(());
         };
+
         let mut starts = Vec::new();
         for (topic, description) in described {
             let count = description.map_or(0, |description| description.partitions.len());
@@ -207,12 +215,15 @@ impl Cluster {
                     .map(|partition| (partition, 0)),
             );
         }
+
         if starts.is_empty() {
             return Ok(());
         }
+
         for partition in spans.keys() {
             starts.push((partition.clone(), self.consumer.position(partition).await?));
         }
+
         *spans = starts
             .iter()
             .map(|(partition, start)| (partition.clone(), *start..*start))

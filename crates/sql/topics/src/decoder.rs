@@ -145,6 +145,7 @@ impl Decoder {
         let picks = column_origins(layout, key_count, columns);
         let mut used_keys = vec![false; key_count];
         let mut used_values = vec![false; source.schema.value().count()];
+
         for pick in &picks {
             match pick {
                 ColumnOrigin::Key(place) => used_keys[*place] = true,
@@ -152,6 +153,7 @@ impl Decoder {
                 _ => {}
             }
         }
+
         let mut blanks = BlankValuePolicy::from_layout(layout);
         let [key, value] = match &layout.guesses {
             None => {
@@ -165,6 +167,7 @@ impl Decoder {
                         Projection::new(guess, used, interest, is_time_text).into(),
                     )),
                 };
+
                 let key = match () {
                     () if used_keys.contains(&true) => reader(key, &used_keys)?,
                     () if key_count == 0 && (interest.has_star || interest.names("ROWKEY")) => {
@@ -172,6 +175,7 @@ impl Decoder {
                     }
                     () => PartReader::Unread,
                 };
+
                 // A query for the bytes alone also returns the records that cannot be decoded.
                 let uses_bytes = picks.iter().any(|pick| {
                     matches!(
@@ -179,6 +183,7 @@ impl Decoder {
                         ColumnOrigin::Record(RecordColumn::Raw | RecordColumn::Size)
                     )
                 });
+
                 if uses_bytes && !used_values.contains(&true) {
                     blanks = BlankValuePolicy::None;
                     [key, PartReader::Unread]
@@ -187,6 +192,7 @@ impl Decoder {
                 }
             }
         };
+
         Ok(Decoder {
             parts: [
                 (key, vec![Value::Null; key_count]),
@@ -233,6 +239,7 @@ impl Decoder {
         if needed.is_none() && self.declared.is_some() || self.blanks.skips(record) {
             return Ok(DecodeOutcome::Empty);
         }
+
         match self
             .read_part(Part::Key, record)
             .and(self.read_part(Part::Value, record))
@@ -242,6 +249,7 @@ impl Decoder {
             }
             outcome => outcome?,
         }
+
         let [(_, keys), (_, values)] = &mut self.parts;
         let time = match self
             .declared
@@ -254,6 +262,7 @@ impl Decoder {
             Some(Err(_)) if value.is_none() => record.timestamp.max(0),
             Some(Err(cause)) => return Ok(DecodeOutcome::BadTimestamp(cause)),
         };
+
         row.clear();
         for pick in &self.picks {
             row.push(match pick {
@@ -264,6 +273,7 @@ impl Decoder {
                 ColumnOrigin::Again(place) => row[*place].clone(),
             });
         }
+
         Ok(if value.is_some() || !self.is_table {
             DecodeOutcome::Row
         } else {
@@ -278,6 +288,7 @@ impl Decoder {
             fault: ErrorCause::Record,
             message,
         };
+
         let outcome = match (reader, record.part(part)) {
             (PartReader::Unread, _) => return Ok(()),
             (_, None) => {
@@ -293,6 +304,7 @@ impl Decoder {
                 let Some(reader) = &self.declared else {
                     return Ok(());
                 };
+
                 // A schema id in a header has the bytes of a prefix.
                 let id = record
                     .schema_id_header(part)
@@ -366,16 +378,19 @@ fn column_origins(layout: &Layout, key_count: usize, columns: &[usize]) -> Vec<C
         {
             return ColumnOrigin::Again(earlier);
         }
+
         let Some(place) = column.checked_sub(key_count) else {
             return ColumnOrigin::Key(column);
         };
         let Some(place) = place.checked_sub(value_count) else {
             return ColumnOrigin::Value(place);
         };
+
         match headers.get(place).map(|header| &header.namespace) {
             Some(Namespace::Headers(key)) => ColumnOrigin::Header(key.clone()),
             _ => ColumnOrigin::Record(of_record[place - headers.len()].0),
         }
     };
+
     columns.iter().enumerate().map(pick).collect()
 }

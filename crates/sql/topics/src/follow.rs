@@ -49,6 +49,7 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
         &Vec::from_iter(relations.map(|relation| relation.source.clone())),
         text,
     )?;
+
     let is_stream = |name: &Identifier| {
         run.engine
             .source(&name.name)
@@ -65,6 +66,7 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
             grace: None,
         });
     }
+
     let has_star = query
         .select
         .iter()
@@ -74,19 +76,23 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
         has_star,
         ..UsedFields::default()
     };
+
     for table in &mut tables {
         if let Columns::Guessed(offer) = &mut table.columns {
             offer.truncate_times(run)?;
         }
     }
+
     if plan(run, &query, &tables).is_err() {
         add_aliases(&mut tables, &interest, run)?;
     }
+
     let lacks_name = |error: SqlError| {
         ["cannot be resolved", "Could not find field"]
             .iter()
             .any(|words| error.message.contains(words))
     };
+
     for index in 0..tables.len() {
         while plan(run, &query, &tables).is_err_and(lacks_name)
             && tables[index].search(&interest, run)?
@@ -98,6 +104,7 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
             && table.search(&interest, run)?
         {}
     }
+
     loop {
         let mut following = LiveQuery::new(run, &query, &interest, &mut tables)?;
         if explains {
@@ -108,6 +115,7 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
                 &following.query.explain().execution_plan,
             );
         }
+
         match following.run() {
             Ok(()) => return following.output.finish(following.tables),
             Err(error) if error.is::<RestartQuery>() => {}
@@ -200,6 +208,7 @@ impl<'a> LiveQuery<'a> {
                 has_warned_of_loss: false,
             })
         };
+
         let (row_sender, rows) = mpsc::channel();
         let (incident_sender, incidents) = mpsc::channel();
         let log: ProcessingLog = Arc::new(move |incident| _ = incident_sender.send(incident));
@@ -210,6 +219,7 @@ impl<'a> LiveQuery<'a> {
         let waiting_bytes = Arc::new(AtomicUsize::new(0));
         let max_bytes = run.max_bytes();
         let waiting = Arc::clone(&waiting_bytes);
+
         // Cap the buffer, since a join's fan-out is unbounded. Overflow fails the query.
         let take = move |row: OutputRow| {
             if waiting.fetch_add(row.bytes(), Ordering::Relaxed) <= max_bytes {
@@ -222,6 +232,7 @@ impl<'a> LiveQuery<'a> {
             .warnings
             .iter()
             .try_for_each(|warning| output.warn(warning.clone()))?;
+
         let finals = (query.kind == SourceKind::Table).then(FinalRows::default);
         Ok(LiveQuery {
             run,
@@ -254,6 +265,7 @@ impl<'a> LiveQuery<'a> {
             if kind == SourceKind::Stream && run.request.starts_at_end {
                 spans.values_mut().for_each(|span| span.start = span.end);
             }
+
             let mut reading = run.read(
                 &spans,
                 self.query
@@ -261,6 +273,7 @@ impl<'a> LiveQuery<'a> {
                     .iter()
                     .any(|source| source.schema.headers().next().is_some()),
             )?;
+
             while self.output.wants_rows() && reading.fetch()? {
                 while self.output.wants_rows() && reading.advance() {
                     self.take(&reading.current().owned())?;
@@ -269,6 +282,7 @@ impl<'a> LiveQuery<'a> {
             }
             all.extend(spans);
         }
+
         self.output.release(self.tables)?;
         let mut rows = self
             .finals
@@ -278,6 +292,7 @@ impl<'a> LiveQuery<'a> {
             .into_iter();
         rows.try_for_each(|columns| self.output.show(columns, false))?;
         run.cluster().follow(&all)?;
+
         let mut checked = Instant::now();
         while self.output.wants_rows() {
             self.emit_current_rows()?;
@@ -292,6 +307,7 @@ impl<'a> LiveQuery<'a> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -312,18 +328,21 @@ impl<'a> LiveQuery<'a> {
         let is_of = |kind| readers().any(|watch| watch.layout.source.kind == kind);
         let is_blank =
             readers().all(|watch| watch.blanks.skips(&Record::from_consumer_record(record)));
+
         if is_blank
             || record.value.is_none() && is_of(SourceKind::Stream)
             || record.key.is_none() && is_of(SourceKind::Table)
         {
             self.output.count_empty();
         }
+
         if is_blank {
             return Ok(());
         }
         let Some(converted) = self.convert(record)? else {
             return Ok(());
         };
+
         self.task.process(&converted)?;
         self.check(&Record::from_consumer_record(record))?;
         self.collect()
@@ -337,6 +356,7 @@ impl<'a> LiveQuery<'a> {
             .tables
             .iter()
             .position(|table| table.offer().is_some() && table.source().topic == **record.topic);
+
         while let Ok(incident) = self.incidents.try_recv() {
             if !matches!(incident.kind, IncidentKind::Deserialization { .. }) {
                 output.fail(Some(record), &incident.message)?;
@@ -352,6 +372,7 @@ impl<'a> LiveQuery<'a> {
                 wider.map(|index| &self.tables[index]),
             )?;
         }
+
         Ok(())
     }
 
@@ -364,6 +385,7 @@ impl<'a> LiveQuery<'a> {
             .iter_mut()
             .zip(&mut *self.tables)
             .find(|(watch, _)| watch.layout.source.topic == **record.topic);
+
         let Some((
             TableState {
                 input: Some(input),
@@ -375,6 +397,7 @@ impl<'a> LiveQuery<'a> {
         else {
             return Ok(Some(converted));
         };
+
         let failure = input.convert(&mut converted)?;
         let unknown = input.decoder.take_unknown_data();
         let is_only_truncated =
@@ -385,12 +408,14 @@ impl<'a> LiveQuery<'a> {
         {
             return Err(RestartQuery.into());
         }
+
         if let Some(loss) = unknown
             .loss()
             .filter(|_| !std::mem::replace(has_warned_of_loss, true))
         {
             self.output.warn_of_loss(&record, &loss)?;
         }
+
         match failure {
             Some(message) if self.run.settings.stops_at_unreadable => {
                 bail!("cannot read {}: {message}", record.place())

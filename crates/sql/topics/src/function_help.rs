@@ -16,6 +16,7 @@ pub fn standard_function_help(statement: &str) -> Option<(Name, String)> {
     else {
         return None;
     };
+
     let name = function.name.to_uppercase();
     let rows = MANUAL
         .lines()
@@ -25,6 +26,7 @@ pub fn standard_function_help(statement: &str) -> Option<(Name, String)> {
                 .strip_suffix(" |")?
                 .split_once(" | ")
         });
+
     let lists_name = |calls: &str| {
         calls
             .split('`')
@@ -40,6 +42,7 @@ pub fn standard_function_help(statement: &str) -> Option<(Name, String)> {
     {
         return None;
     }
+
     sentences.push("See the manual's page \"Functions in ad-hoc queries\".".to_owned());
     sentences.extend(
         is_in_ksql

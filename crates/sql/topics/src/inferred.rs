@@ -55,11 +55,13 @@ impl InferredTopic {
                 .count()
                 .max(1) as i64)
             .max(10);
+
         let [mut first, mut middle, mut last] = [
             OffsetRanges::new(),
             OffsetRanges::new(),
             OffsetRanges::new(),
         ];
+
         for (partition, span) in spans {
             let middle_start = span.end.min(span.start + each);
             let middle_end = middle_start.max(span.end - each);
@@ -67,9 +69,11 @@ impl InferredTopic {
             middle.insert(partition.clone(), middle_start..middle_end);
             last.insert(partition.clone(), middle_end..span.end);
         }
+
         let mut samples = PARTS.map(|part| Sample::new(part, is_time_text));
         let has_ends = sample_records(run, &first, SAMPLE_BYTES, &mut samples)?
             & sample_records(run, &last, SAMPLE_BYTES, &mut samples)?;
+
         // The head and tail may hold only aborted records or tombstones.
         let is_small = count_offsets(spans) <= SMALL_TOPIC_RECORDS;
         let has_middle = match () {
@@ -79,6 +83,7 @@ impl InferredTopic {
             () => count_offsets(&middle) == 0,
         };
         let registry = run.shared.registry.as_ref();
+
         // A topic with plain values and no keys must stay readable while the registry is down.
         let is_plain = samples[0].is_empty() && samples[1].is_without_schemas();
         let [key, value] = [
@@ -86,6 +91,7 @@ impl InferredTopic {
             guess(topic, &mut samples[1], registry)?,
         ];
         let (source, guesses) = source_of(name, topic, key.clone(), value);
+
         Ok(InferredTopic {
             source,
             guesses,
@@ -171,6 +177,7 @@ impl InferredTopic {
             .map(|(column, member)| (&column.name, &member.kind))
             .collect();
         let mut named = Vec::new();
+
         while let Some((name, mut kind)) = open.pop() {
             while let InferredType::Array(inner) | InferredType::Map(inner) = kind {
                 kind = inner;
@@ -182,6 +189,7 @@ impl InferredTopic {
                 }
             }
         }
+
         named
     }
 
@@ -339,6 +347,7 @@ fn source_of(
         .chain(&value.columns)
         .map(|column| column.name.clone())
         .collect();
+
     for column in key
         .columns
         .iter_mut()
@@ -348,6 +357,7 @@ fn source_of(
             column.name = format!("{}_", column.name).into();
         }
     }
+
     let source = Source {
         name,
         kind: SourceKind::Stream,

@@ -36,10 +36,12 @@ impl Layout {
             window,
             ..
         } = &*self.source;
+
         let [keys, values] = self.guesses.as_ref().map_or([&[][..]; 2], |[key, value]| {
             [&key.members[..], &value.members[..]]
         });
         let mut columns = to_table_columns(schema.key(), keys, Role::Key);
+
         // The window end is part of the key only for session windows.
         let of_end = |kind| {
             if kind == WindowType::Session {
@@ -48,6 +50,7 @@ impl Layout {
                 Role::Value
             }
         };
+
         let bounds = window
             .iter()
             .flat_map(|window| [(WINDOWSTART, Role::Key), (WINDOWEND, of_end(window.kind))]);
@@ -68,6 +71,7 @@ impl Layout {
             role: Role::Pseudo,
             is_inferred: column == RecordColumn::Headers,
         }));
+
         ottla_sql_standard::Table {
             name: name.clone(),
             kind: *kind,
@@ -103,6 +107,7 @@ impl Layout {
             (RecordColumn::Partition, ROWPARTITION, Type::Integer),
             (RecordColumn::Offset, ROWOFFSET, Type::BigInt),
         ];
+
         let others = [
             (
                 RecordColumn::Headers,
@@ -118,6 +123,7 @@ impl Layout {
             (RecordColumn::Size, "ROWSIZE", Type::BigInt),
             (RecordColumn::Tombstone, "ROWTOMBSTONE", Type::Boolean),
         ];
+
         // These names are not reserved, so a field keeps its name.
         let own = &self.source.schema.columns;
         reserved
@@ -146,6 +152,7 @@ impl Layout {
                             (column.clone(), guess.members.get(place).cloned())
                         }))
                     };
+
                 own == earlier
                     || own.spec.format.uses_registry()
                         && own.resolves_like(earlier)
@@ -170,6 +177,7 @@ fn to_table_columns<'a>(
         } else {
             role
         };
+
         TableColumn {
             name: column.name.clone(),
             ty,
@@ -179,6 +187,7 @@ fn to_table_columns<'a>(
                 .is_some_and(|member| member.kind.is_sampled()),
         }
     };
+
     columns.enumerate().map(typed).collect()
 }
 

@@ -34,6 +34,7 @@ pub fn without_links(message: &str) -> String {
         kept += before.trim_end_matches(' ');
         rest = after;
     }
+
     kept + rest
 }
 

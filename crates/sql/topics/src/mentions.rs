@@ -36,11 +36,13 @@ impl ColumnUsage {
     /// `names` holds the uppercased column and field names that the query references.
     pub(crate) fn analyze(text: &str, mut names: BTreeSet<String>) -> ColumnUsage {
         let words: Vec<Token<'_>> = tokens(text).filter(|token| !token.is_trivia()).collect();
+
         // In `a.*`, `a` may be a struct rather than a table.
         let starred = words
             .windows(3)
             .filter(|three| is_name(&three[0]) && three[1].is(".") && three[2].is("*"));
         names.extend(starred.map(|three| three[0].unquoted().to_uppercase()));
+
         let mut opened = BTreeSet::new();
         let mut whole = BTreeSet::new();
         let mut uncast = BTreeSet::new();
@@ -54,6 +56,7 @@ impl ColumnUsage {
             if !is_cast(before, after) && !is_alias && names.contains(&name) {
                 uncast.insert(name.clone());
             }
+
             match after {
                 [step, field, ..] if is_path_separator(step) && is_name(field) => {
                     opened.insert(name)
@@ -61,11 +64,14 @@ impl ColumnUsage {
                 _ => whole.insert(name),
             };
         }
+
         names.extend(excluded_names(&words));
+
         // A NATURAL join may use any column, so treat it like `*`.
         let has_star = words.iter().any(|word| word.is("NATURAL"));
         let takes_unnamed = has_star || words.windows(3).any(takes_unnamed_columns);
         opened.retain(|name| !takes_unnamed && !whole.contains(name));
+
         ColumnUsage {
             interest: UsedFields {
                 names,

@@ -22,6 +22,7 @@ pub(crate) fn resolve_tables(
         if tables.iter().any(|table| table.source().name == name.name) {
             continue;
         }
+
         let declared = run.engine.source(&name.name);
         let topic = declared.map_or_else(
             || resolve_topic(name, text, &topics),
@@ -39,6 +40,7 @@ pub(crate) fn resolve_tables(
         };
         tables.push(Table::new(columns, snapshot));
     }
+
     Ok(tables)
 }
 
@@ -51,6 +53,7 @@ fn resolve_topic<'a>(name: &Identifier, text: &str, topics: &'a [String]) -> Sql
         .iter()
         .filter(|topic| name_matches_topic(&name.name, topic))
         .collect();
+
     match (
         alike
             .iter()

@@ -285,22 +285,26 @@ impl<'a> Output<'a> {
             ..
         } = &*self;
         worker.send(Event::End)?;
+
         if *empty > 0 {
             worker.send(Event::Notice(format!(
                 "records left out because they are blank, or lack the value or key that their \
                  declaration needs: {empty}"
             )))?;
         }
+
         if *failed > MAX_SHOWN_ERRORS {
             worker.send(Event::Warning(format!(
                 "failures in all, each of which gave NULL or left out its row: {failed}"
             )))?;
         }
+
         if *unreadable > 0 {
             worker.send(Event::Warning(format!(
                 "the result is incomplete; records that could not be read: {unreadable}"
             )))?;
         }
+
         Ok(*unreadable == 0)
     }
 }

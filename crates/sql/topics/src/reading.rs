@@ -166,8 +166,10 @@ impl PartitionBuffer {
         if self.front > self.bytes.len() / 4 {
             self.bytes.drain(..std::mem::take(&mut self.front));
         }
+
         self.bytes.extend_from_slice(key.unwrap_or_default());
         self.bytes.extend_from_slice(value.unwrap_or_default());
+
         let is_kept = |name: &[u8]| {
             keeps_headers
                 || [Part::Key, Part::Value]
@@ -182,6 +184,7 @@ impl PartitionBuffer {
             })
             .collect()
         };
+
         let headers: Vec<RecordHeader> = if record.header_count() > 0 {
             headers()
         } else {
@@ -232,6 +235,7 @@ impl<'a> MergeReader<'a> {
             position: span.start,
             is_paused: false,
         };
+
         let lanes: Vec<PartitionBuffer> = spans
             .iter()
             .filter(|(_, span)| !span.is_empty())
@@ -243,6 +247,7 @@ impl<'a> MergeReader<'a> {
                 .map(|lane| (lane.partition.clone(), lane.span.start))
                 .collect(),
         )?;
+
         let (heads, current) = Default::default();
         Ok(MergeReader {
             cluster,
@@ -265,8 +270,10 @@ impl<'a> MergeReader<'a> {
         let lane = &mut self.lanes[index];
         let slot = lane.waiting.pop_front().unwrap_or_default();
         lane.header_bytes -= header_bytes(&slot.headers);
+
         let start = lane.front;
         lane.front += slot.key_bytes.unwrap_or(0) + slot.value_bytes.unwrap_or(0);
+
         match lane.waiting.front() {
             Some(next) => {
                 head.0.0 = next.timestamp;
@@ -274,9 +281,11 @@ impl<'a> MergeReader<'a> {
             }
             None => _ = PeekMut::pop(head),
         }
+
         if lane.is_stalled() {
             self.heads.clear();
         }
+
         self.current = (index, start, slot);
         self.count += 1;
         true
@@ -317,6 +326,7 @@ impl<'a> MergeReader<'a> {
         self.heads.clear();
         self.heads
             .extend(self.lanes.iter().enumerate().filter_map(head));
+
         let passed = |lane: &PartitionBuffer| {
             lane.waiting
                 .front()
@@ -349,6 +359,7 @@ impl<'a> MergeReader<'a> {
     pub(crate) fn poll_new_records(&mut self) -> anyhow::Result<()> {
         let lanes = &mut self.lanes;
         let cluster = self.cluster;
+
         let keeps_headers = self.keeps_headers;
         let visit = |lent: &LentRecord<'_>| {
             let Ok(index) = lanes.binary_search_by(|lane| lane.partition.cmp(lent.topic_partition))
@@ -360,6 +371,7 @@ impl<'a> MergeReader<'a> {
             lane.position = lent.record.offset.saturating_add(1);
             lane.span.end = lane.position;
         };
+
         self.worker.wait(async {
             Ok(cluster
                 .consumer
@@ -367,6 +379,7 @@ impl<'a> MergeReader<'a> {
                 .await
                 .map(drop)?)
         })?;
+
         self.fetch()?;
         self.worker.set_progress(None);
         Ok(())
@@ -406,8 +419,10 @@ impl<'a> MergeReader<'a> {
         // Measure idleness in polls, not wall time, because a blocked sink also stalls fetches.
         let mut idle = Duration::ZERO;
         let limit = self.cluster.admin.cluster().call_timeout();
+
         // A partition with a drained buffer may still be paused.
         self.note_positions(bytes_ahead).await?;
+
         while self.lanes.iter().any(PartitionBuffer::is_stalled)
             || self.is_reading_ahead(bytes_ahead)
         {
@@ -427,6 +442,7 @@ impl<'a> MergeReader<'a> {
                     lanes[index].push(lent, keeps_headers);
                 }
             };
+
             self.cluster
                 .consumer
                 .poll_visit(POLL_TIMEOUT, visit)
@@ -436,6 +452,7 @@ impl<'a> MergeReader<'a> {
             } else {
                 idle + POLL_TIMEOUT
             };
+
             if idle > limit {
                 bail!(
                     "the brokers have sent no record for {} ms",
@@ -443,6 +460,7 @@ impl<'a> MergeReader<'a> {
                 );
             }
         }
+
         Ok(())
     }
 

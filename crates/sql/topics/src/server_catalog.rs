@@ -73,6 +73,7 @@ impl ServerCatalog {
         if is_declared && !uses_standard_engine(statement, is_table) {
             return Route::Server(None);
         }
+
         let server = |reason: &str| {
             Route::Server(Some(format!(
                 "the server runs this statement in ksqlDB's dialect, because {reason}"
@@ -81,6 +82,7 @@ impl ServerCatalog {
         let Some(topics) = topics else {
             return server("its brokers cannot be reached from here");
         };
+
         if !topics
             .admin()
             .describe_cluster(false)
@@ -89,9 +91,11 @@ impl ServerCatalog {
         {
             return server("it uses another cluster");
         }
+
         if !is_declared {
             return Route::Topics;
         }
+
         if parse_standard(statement, &NoTypes).is_err()
             || called_names(statement)
                 .iter()
@@ -99,6 +103,7 @@ impl ServerCatalog {
         {
             return server("it uses a custom type or function");
         }
+
         match stand_in::declare(topics, &names, &self.descriptions).await {
             true => Route::DeclaredTopics,
             false => server("only the server can decode its streams and tables"),

@@ -63,6 +63,7 @@ pub(crate) fn parse_rows(source: &Source, response: &[u8]) -> Option<Vec<Row>> {
             .map(|(place, (_, ty))| coerce(cells.get(place)?, ty, false))
             .collect::<Option<Row>>()
     };
+
     let mut lines = str::from_utf8(response)
         .ok()?
         .lines()
@@ -146,6 +147,7 @@ fn key_condition(source: &Source, condition: &Expr) -> Option<String> {
         },
         _ => return None,
     };
+
     let (_, key) = source.schema.find_key(&name.name)?;
     let literal = |value: &Expr| match (&value.kind, &key.sql_type) {
         (ExprKind::Literal(Value::String(text)), SqlType::String) => {
@@ -156,6 +158,7 @@ fn key_condition(source: &Source, condition: &Expr) -> Option<String> {
         }
         _ => None,
     };
+
     let literals = values.iter().map(literal).collect::<Option<Vec<_>>>()?;
     Some(format!(
         "{} IN ({})",

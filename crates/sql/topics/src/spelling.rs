@@ -35,12 +35,14 @@ pub(crate) fn with_original_case(
         };
         names.insert(name, typed);
     }
+
     spellings.members.extend(
         with_nested(columns)
             .into_iter()
             .rev()
             .map(|member| (&*member.name, member)),
     );
+
     let fields = Vec::from_iter(
         schema
             .columns
@@ -128,6 +130,7 @@ impl Spellings<'_> {
                 &field.sql_type,
                 member.map_or(&[][..], |member| fields_of(&member.kind)),
             );
+
             // Keep the names unique, because they become JSON keys.
             Field::new(
                 spelling
@@ -136,6 +139,7 @@ impl Spellings<'_> {
                 sql_type,
             )
         };
+
         fields.iter().map(rename).collect()
     }
 

@@ -41,14 +41,17 @@ pub(crate) async fn declare(
         if !names.iter().any(|named| named.eq_ignore_ascii_case(&name)) {
             continue;
         }
+
         let Some(statement) =
             declaration(description).filter(|_| names.iter().any(|named| **named == name))
         else {
             return false;
         };
+
         let Ok(parsed) = topics.engine().parse(&statement) else {
             return false;
         };
+
         // The server's defaults may differ from ours, and ALTER may have added columns.
         if topics
             .declare(&parsed, &statement, &Properties::new())
@@ -62,6 +65,7 @@ pub(crate) async fn declare(
             return false;
         }
     }
+
     true
 }
 
@@ -73,6 +77,7 @@ pub(crate) fn is_declared_by(description: &Json<'_>, own: &CreateSource) -> bool
     else {
         return false;
     };
+
     let has_columns = |(is_key, format): (bool, &str)| {
         let of_part = |create: &CreateSource| {
             let columns = create.elements.iter().map(TableElement::to_column);
@@ -84,6 +89,7 @@ pub(crate) fn is_declared_by(description: &Json<'_>, own: &CreateSource) -> bool
         );
         of_part(own) == of_part(&stored) || has_schema && of_part(own).is_empty()
     };
+
     (&own.name, own.kind, own.is_source) == (&stored.name, stored.kind, stored.is_source)
         && settings(own) == settings(&stored)
         && [(true, "keyFormat"), (false, "valueFormat")]
@@ -132,6 +138,7 @@ fn local_columns(source: &Source) -> Vec<String> {
             own_type_sql(&column.sql_type)
         )
     };
+
     source
         .schema
         .key()
@@ -183,6 +190,7 @@ pub(crate) fn declaration(description: &Json<'_>) -> Option<String> {
                         .iter()
                         .any(|property| token.unquoted().eq_ignore_ascii_case(property))
                 });
+
             let has_times = !description["windowType"].is_null()
                 || description["timestamp"]
                     .as_str()

@@ -122,6 +122,7 @@ pub fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
                 .checked_sub(2)
                 .is_some_and(|before| words[before].is("DISTINCT"))
     };
+
     let range = |index: usize| {
         let start = words[index].place.start as usize;
         let length = statement[start..]
@@ -139,6 +140,7 @@ pub fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
                     length
                 }
     };
+
     (1..words.len()).filter(names_source).map(range).collect()
 }
 
@@ -201,6 +203,7 @@ pub fn sources_in(statement: &str) -> Option<Vec<Name>> {
                 .collect(),
         );
     }
+
     match parse_statement(&normalize_for_direct(&split_explain(statement).1), &NoTypes).ok()? {
         Statement::Query(query) => {
             let relations =

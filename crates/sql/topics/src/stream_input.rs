@@ -88,6 +88,7 @@ impl StreamInput {
                 .zip(used)
                 .for_each(|(place, value)| row[*place] = value),
         }
+
         let (keys, values) = row.split_at(self.counts.0);
         for (writer, (bytes, values)) in self
             .writers
@@ -98,6 +99,7 @@ impl StreamInput {
                 *bytes = writer.to_bytes(&record.topic, values)?.map(Bytes::from);
             }
         }
+
         Ok(None)
     }
 }

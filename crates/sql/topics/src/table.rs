@@ -91,14 +91,17 @@ impl Table {
         run: &QueryContext<'_>,
     ) -> anyhow::Result<OffsetRanges> {
         let mut spans = self.snapshot.spans.clone();
+
         // Scan tables fully: a record outside the bounds may update or delete a row inside.
         if self.source().kind == SourceKind::Table {
             return Ok(spans);
         }
+
         for span in spans.values_mut() {
             *span = span.start.max(*scan.offsets.start())
                 ..span.end.min(scan.offsets.end().saturating_add(1));
         }
+
         let is_bounded_by_time = self.layout().is_bounded_by_time();
         let is_timeless = is_bounded_by_time && scan.times.is_empty();
         spans.retain(|partition, span| {
@@ -109,10 +112,12 @@ impl Table {
                     .as_ref()
                     .is_none_or(|wanted| wanted.contains(&partition.partition))
         });
+
         if is_bounded_by_time && *scan.times.start() > 0 && !spans.is_empty() {
             run.worker
                 .wait(run.cluster().skip_to_time(&mut spans, *scan.times.start()))?;
         }
+
         Ok(spans)
     }
 
@@ -203,6 +208,7 @@ impl Table {
                     let layout = self.layout();
                     let mut columns = layout.to_engine_table().columns;
                     columns.truncate(layout.source.schema.columns.len());
+
                     Decoder::new(
                         &layout,
                         &Vec::from_iter(
@@ -213,9 +219,11 @@ impl Table {
                     )?
                 }
             };
+
             let Columns::Guessed(offer) = &mut self.columns else {
                 return Ok(false);
             };
+
             // If values look unwrapped, sample every record: the majority may still be objects.
             let takes_all = !offer.guesses[1].is_json_object()
                 && !offer.source.value_format.format.uses_registry();
@@ -225,10 +233,12 @@ impl Table {
                 let parts = current.take_unknown_data().parts;
                 add_to_sample(offer, [parts[0], parts[1] || takes_all], &record);
             }
+
             match offer.reinfer_schema(run)? {
                 true => has_changed = true,
                 false => decoder = Some(current),
             }
+
             let is_enough = match until {
                 SamplingStop::Change(count) => has_changed && reading.count >= count,
                 SamplingStop::Records(count) => reading.count >= count,

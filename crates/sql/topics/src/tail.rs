@@ -87,6 +87,7 @@ impl<'a> Tail<'a> {
                 .iter()
                 .any(|name| name.eq_ignore_ascii_case(&old.name))
         });
+
         if used.any(|old| {
             columns
                 .iter()
@@ -94,6 +95,7 @@ impl<'a> Tail<'a> {
         }) {
             return false;
         }
+
         let planned = plan(
             self.query,
             &[table.layout().to_engine_table()],
@@ -101,12 +103,14 @@ impl<'a> Tail<'a> {
         );
         let can_resume = !self.counts_rows
             && planned.is_ok_and(|planned| column_names(&planned) == self.columns);
+
         if can_resume {
             for (partition, start) in reading.next_offsets() {
                 let span = table.snapshot.spans.entry(partition).or_insert(0..0);
                 *span = start..span.end.max(start);
             }
         }
+
         can_resume
     }
 }

@@ -125,6 +125,7 @@ fn a_servers_source_is_declared_again_only_if_its_layout_is_known() {
         );
         declaration(&Parser::new(&description, DIALECT).value().unwrap())
     };
+
     let own = declared(
         "CREATE STREAM S (N INTEGER) WITH (CLEANUP_POLICY='delete', KAFKA_TOPIC='t', \
          VALUE_DELIMITER=';');",
@@ -134,6 +135,7 @@ fn a_servers_source_is_declared_again_only_if_its_layout_is_known() {
         own.unwrap(),
         "CREATE STREAM S (N INTEGER) WITH (KAFKA_TOPIC='t', VALUE_DELIMITER=';');"
     );
+
     let derived = "CREATE TABLE T AS SELECT K, COUNT(*) FROM S GROUP BY K;";
     let expected = "CREATE TABLE `T` (`K` STRING PRIMARY KEY, `n` BIGINT) WITH (KAFKA_TOPIC='t', \
                     KEY_FORMAT='KAFKA', VALUE_FORMAT='JSON');";

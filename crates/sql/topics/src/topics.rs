@@ -137,6 +137,7 @@ impl Topics {
         let names = self.names().await?;
         let topics = MemoryTopics::default();
         names.iter().for_each(|name| topics.insert(name, 1, 1));
+
         if let Statement::CreateSource(create) = statement
             && let Some(Value::String(name)) = create
                 .properties
@@ -160,8 +161,10 @@ impl Topics {
                 );
             }
         }
+
         let mut engine = self.engine.clone();
         engine.apply(&engine.plan(statement, text, properties, &topics)?.command)?;
+
         if let Some(source) = engine.sources().find(|source| {
             !names.contains(&source.topic) && self.engine.source(&source.name).is_none()
         }) {
@@ -171,6 +174,7 @@ impl Topics {
             ))
             .into());
         }
+
         self.engine = engine;
         Ok(())
     }
@@ -223,6 +227,7 @@ impl Topics {
         let server_rows = self.server_rows.clone();
         let settings = engine.ad_hoc_settings(&request.properties)?;
         let query_lock = Arc::clone(&shared.query_lock).lock_owned().await;
+
         let job = move |worker: &Worker| {
             let properties = &request.properties;
             let row_limit = request.row_limit;
@@ -236,10 +241,12 @@ impl Topics {
                 settings,
                 row_limit,
             });
+
             shared.cluster.rest();
             drop(query_lock);
             outcome
         };
+
         worker::run(
             Box::new(job),
             self.shared.cluster.confinement.max_written_bytes,

@@ -160,8 +160,10 @@ pub(crate) async fn run<T: Send + 'static>(
     thread
         .spawn(work)
         .context("cannot start a thread for the query")?;
+
     let mut ticks = interval_at(Instant::now() + PROGRESS_DELAY, PROGRESS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         tokio::select! {
             biased;
@@ -178,6 +180,7 @@ pub(crate) async fn run<T: Send + 'static>(
                 None => return outcome.await.context("the query has ended without a result")?,
             },
         }
+
         // Yield, so that a backlog of rows does not starve Ctrl-C handling or fetches.
         tokio::task::yield_now().await;
     }

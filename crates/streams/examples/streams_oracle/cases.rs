@@ -73,25 +73,30 @@ pub(crate) fn generate(seed: u64) -> Case {
         else {
             continue;
         };
+
         // Avoid Java quirks: wrong joins of a table with itself, and a driver-wide stream time.
         let has_copies = description
             .stores()
             .iter()
             .any(|store| store.ends_with("-left-store"));
+
         // Java fires simultaneous timers in an undefined order.
         let timers = operators
             .iter()
             .filter(|operator| operator.name == "process" && operator.flag)
             .count();
+
         if !has_copies
             && timers <= usize::from(!description.to_string().contains("Sub-topology: 1"))
         {
             break operators;
         }
     };
+
     let sources: Vec<_> = (0..operators.len())
         .filter(|at| operators[*at].inputs.is_empty())
         .collect();
+
     // Java throws when a left join looks up a null key in a versioned table.
     let needs_keys = operators
         .iter()
@@ -100,6 +105,7 @@ pub(crate) fn generate(seed: u64) -> Case {
             .iter()
             .any(|operator| operator.name == "join_table" && operator.variant != 0);
     let mut time = 0;
+
     let mut record = || {
         time += [0, 0, 1, 1, 2, 3, 5 - time % 5, 10 - time % 10, 1, 25][random.below(10) as usize];
         let timestamp = if random.one_in(4) {
@@ -116,6 +122,7 @@ pub(crate) fn generate(seed: u64) -> Case {
                 1
             })
         });
+
         (
             sources[random.below(sources.len() as u64) as usize],
             key,
@@ -124,6 +131,7 @@ pub(crate) fn generate(seed: u64) -> Case {
             random.one_in(4),
         )
     };
+
     let records = (0..50).map(|_| record()).collect();
     Case {
         seed,
@@ -141,6 +149,7 @@ fn draw_operators(random: &mut Random, versioned: bool) -> Vec<Operator> {
             random.below(12),
             random.below(3) * random.below(6),
         ];
+
         Operator {
             name: name.to_owned(),
             inputs,
@@ -151,6 +160,7 @@ fn draw_operators(random: &mut Random, versioned: bool) -> Vec<Operator> {
             grace,
         }
     };
+
     for _ in 0..1 + random.below(6) {
         let has_windows = drawn.iter().any(|(_, kind)| *kind == Windows);
         let choices: Vec<_> = OPERATORS
@@ -161,6 +171,7 @@ fn draw_operators(random: &mut Random, versioned: bool) -> Vec<Operator> {
             .collect();
         let (name, needs, gives) = *choices[random.below(choices.len() as u64) as usize];
         let mut inputs = Vec::new();
+
         for need in needs {
             let fitting: Vec<_> = (0..drawn.len())
                 .filter(|at| drawn[*at].1 == *need && (!inputs.contains(at) || random.one_in(4)))
@@ -184,10 +195,13 @@ fn draw_operators(random: &mut Random, versioned: bool) -> Vec<Operator> {
                 );
             }
         }
+
         let mut operator = draw(random, name, inputs);
+
         // Only a join with a versioned table can have a grace period.
         operator.flag &= name != "join_table" || drawn[operator.inputs[1]].0.name == "versioned";
         drawn.push((operator, gives));
     }
+
     drawn.into_iter().map(|(operator, _)| operator).collect()
 }

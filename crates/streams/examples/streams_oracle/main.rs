@@ -24,6 +24,7 @@ fn main() -> Result<(), BoxError> {
         serde_json::to_writer(&mut out, &case)?;
         Ok(out.write_all(b"\n")?)
     };
+
     match numbers[..] {
         [first, count] => {
             (first..first + count).try_for_each(|seed| print(cases::generate(seed)))?
@@ -34,6 +35,7 @@ fn main() -> Result<(), BoxError> {
             .try_for_each(|line| print(serde_json::from_str(&line?)?))?,
         _ => return Err("usage: streams_oracle [FIRST COUNT]".into()),
     }
+
     Ok(out.flush()?)
 }
 
@@ -41,6 +43,7 @@ fn main() -> Result<(), BoxError> {
 fn run(case: &Case) -> Result<Vec<String>, BoxError> {
     let mut driver = TestDriver::named("app", |app| operators::build(app, &case.operators))?;
     driver.set("emit.final.compat", "in_memory")?;
+
     let mut seen = std::collections::HashMap::new();
     let mut written = Vec::new();
     for (topic, key, value, timestamp, has_header) in &case.records {
@@ -54,6 +57,7 @@ fn run(case: &Case) -> Result<Vec<String>, BoxError> {
             value: Some(timestamp.to_string().into()),
         }));
         driver.pipe(&format!("in-{topic}"), record)?;
+
         let mut text = String::new();
         for topic in driver
             .topics()
@@ -72,8 +76,10 @@ fn run(case: &Case) -> Result<Vec<String>, BoxError> {
             }
             text.extend(lines);
         }
+
         written.push(text);
     }
+
     Ok(written)
 }
 
@@ -90,6 +96,7 @@ fn line(topic: &str, record: &RawRecord) -> String {
     };
     append(record.key.as_ref());
     append(record.value.as_ref());
+
     // Ignore the headers of other changelogs: Java writes some that restoration never reads.
     if !topic.ends_with("-changelog") || topic.contains("held") {
         record
@@ -97,6 +104,7 @@ fn line(topic: &str, record: &RawRecord) -> String {
             .iter()
             .for_each(|header| append(header.value.as_ref()));
     }
+
     // Omit timestamps of buffer changelogs, for which Java uses wall-clock time.
     if topic.contains("held") || topic.contains("-Buffer-") {
         format!("{line}\n")

@@ -109,6 +109,7 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
             grace,
             ..
         } = *operator;
+
         let name = &*format!("op{at}");
         let held = &format!("held{at}");
         let grace = grace.millis();
@@ -119,6 +120,7 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
         let mut new_stream = None;
         let mut new_table = None;
         let mut new_windows = None;
+
         match &*operator.name {
             "stream" => new_stream = Some(app.stream(source)),
             "table" => {
@@ -298,6 +300,7 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
             }
             other => panic!("unknown operator {other}"),
         }
+
         let out = format!("out-{at}");
         streams.extend(
             new_stream
@@ -343,6 +346,7 @@ fn process(
     let Some(interval) = interval else {
         return processed.clone();
     };
+
     let timed = processed.every(interval.millis(), |cx, store, _| {
         store.scan(cx, .., |cx, key, value| {
             store.delete(cx, &key)?;

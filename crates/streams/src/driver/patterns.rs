@@ -30,6 +30,7 @@ impl TestDriver {
         }) else {
             return Ok(());
         };
+
         self.topics.entry(topic.to_owned()).or_default().queues = Some(self.queues.len());
         let partitions = self.partitions_in(topic);
         for (task, slot) in self
@@ -49,6 +50,7 @@ impl TestDriver {
                 committed: None,
             });
         }
+
         Ok(())
     }
 

@@ -21,6 +21,7 @@ impl TestDriver {
         self.plan = plan;
         self.slots.clear();
         self.topics.values_mut().for_each(|log| log.queues = None);
+
         self.run_recording_error(|driver| {
             for at in 0..driver.queues.len() {
                 if let Some(Queue {

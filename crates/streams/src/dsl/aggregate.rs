@@ -224,6 +224,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
                 this.update(cx, key, &bytes, was, change)
             })
         });
+
         table
     }
 }
@@ -260,9 +261,11 @@ impl<K: Data, V: Data> Table<K, V> {
                 if !change.latest {
                     return Ok(());
                 }
+
                 let keyed = |value: Option<V>| {
                     value.and_then(|value| Some((non_null(group(&key, &value))?, value)))
                 };
+
                 let mut emit = |key, new, old| {
                     out.emit(
                         cx,
@@ -274,6 +277,7 @@ impl<K: Data, V: Data> Table<K, V> {
                         },
                     )
                 };
+
                 match (keyed(change.new), keyed(change.old)) {
                     // Emit a single record, to avoid an intermediate result between subtract and
                     // add.
@@ -286,6 +290,7 @@ impl<K: Data, V: Data> Table<K, V> {
                     }
                 }
             });
+
         GroupedTable {
             changes,
             value: self.value.clone(),
@@ -349,10 +354,12 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
             if let (Some(sum), Some(value)) = (&mut sum, &change.old) {
                 subtract(&key, sum, value)?;
             }
+
             let mut new = sum.and_then(non_null);
             if let Some(value) = &change.new {
                 add(&key, new.get_or_insert_with(|| initial.clone()), value)?;
             }
+
             let change = Change {
                 new: new.and_then(non_null),
                 old,
@@ -362,6 +369,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
                 this.update(cx, key, &bytes, was, change)
             })
         });
+
         table
     }
 
@@ -371,6 +379,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
         let place = format!("the repartition {name}");
         let key = require_format(&mut builder, self.changes.key.clone().or(store_key), &place);
         let value = Arc::new(require_format(&mut builder, self.value.clone(), &place));
+
         let Repartition {
             sink,
             topic,
@@ -383,6 +392,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
             key.shape,
             None,
         );
+
         let read = Stream {
             node,
             out: Outlet::new(),
@@ -390,6 +400,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
             rekeyed: false,
             ..self.changes.clone()
         };
+
         let key_format = key.clone();
         let value_format = value.clone();
         let out = read.out.clone();
@@ -411,13 +422,16 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
                         },
                     ))
                 };
+
                 let (key, change) = decode().map_err(deserialize_error)?;
                 cx.arrive(cx.record.timestamp)?;
+
                 match key {
                     Some(key) => out.emit(cx, key, change),
                     None => cx.drop_null(),
                 }
             }));
+
         self.changes.out.attach(move |cx, group, change| {
             let write = |topic: &str, out: &mut Vec<u8>| {
                 let bytes = |row: &Option<V>| {
@@ -433,6 +447,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
                 false,
             )
         });
+
         read
     }
 }

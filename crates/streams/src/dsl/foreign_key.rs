@@ -153,6 +153,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         if !change.latest || change.new.is_none() && change.old.is_none() {
             return Ok(());
         }
+
         let old = self.target(change.old.as_ref())?;
         let new = self.target(change.new.as_ref())?;
         let hash = self.hash(change.new.as_ref())?;
@@ -160,6 +161,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
             self.subscribe(cx, key, hash, target.as_deref(), instruction)
         };
         let moved = old.is_some() && old != new;
+
         if !self.is_left && new.is_none() {
             return if moved {
                 send(&old, DELETE_AND_PROPAGATE)
@@ -167,9 +169,11 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 Ok(())
             };
         }
+
         if moved {
             send(&old, DELETE_NO_PROPAGATE)?;
         }
+
         send(
             &new,
             if self.is_left || moved {
@@ -184,6 +188,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         let bytes = bytes.unwrap_or_default();
         let subscription = Subscription::parse(bytes).map_err(deserialize_error)?;
         cx.arrive(cx.record.timestamp)?;
+
         let mut row = None;
         if let Some(target) = target {
             let key = [&subscription_prefix(target), subscription.key].concat();
@@ -195,6 +200,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 (subscription.instruction >= PROPAGATE_ALWAYS)
                     .then(|| prepend_timestamp(cx.record.timestamp, bytes)),
             )?;
+
             if let Some(key) = self
                 .right_key
                 .decode(&self.subscriptions.topic, Some(target))
@@ -203,6 +209,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 row = (self.right_rows)(cx, &key, LATEST)?;
             }
         }
+
         let (row, timestamp) = row.unzip();
         let row = match subscription.instruction {
             DELETE_NO_PROPAGATE => return Ok(()),
@@ -247,6 +254,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 [NO_HASH] => None,
                 _ => return Err(malformed().into()),
             };
+
             // This wire format cannot distinguish an empty row from a missing one.
             let row = if fields.0.is_empty() {
                 None
@@ -262,8 +270,10 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
                 row,
             ))
         };
+
         let (key, hash, mut right): (K, Hash, Option<W>) = decode().map_err(deserialize_error)?;
         cx.arrive(cx.record.timestamp)?;
+
         let left = (self.left_rows)(cx, &key, LATEST)?.map(|row| row.0);
         let current = self.hash(left.as_ref())?;
         if hash != current {
@@ -276,6 +286,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
             }
             right = None;
         }
+
         self.out.emit(
             cx,
             key,
@@ -375,6 +386,7 @@ impl<K: Data, V: Data> Table<K, V> {
             right_key.shape,
             None,
         );
+
         let answers = Repartition::new(
             &mut builder,
             right,
@@ -385,12 +397,14 @@ impl<K: Data, V: Data> Table<K, V> {
         builder.nodes[answers.node].writers.push(subscriptions.node);
         builder.copartition(subscriptions.node, right);
         builder.copartition(answers.node, left);
+
         let store = builder.store(
             subscriptions.node,
             &format!("{name}-subscription-store"),
             StoreKind::KeyValue,
             0,
         );
+
         let results = Stream {
             app: app.share(),
             node: answers.node,
@@ -399,6 +413,7 @@ impl<K: Data, V: Data> Table<K, V> {
             value: None,
             rekeyed: false,
         };
+
         let hash_topic = format!("{}-vh", subscriptions.topic);
         let out = results.out.clone();
         let this = Arc::new(Join {
@@ -417,6 +432,7 @@ impl<K: Data, V: Data> Table<K, V> {
             store,
             out,
         });
+
         let [on_subscription, on_answer, on_left] = [(); 3].map(|()| this.clone());
         builder.inputs[this.subscriptions.input]
             .source
@@ -434,6 +450,7 @@ impl<K: Data, V: Data> Table<K, V> {
         self.changes
             .out
             .attach(move |cx, key, change| on_left.left_changed(cx, &key, &change));
+
         other
             .changes
             .out
@@ -451,6 +468,7 @@ impl<K: Data, V: Data> Table<K, V> {
 fn murmur3(bytes: &[u8]) -> [u8; 16] {
     const C1: u64 = 0x87c3_7b91_1142_53d5;
     const C2: u64 = 0x4cf5_ad43_2745_937f;
+
     let mix = |block: u128| {
         (
             (block as u64)
@@ -463,6 +481,7 @@ fn murmur3(bytes: &[u8]) -> [u8; 16] {
                 .wrapping_mul(C1),
         )
     };
+
     let mut h1 = 104_729_u64;
     let mut h2 = 104_729_u64;
     let (blocks, tail) = bytes.as_chunks::<16>();
@@ -479,6 +498,7 @@ fn murmur3(bytes: &[u8]) -> [u8; 16] {
             .wrapping_mul(5)
             .wrapping_add(0x3849_5ab5);
     }
+
     let (k1, k2) = mix(tail
         .iter()
         .rev()

@@ -91,6 +91,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         if left {
             self.app.builder().keep_null_keys(input.node);
         }
+
         input.feed_any_key(input.keyed_child(), move |cx, key, value, out| {
             let row = match &key {
                 _ if value.is_null() => return cx.drop_null(),

@@ -152,6 +152,7 @@ impl Sink {
         let (mut key_bytes, mut value_bytes) = std::mem::take(&mut cx.scratch);
         key_bytes.clear();
         value_bytes.clear();
+
         match key(topic, &mut key_bytes)
             .and_then(|has_key| Ok((has_key, value(topic, &mut value_bytes)?)))
         {
@@ -166,6 +167,7 @@ impl Sink {
             }
             Err(error) => cx.handle(Stage::Production, None, &error)?,
         }
+
         cx.scratch = (key_bytes, value_bytes);
         Ok(cx.check_memory()?)
     }

@@ -461,6 +461,7 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
                 self.name
             ));
         }
+
         // The interval is part of the timer's identity, so changing it resets the schedule.
         let next = builder.durable_register(
             &self.name,
@@ -474,6 +475,7 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
                 work(cx, &stores, time)
             })
         });
+
         builder.timers.push((
             self.stream.node,
             Timer {
@@ -483,6 +485,7 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
                 fire,
             },
         ));
+
         drop(builder);
         Processed {
             timers: self.timers + 1,

@@ -86,6 +86,7 @@ impl<K: Data, V: Data> TypedStore<K, V> {
         } = store;
         let has_windows = matches!(kind, StoreKind::Windows { .. } | StoreKind::Sessions);
         let retention_ms = options.retention_ms.unwrap_or(min_retention_ms);
+
         if retention_ms < min_retention_ms {
             builder.refuse(format!(
                 "the retention of {name} is {retention_ms} ms, but its windows and their grace \
@@ -109,12 +110,14 @@ impl<K: Data, V: Data> TypedStore<K, V> {
                 "{name} is always needed, so it cannot have the option if_needed"
             ));
         }
+
         let at = builder.store(node, &name, kind, retention_ms);
         let spec = &mut builder.stores[at];
         let place = format!("the store {name}");
         spec.description.cached = !options.uncached && (has_windows || kind == StoreKind::KeyValue);
         let key = resolve_format(key, &mut spec.problem, &place);
         let value = resolve_format(value, &mut spec.problem, &place);
+
         if has_json_in_random_order(std::any::type_name::<K>()) {
             let suggested_fix =
                 "so that equal keys get different bytes; use a BTreeMap or a BTreeSet there";
@@ -123,6 +126,7 @@ impl<K: Data, V: Data> TypedStore<K, V> {
                  {suggested_fix}"
             ));
         }
+
         TypedStore {
             store: at,
             topic: spec.description.format_topic.as_str().into(),

@@ -46,6 +46,7 @@ where
     let Some(sink) = Sink::last(&builder) else {
         return;
     };
+
     let Some(input) = builder
         .inputs
         .iter_mut()
@@ -53,6 +54,7 @@ where
     else {
         return;
     };
+
     let Some(stream) = input.source.readers.pop() else {
         return;
     };

@@ -63,6 +63,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         if topic.is_pattern {
             builder.refuse(format!("{} {PATTERN_NOT_WRITABLE}", topic.name()));
         }
+
         let key = require_format(&mut builder, key, &place);
         let value = require_format(&mut builder, value, &place);
         let sink = Sink::new(
@@ -126,6 +127,7 @@ impl<K: Data, V: Data> Router<K, V> {
         } else {
             cx.description.check_routed_topic(name)
         };
+
         match checked.and_then(|()| {
             formats.ok_or_else(|| {
                 format!("the topic {name} needs formats; use key_format or value_format")

@@ -40,6 +40,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             time - 2 * size,
             time.saturating_add(1),
         );
+
         let pass = WindowScan {
             windows: self,
             record,
@@ -48,6 +49,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             right: None,
             previous: None,
         };
+
         if time < size {
             pass.process_early_record(cx, Cursor::new(store, span, false))
         } else {
@@ -81,6 +83,7 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
             } else if start > left_start {
                 self.right.get_or_insert_with(|| stored.clone());
             }
+
             self.add(cx, start, Some(stored.clone()), Some(&stored))?;
             if start == left_start {
                 if newest >= time {
@@ -90,6 +93,7 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
                 self.previous = Some(newest);
             }
         }
+
         if let Some(previous) = self
             .previous
             .filter(|previous| previous + 1 >= left_start && !self.starts.contains(&(previous + 1)))
@@ -99,6 +103,7 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
             self.starts
                 .extend(Some(previous + 1).filter(|_| !cx.settings.compat));
         }
+
         if !self.starts.contains(&left_start) {
             let before =
                 before.filter(|_| self.previous.is_some_and(|previous| previous >= left_start));
@@ -113,6 +118,7 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
             )?;
             self.add(cx, left_start, was, before.as_deref())?;
         }
+
         self.create_right_window(cx)
     }
 
@@ -128,14 +134,17 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
                 self.add(cx, start, Some(stored.clone()), Some(&stored))?;
             }
         }
+
         self.right = self.right.or(first.clone());
         self.create_right_window(cx)?;
+
         if let Some(previous) = self
             .previous
             .filter(|previous| !self.starts.contains(&(previous + 1)))
         {
             self.add(cx, previous + 1, None, None)?;
         }
+
         self.add(cx, 0, first.clone(), first.as_deref())
     }
 
@@ -159,6 +168,7 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
                     time: start,
                     extra: 0,
                 };
+
                 self.windows.put(
                     cx,
                     self.record.key,

@@ -120,11 +120,13 @@ impl Topology {
         let described = describe_input(&mut builder, &topic, key.shape);
         let input = builder.input(described, global);
         builder.inputs[input].source.framing = topic.framing;
+
         if let Some(preview) = topic.preview {
             builder.inputs[input].source.time.get_or_insert_with(|| {
                 Box::new(move |record, key, value| Ok(preview(key, value, record)))
             });
         }
+
         drop(builder);
         let stream = self.read(input, key, value.clone(), topic.extractor, present);
         Stream {
@@ -152,8 +154,10 @@ impl Topology {
             value: None,
             rekeyed: false,
         };
+
         let out = stream.out.clone();
         let by_content = extractor.is_some();
+
         let decode = Arc::new(
             move |record: &RecordContext,
                   key_bytes: Option<&[u8]>,
@@ -167,18 +171,21 @@ impl Topology {
                 Ok((key, value, timestamp))
             },
         );
+
         if by_content && input.source.time.is_none() {
             let decode = decode.clone();
             input.source.time = Some(Box::new(move |record, key, value| {
                 Ok(decode(record, key, value)?.2.unwrap_or(-1))
             }));
         }
+
         input.source.readers.push(Box::new(move |cx, key, value| {
             let (key, value, timestamp) =
                 decode(&cx.record, key, value).map_err(deserialize_error)?;
             if by_content && timestamp.is_none() {
                 return cx.drop_keyless();
             }
+
             let Some(value) = present(value) else {
                 // With content-based timestamps, a null value must not advance stream time.
                 return if by_content {
@@ -187,9 +194,11 @@ impl Topology {
                     cx.arrive(cx.record.timestamp).and_then(|()| cx.drop_null())
                 };
             };
+
             cx.arrive(timestamp.unwrap_or(cx.record.timestamp))?;
             out.pass(cx, key, value)
         }));
+
         stream
     }
 }
@@ -497,9 +506,11 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         if limit == 0 {
             builder.refuse("map_async needs a limit of at least 1".into());
         }
+
         let queue = builder.async_queues;
         builder.async_queues += 1;
         drop(builder);
+
         self.feed_any_key(self.keyed_child(), move |cx, key, value, out| {
             let call = map(value);
             let out = out.clone();
@@ -514,6 +525,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
                 source: cx.source.clone(),
                 future,
             });
+
             Ok(())
         })
     }
@@ -563,9 +575,11 @@ impl<K: Data, V: Data> Stream<K, V> {
                 "the repartition {name} needs at least 1 partition, not {partitions}"
             ));
         }
+
         let place = format!("the repartition {name}");
         let key = require_format(&mut builder, self.key.clone(), &place);
         let value = require_format(&mut builder, self.value.clone(), &place);
+
         let Repartition {
             sink, input, node, ..
         } = Repartition::new(
@@ -576,6 +590,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             partitions,
         );
         builder.inputs[input].topic.partitioner = partitioner.clone();
+
         let null_keys = builder.nodes[node].keeps_null_keys.clone();
         drop(builder);
         let read = Stream {
@@ -584,6 +599,7 @@ impl<K: Data, V: Data> Stream<K, V> {
                 .app
                 .read(input, key.clone(), value.clone(), None, |value| value)
         };
+
         self.out.attach_any_key(move |cx, k, v| {
             let number = partitioner
                 .as_ref()
@@ -600,6 +616,7 @@ impl<K: Data, V: Data> Stream<K, V> {
                 null_keys.is_set(),
             )
         });
+
         read
     }
 }

@@ -90,6 +90,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
         let Some(key) = self.rows.key_bytes(key)? else {
             return cx.drop_null();
         };
+
         cx.state.raise(self.time, cx.record.timestamp);
         let old = self.rows.value_bytes(change.old.as_ref())?;
         let new = self.rows.value_bytes(change.new.as_ref())?;
@@ -127,19 +128,23 @@ impl<K: Data, V: Data> Suppression<K, V> {
         if cx.state.register(oldest) > due && !self.is_over_limit(cx)? {
             return Ok(());
         }
+
         let mut cursor = Cursor::new(
             store,
             time_range(&[INDEX], cx.state.register(oldest), i64::MAX),
             false,
         );
+
         for _ in 0..MAX_ROWS_PER_STEP {
             let Some((index, _)) = cursor.next(cx)? else {
                 cx.state.set(oldest, i64::MAX);
                 return Ok(());
             };
+
             let time = leading_time(&index)?;
             let key = &index[9..];
             cx.state.set(oldest, time);
+
             if time > due && !self.is_over_limit(cx)? {
                 return Ok(());
             } else if time > due && !self.buffer.emits_early {
@@ -150,16 +155,19 @@ impl<K: Data, V: Data> Suppression<K, V> {
                 );
                 return Err(cx.stop(StreamsError::State(full)).into());
             }
+
             let was = cx.get(store, &buffered_key(key))?.ok_or_else(malformed)?;
             let row = BufferedChange::parse(&was)?;
             stores::update_buffer_totals(cx, store, key, Some(&row), None)?;
             cx.write(store, &buffered_key(key), Some(was.clone()), None)?;
+
             // Java bug: if the row changed twice, its old value was never forwarded downstream.
             let old = if cx.settings.compat {
                 row.old
             } else {
                 row.prior
             };
+
             if row.new.is_some() || !self.is_final {
                 cx.release(row.record, key, row.new, |cx| {
                     let change = Change {
@@ -171,6 +179,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
                 })?;
             }
         }
+
         let this = self.clone();
         cx.defer(false, move |cx| this.release(cx));
         Ok(())
@@ -213,12 +222,14 @@ impl<K: Data, V: Data> Table<K, V> {
     ) -> Table<K, V> {
         (self.demand)(UpstreamRequirement::Old);
         let changes = self.changes.keyed_child();
+
         let mut builder = self.changes.app.builder();
         if self.versioned {
             builder.refuse(format!(
                 "{name} cannot suppress a versioned table; materialize it without versions first"
             ));
         }
+
         let formats = (self.changes.key.clone(), self.value.clone());
         let rows = TypedStore::internal(
             &mut builder,
@@ -227,6 +238,7 @@ impl<K: Data, V: Data> Table<K, V> {
             StoreKind::Suppression,
             formats,
         );
+
         let time = builder.durable_register(name, "suppression", -1);
         let this = Arc::new(Suppression {
             rows,
@@ -237,6 +249,7 @@ impl<K: Data, V: Data> Table<K, V> {
             is_final: end.is_some(),
             out: changes.out.clone(),
         });
+
         let idle = this.clone();
         let rows = this.rows.clone();
         let parent = self.lookup.clone();
@@ -247,6 +260,7 @@ impl<K: Data, V: Data> Table<K, V> {
                 advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)),
             },
         ));
+
         self.changes.out.attach(move |cx, key, change| {
             this.hold(
                 cx,
@@ -255,6 +269,7 @@ impl<K: Data, V: Data> Table<K, V> {
                 end.map_or(cx.record.timestamp, |end| end(&key)),
             )
         });
+
         let lookup = move |cx: &mut Cx, key: &K, time| {
             let Some(bytes) = rows.key_bytes(key)? else {
                 return Ok(None);
@@ -266,6 +281,7 @@ impl<K: Data, V: Data> Table<K, V> {
                 .read_value(BufferedChange::parse(&held)?.prior)?
                 .map(|prior| (prior, -1)))
         };
+
         let holders = [&self.holders[..], &[changes.node]].concat();
         Table {
             changes,
@@ -315,16 +331,19 @@ impl<K: Data, V: Data> Sorter<K, V> {
     fn hold(self: &Arc<Self>, cx: &mut Cx, key: K, value: V) -> Flow {
         let timestamp = cx.record.timestamp;
         let store = self.rows.store;
+
         // Like in Java, records with a null key or value do not advance the buffer's time.
         let bytes = self
             .rows
             .key_bytes(&key)?
             .zip(self.rows.value_bytes(Some(&value))?);
+
         let Some((bytes, new)) =
             bytes.filter(|_| timestamp >= cx.state.raise(self.time, timestamp) - self.grace_ms)
         else {
             return self.out.emit(cx, key, value);
         };
+
         let row = loop {
             let sequence = cx
                 .state
@@ -342,6 +361,7 @@ impl<K: Data, V: Data> Sorter<K, V> {
                 break row;
             }
         };
+
         let held = BufferedChange {
             record: cx.record.clone(),
             prior: None,
@@ -389,10 +409,12 @@ impl<K: Data, V: Data> Sorter<K, V> {
                 )
             })?;
         }
+
         if let Some(rest) = rest {
             let this = self.clone();
             cx.defer(false, move |cx| this.emit_range(cx, rest));
         }
+
         Ok(())
     }
 }
@@ -410,6 +432,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         };
         let mut builder = self.app.builder();
         let formats = (input.key.clone(), input.value.clone());
+
         let this = Arc::new(Sorter {
             rows: TypedStore::internal(
                 &mut builder,
@@ -423,6 +446,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             grace_ms: millis(grace),
             out: sorted.out.clone(),
         });
+
         let started = this.clone();
         builder.waiting.push((
             sorted.node,
@@ -431,6 +455,7 @@ impl<K: Data, V: Data> Stream<K, V> {
                 advance: Box::new(move |cx, _| started.release(cx)),
             },
         ));
+
         input
             .out
             .attach(move |cx, key, value| this.hold(cx, key, value));

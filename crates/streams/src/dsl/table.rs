@@ -100,11 +100,13 @@ impl<K: Data, V: Data> TableStore<K, V> {
             used: used.clone(),
             keeps_rows,
         });
+
         let spec = &mut builder.stores[this.rows.store];
         let flushed = this.clone();
         let looked_up = this.rows.clone();
         let sends_old = this.sends_old.clone();
         spec.used = used.clone();
+
         spec.hooks.forward = Some(Box::new(move |cx, key, old, new| {
             let TableStore {
                 rows,
@@ -122,6 +124,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
             };
             cx.at(timestamp, |cx| out.emit(cx, rows.read_key(key)?, change))
         }));
+
         let versioned = kind == StoreKind::Versioned;
         let lookup = move |cx: &mut Cx, key: &K, time| {
             let Some(key) = looked_up.key_bytes(key)? else {
@@ -134,6 +137,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
             };
             looked_up.read(stored.as_deref())
         };
+
         let demand = move |demand| {
             if demand != UpstreamRequirement::OldIfStored {
                 used.set();
@@ -143,12 +147,14 @@ impl<K: Data, V: Data> TableStore<K, V> {
             }
             sends_old.is_set()
         };
+
         let holders = vec![changes.node];
         let changes = Stream {
             key,
             rekeyed: false,
             ..changes
         };
+
         (
             this,
             Table {
@@ -191,6 +197,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
     fn put(&self, cx: &mut Cx, key: K, new: Option<V>, versioned: bool) -> Flow {
         let rows = &self.rows;
         let store = self.rows.store;
+
         if !self.used.is_set() {
             return if key.is_null() {
                 cx.drop_null()
@@ -206,6 +213,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
                 )
             };
         }
+
         let Some(bytes) = rows.key_bytes(&key)? else {
             return cx.drop_null();
         };
@@ -217,6 +225,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
         let old = rows
             .read(was.as_deref().filter(|_| self.sends_old.is_set()))?
             .map(|row| row.0);
+
         if !versioned {
             return self.update(
                 cx,
@@ -230,9 +239,11 @@ impl<K: Data, V: Data> TableStore<K, V> {
                 },
             );
         }
+
         let time = cx.record.timestamp;
         let stored = rows.stored(cx.record.timestamp, new.as_ref())?;
         let latest = stores::put_version(cx, store, &bytes, time, stored.clone())?;
+
         // Java also logs rejected versions, which a restore may accept after compaction.
         if latest.is_some() || cx.settings.compat {
             cx.log(
@@ -246,10 +257,12 @@ impl<K: Data, V: Data> TableStore<K, V> {
                 stored.as_deref(),
             )?;
         }
+
         let Some(latest) = latest else {
             cx.drop_late(store);
             return Ok(());
         };
+
         self.forward(cx, key, Change { new, old, latest })
     }
 }
@@ -352,11 +365,13 @@ impl Topology {
     ) -> (Table<K, V>, TypedStore<K, V>) {
         let name = topic.name().to_owned();
         let by_content = topic.extractor.is_some();
+
         if topic.is_pattern {
             self.builder().refuse(format!(
                 "{name} is a pattern, which only a stream can read; call to_table on that stream"
             ));
         }
+
         let (key, value) = topic.formats(KeyWindowing::Plain);
         let reuses_source = std::mem::take(&mut store.options.source_as_changelog);
         store.options.keeps_rows = reuses_source;
@@ -364,12 +379,14 @@ impl Topology {
         let (table, rows) = self
             .source(topic, global, Some, |_| None)
             .stored(store, |value| value);
+
         let mut builder = self.builder();
         if reuses_source && by_content {
             builder.refuse(format!(
                 "{name} uses a timestamp extractor, so it cannot serve as a changelog"
             ));
         }
+
         let spec = &mut builder.stores[rows.store];
         if global {
             spec.description.changelog = Changelog::None;
@@ -377,6 +394,7 @@ impl Topology {
         } else if reuses_source && let Some((key, value)) = key.zip(value) {
             spec.description.changelog = Changelog::Source(name.clone());
             let rows = rows.clone();
+
             // On restore, convert to the store's formats and drop records that the table skipped.
             spec.hooks.read_source = Some(Box::new(move |key_bytes, value_bytes| {
                 let (Some(key), value) = (
@@ -390,6 +408,7 @@ impl Topology {
                     .zip(Some(rows.value_bytes(value.as_ref())?)))
             }));
         }
+
         (table, rows)
     }
 }
@@ -517,6 +536,7 @@ impl<K: Data, V: Data> Table<K, V> {
         let parent_demand = self.demand.clone();
         let has_old = sends_old.clone();
         let on_lookup = compute.clone();
+
         let changes = self
             .changes
             .feed(self.changes.keyed_child(), move |cx, key, change, out| {
@@ -528,6 +548,7 @@ impl<K: Data, V: Data> Table<K, V> {
                 if drops_needless_tombstones && has_old.is_set() && new.is_none() && old.is_none() {
                     return Ok(());
                 }
+
                 out.emit(
                     cx,
                     key,
@@ -538,6 +559,7 @@ impl<K: Data, V: Data> Table<K, V> {
                     },
                 )
             });
+
         let lookup = move |cx: &mut Cx, key: &K, time| {
             let Some((value, timestamp)) = parent(cx, key, time)? else {
                 return Ok(None);
@@ -546,6 +568,7 @@ impl<K: Data, V: Data> Table<K, V> {
                 .at(timestamp, |cx| on_lookup(key, value, &cx.record))?
                 .map(|value| (value, timestamp)))
         };
+
         let demand = move |demand| {
             if parent_demand(demand) && demand != UpstreamRequirement::Lookup {
                 sends_old.set();
@@ -557,6 +580,7 @@ impl<K: Data, V: Data> Table<K, V> {
             grace_ms,
             ..
         } = *self;
+
         Table {
             changes,
             value: None,

@@ -75,6 +75,7 @@ impl<K: Data, V: Data> Table<K, V> {
             let above = self.changes.app.builder().ancestors(node, false);
             holders.iter().any(|holder| above.contains(holder))
         };
+
         let (left, right) = if feeds(&self.holders, other.changes.node)
             || feeds(&other.holders, self.changes.node)
         {
@@ -85,17 +86,21 @@ impl<K: Data, V: Data> Table<K, V> {
         } else {
             (self.clone(), other.clone())
         };
+
         if alone[0] {
             (left.demand)(UpstreamRequirement::Old);
         }
+
         if alone[1] {
             (right.demand)(UpstreamRequirement::Old);
         }
+
         let left_rows = left.enable_lookup();
         let right_rows = right.enable_lookup();
         let sends_old = Flag::default();
         let mut builder = left.changes.app.builder();
         builder.copartition(left.changes.node, right.changes.node);
+
         let node = builder.node(&[left.changes.node, right.changes.node]);
         let key = left.changes.key.clone().or(right.changes.key.clone());
         let changes = Stream {
@@ -106,6 +111,7 @@ impl<K: Data, V: Data> Table<K, V> {
             value: None,
             rekeyed: false,
         };
+
         let forwards = join.clone();
         let backwards = join.clone();
         left.changes.out.attach(join_side_operator(
@@ -115,6 +121,7 @@ impl<K: Data, V: Data> Table<K, V> {
             changes.out.clone(),
             forwards,
         ));
+
         let backwards = Arc::new(move |right: Option<&W>, left: Option<&V>| backwards(left, right));
         right.changes.out.attach(join_side_operator(
             left_rows.clone(),
@@ -123,11 +130,13 @@ impl<K: Data, V: Data> Table<K, V> {
             changes.out.clone(),
             backwards,
         ));
+
         let lookup = move |cx: &mut Cx, key: &K, _| {
             let (left, left_time) = left_rows(cx, key, LATEST)?.unzip();
             let (right, right_time) = right_rows(cx, key, LATEST)?.unzip();
             Ok(join(left.as_ref(), right.as_ref()).zip(left_time.max(right_time)))
         };
+
         let demands = [left.demand.clone(), right.demand.clone()];
         let demand = move |demand| {
             if demand != UpstreamRequirement::Lookup {
@@ -138,6 +147,7 @@ impl<K: Data, V: Data> Table<K, V> {
             }
             true
         };
+
         let holders = [&left.holders[..], &right.holders].concat();
         let grace_ms = left.grace_ms.max(right.grace_ms);
         Table {
@@ -163,16 +173,19 @@ fn join_side_operator<K: Data, V: Data, W: Data, R: Data>(
         if !change.latest {
             return Ok(());
         }
+
         let (other, timestamp) = others(cx, &key, LATEST)?.unzip();
         if other.is_none() && (!alone || change.new.is_none() && change.old.is_none()) {
             return Ok(());
         }
+
         let new = join(change.new.as_ref(), other.as_ref());
         let old = if sends_old.is_set() {
             join(change.old.as_ref(), other.as_ref())
         } else {
             None
         };
+
         cx.at(cx.record.timestamp.max(timestamp.unwrap_or(0)), |cx| {
             out.emit(
                 cx,

@@ -122,6 +122,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             time: start,
             extra: 0,
         };
+
         self.put(
             cx,
             record.key,
@@ -148,6 +149,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             .max(0);
         let first = earliest - earliest % advance;
         let mut taken = false;
+
         for start in std::iter::successors(Some(first), |start| start.checked_add(advance))
             .take_while(|start| *start <= record.timestamp)
         {
@@ -164,6 +166,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             self.add(cx, record, start, was, base)?;
             taken = true;
         }
+
         Ok(taken)
     }
 
@@ -178,6 +181,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         let store = self.rows.store;
         let time = record.timestamp;
         let compat = cx.settings.compat;
+
         // A session whose final result was emitted must not be merged into another.
         let first_end = (time - gap).max(if compat {
             0
@@ -193,22 +197,27 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         let mut end = time;
         let mut sum = self.aggregator.initial.clone();
         let mut merged = Vec::new();
+
         while let Some((row, stored)) = cursor.next(cx)? {
             let row = TimedKey::parse(&row)?;
             if row.extra > time.saturating_add(gap) {
                 // Sessions can overlap only in Java-compatible mode, which expires some too early.
                 if compat { continue } else { break }
             }
+
             let Some((part, _)) = self.rows.read(Some(&stored))? else {
                 continue;
             };
             let old = self.sends_old.is_set().then(|| part.clone());
+
             match &mut sum {
                 Some(sum) => merge(record.key, sum, part)?,
                 None => sum = Some(part),
             }
+
             start = start.min(row.extra);
             end = end.max(row.time);
+
             merged.push((
                 TimedKey {
                     key: record.bytes,
@@ -219,16 +228,20 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
                 old,
             ));
         }
+
         if end < record.close {
             return Ok(false);
         }
+
         let (was, old) = if (start, end) == (time, time) {
             merged.pop().map(|(_, was, old)| (was, old)).unzip()
         } else {
             (None, None)
         };
+
         // Java forwards the results of sessions without the record's headers.
         let headers = cx.record.headers.take();
+
         for (row, stored, old) in merged {
             self.put(
                 cx,
@@ -243,12 +256,14 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
                 time,
             )?;
         }
+
         let new = non_null((self.aggregator.add)(record.key, sum, record.value)?);
         let change = Change {
             new,
             old: old.flatten().filter(|_| !compat),
             latest: true,
         };
+
         self.put(
             cx,
             record.key,
@@ -261,6 +276,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             change,
             time,
         )?;
+
         cx.record.headers = headers;
         Ok(true)
     }
@@ -290,6 +306,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             }
             _ => first <= last,
         };
+
         if self.sends_finals.is_set() && has_starts {
             cx.state.raise(self.emitted, close);
             let first = match (stores::expiry_cutoff(cx, self.rows.store), self.kind) {
@@ -302,6 +319,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             };
             self.emit_finals(cx, time_range(&[INDEX], first, last))?;
         }
+
         Ok(stores::expire(cx, self.rows.store)?)
     }
 
@@ -312,6 +330,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
             let Some(stored) = cx.get(self.rows.store, &row.row())? else {
                 continue;
             };
+
             let (timestamp, bytes) = split_timestamp(&stored)?;
             cx.release(
                 cx.record_at(self.timestamp(&row, timestamp)),
@@ -328,10 +347,12 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
                 },
             )?;
         }
+
         if let Some(rest) = rest {
             let this = self.clone();
             cx.defer(true, move |cx| this.emit_finals(cx, rest));
         }
+
         Ok(())
     }
 

@@ -340,6 +340,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
     ) -> WindowedTable<K, A> {
         let input = self.grouped.input(&store);
         let name = store.name.clone();
+
         let WindowOptions {
             kind,
             grace_ms,
@@ -368,6 +369,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 1,
             ),
         };
+
         let updates: Stream<Windowed<K>, Change<A>> = input.child();
         let finals = updates.child();
         let late = Stream {
@@ -376,12 +378,14 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
         };
         self.late.iter().for_each(|topic| late.to(topic.clone()));
         store.key = store.key.or(input.key.clone());
+
         let value = store.value.clone();
 
         let mut builder = input.app.builder();
         kind.problem()
             .into_iter()
             .for_each(|need| builder.refuse(format!("the windows of {name} need {need}")));
+
         let this = Arc::new(Windows {
             kind,
             grace,
@@ -394,6 +398,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
             sends_old: Flag::default(),
             sends_finals: Flag::default(),
         });
+
         let flushed = this.clone();
         let idle = this.clone();
         let spec = &mut builder.stores[this.rows.store];
@@ -408,6 +413,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)),
             },
         ));
+
         drop(builder);
 
         let holder = updates.node;
@@ -433,11 +439,13 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 grace_ms: Some((grace, matches!(kind, Kind::Hopping { .. }))),
             }
         };
+
         let result = WindowedTable {
             updates: table(updates, false),
             finals: table(finals, true),
             sends_finals: this.sends_finals.clone(),
         };
+
         let late = late.out;
         input.out.attach(move |cx, key, value| {
             // Like in Java, only sliding windows drop null values.
@@ -448,6 +456,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
             else {
                 return cx.drop_null();
             };
+
             let timestamp = cx.record.timestamp;
             cx.state.raise(this.time, timestamp);
             let record = InputRecord {
@@ -457,6 +466,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 timestamp,
                 close: this.close_time(cx),
             };
+
             let taken = match (kind, &merge) {
                 (Kind::Hopping { size, advance }, _) => {
                     this.add_to_hopping(cx, &record, size, advance)?
@@ -469,15 +479,18 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 }
                 _ => false,
             };
+
             if !taken {
                 cx.drop_late(this.rows.store);
                 late.emit(cx, key, value)?;
             }
+
             // For sliding windows, Java skips emitting final results after an early or late record.
             let skips = cx.settings.compat
                 && matches!(kind, Kind::Sliding { size } if timestamp < size || !taken);
             if skips { Ok(()) } else { this.close(cx) }
         });
+
         result
     }
 }

@@ -138,10 +138,12 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         };
         let bytes = this.rows.key_bytes(&key)?;
         let stored = this.rows.stored(timestamp, Some(&value))?;
+
         // Java emits expired unmatched records only if this record's key and value are non-null.
         if !cx.settings.compat {
             self.release(cx)?;
         }
+
         match (&bytes, &stored) {
             (None, Some(_)) if this.alone => emit(cx, None)?,
             (None, _) | (_, None) => cx.drop_null()?,
@@ -149,7 +151,9 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 if cx.settings.compat && timestamp == time {
                     self.release_as_java(cx, this.ahead_ms)?;
                 }
+
                 let last = timestamp.saturating_add(this.ahead_ms);
+
                 // Re-serialize the key: the other side's changelog may use a different schema id.
                 let theirs = &other.rows.key_bytes(&key)?.unwrap_or_default();
                 let span = stores::timed_rows(
@@ -159,6 +163,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                     timestamp - other.ahead_ms,
                     last,
                 );
+
                 let mut partners = Cursor::new(other.rows.store, span, false);
                 let mut matched = false;
                 while let Some((_, partner)) = partners.next(cx)? {
@@ -169,6 +174,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                     self.forget(cx, &unmatched_key(other.is_left, at, theirs))?;
                     cx.at(timestamp.max(at), |cx| emit(cx, Some(&partner)))?;
                 }
+
                 match self.unmatched.filter(|_| self.until_end || last >= time) {
                     _ if matched || !this.alone => {}
                     None => emit(cx, None)?,
@@ -186,7 +192,9 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 }
             }
         }
+
         let Some(bytes) = bytes else { return Ok(()) };
+
         // Probe for a free sequence number, because Java does not persist its counter.
         let row = loop {
             let sequence = cx
@@ -198,6 +206,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 time: timestamp,
                 extra: sequence,
             };
+
             if timestamp
                 > cx.state
                     .register(cx.description.stores[this.rows.store].time)
@@ -239,6 +248,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 result.map_or(Ok(()), |result| self.out.emit(cx, key, result))
             })?;
         }
+
         self.forget(cx, key)
     }
 
@@ -253,10 +263,12 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         let Some(store) = self.unmatched else {
             return Ok(());
         };
+
         let (due, oldest) = (self.due(cx), [self.right.oldest, self.left.oldest]);
         if (0..2).all(|side| cx.state.register(oldest[side]) > due[side]) {
             return Ok(());
         }
+
         let spans = [0, 1].map(|side| (cx.state.register(oldest[side]), due[side]));
         let mut records = Unmatched::new(cx, store, spans)?;
         for _ in 0..MAX_ROWS_PER_STEP {
@@ -268,6 +280,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 .set(oldest[usize::from(key[0])], leading_time(&key)?);
             self.emit_unmatched(cx, &key, &list)?;
         }
+
         let this = self.clone();
         cx.defer(false, move |cx| this.release(cx));
         Ok(())
@@ -279,6 +292,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         let Some(store) = self.unmatched else {
             return Ok(());
         };
+
         if cx
             .state
             .register(self.java_oldest)
@@ -287,12 +301,14 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         {
             return Ok(());
         }
+
         cx.state.set(self.java_oldest, i64::MAX);
         let (due, mut open, mut records) = (
             self.due(cx),
             [false; 2],
             Unmatched::new(cx, store, [(0, i64::MAX); 2])?,
         );
+
         while let Some((key, list)) = records.next(cx)? {
             let side = usize::from(key[0]);
             let timestamp = leading_time(&key)?;
@@ -308,6 +324,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                 break;
             }
         }
+
         Ok(())
     }
 
@@ -462,6 +479,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             idle_ms,
             store_names,
         } = within;
+
         let key = self.key.clone().or(other.key.clone());
         let left = Stream {
             key: key.clone(),
@@ -473,6 +491,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             ..other.clone()
         }
         .repartition_if_needed(&format!("{name}-right"));
+
         let [left_name, right_name, unmatched_name] = store_names.unwrap_or_else(|| {
             let outer = |is_outer| if is_outer { "outer-" } else { "" };
             let kind = if alone[1] { "outer" } else { "left" };
@@ -483,12 +502,14 @@ impl<K: Data, V: Data> Stream<K, V> {
             ]
             .map(|part| format!("{name}-{part}-join-store"))
         });
+
         let mut builder = self.app.builder();
         builder.copartition(left.node, right.node);
         let node = builder.node(&[left.node, right.node]);
         if alone[0] {
             builder.keep_null_keys(node);
         }
+
         let joined = Stream {
             app: self.app.share(),
             node,
@@ -497,6 +518,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             value: None,
             rekeyed: false,
         };
+
         let left_rows = TypedStore::internal(
             &mut builder,
             node,
@@ -504,6 +526,7 @@ impl<K: Data, V: Data> Stream<K, V> {
             StoreKind::JoinWindows,
             (key.clone(), left.value.clone()),
         );
+
         let right_rows = TypedStore::internal(
             &mut builder,
             node,
@@ -511,11 +534,13 @@ impl<K: Data, V: Data> Stream<K, V> {
             StoreKind::JoinWindows,
             (key, right.value.clone()),
         );
+
         for store in [left_rows.store, right_rows.store] {
             let description = &mut builder.stores[store].description;
             description.retention_ms = before_ms + after_ms + grace_ms;
             description.slack_ms = 1;
         }
+
         let mut registers = |name: &str| {
             (
                 builder.durable_register(name, "sequence", 0),
@@ -524,6 +549,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         };
         let (left_sequence, left_oldest) = registers(&left_name);
         let (right_sequence, right_oldest) = registers(&right_name);
+
         let this = Arc::new(Join {
             left: Side {
                 rows: left_rows,
@@ -550,14 +576,17 @@ impl<K: Data, V: Data> Stream<K, V> {
             java_oldest: builder.volatile_register(i64::MAX),
             out: joined.out.clone(),
         });
+
         let idle = this.clone();
         let on_left = this.clone();
+
         if until_end {
             let ending = this.clone();
             builder
                 .endings
                 .push((node, Box::new(move |cx, by_ms| ending.advance(cx, by_ms))));
         }
+
         builder.waiting.push((
             node,
             BufferingHook {
@@ -565,6 +594,7 @@ impl<K: Data, V: Data> Stream<K, V> {
                 advance: Box::new(move |cx, by_ms| idle.advance(cx, by_ms)),
             },
         ));
+
         left.out.attach(move |cx, key, value| {
             on_left.arrive(
                 cx,
@@ -574,6 +604,7 @@ impl<K: Data, V: Data> Stream<K, V> {
                 |left, right| (on_left.join)(Some(left), right),
             )
         });
+
         right.out.attach(move |cx, key, value| {
             this.arrive(cx, (&this.right, &this.left), key, value, |right, left| {
                 (this.join)(left, Some(right))

@@ -103,6 +103,7 @@ impl Status {
                 .chain(member.dropped.iter().filter(|_| with_dropped))
         });
         let mut tasks: Vec<TaskStatus> = all.cloned().collect();
+
         for task in tasks
             .iter_mut()
             .filter(|task| matches!(task.role, TaskRole::Active | TaskRole::Global))
@@ -115,6 +116,7 @@ impl Status {
                 input.end_offset = input.end_offset.max(end.copied().unwrap_or(0));
             }
         }
+
         tasks.shared_sort_by_key(|task| task.id);
         tasks
     }
@@ -253,6 +255,7 @@ impl Application {
                 before.tasks
             };
         }
+
         status.members[member] = published;
         status.counters += counters;
         let state = match &status.members {
@@ -292,8 +295,10 @@ impl Application {
                         .filter_map(|partition| Some(TaskId::new(reader?, *partition))),
                 );
             }
+
             tasks
         };
+
         let known = endpoints.iter().map(|it| {
             let endpoint = Endpoint {
                 host: it.user_endpoint.host.clone(),
@@ -341,6 +346,7 @@ impl Application {
                 .wait_for(|ending| ending.is_stopping || ending.error.is_some())
                 .await,
         );
+
         if tokio::time::timeout(
             STOP_TIMEOUT,
             ending.wait_for(|ending| ending.error.is_some()),

@@ -176,6 +176,7 @@ impl Streams {
             .with_target(false)
             .with_ansi(std::io::stderr().is_terminal());
         drop(log.with_writer(std::io::stderr).try_init());
+
         let listen = |kind| {
             signal(kind).map_err(|error| {
                 StreamsError::Unavailable(format!("cannot listen for signals: {error}"))
@@ -197,6 +198,7 @@ impl Streams {
             outcome = running.ended() => return outcome,
             () = signalled() => {}
         }
+
         tokio::select! {
             outcome = running.stop() => outcome,
             () = signalled() => Err(StreamsError::Unavailable("stopped without waiting for the last commit".to_owned())),
@@ -221,6 +223,7 @@ impl Streams {
         let merged_properties = self.merged_properties()?;
         #[cfg(feature = "metrics")]
         let metrics_listener = self.metrics_listener.clone();
+
         let Streams {
             id,
             plan,
@@ -231,6 +234,7 @@ impl Streams {
             host,
             ..
         } = self;
+
         let plan = plan?;
         let mut settings = Settings {
             logged: mode == Mode::Grouped,
@@ -240,12 +244,14 @@ impl Streams {
         handlers
             .into_iter()
             .for_each(|(stage, handler)| *settings.handler(stage) = handler);
+
         let subtopologies = &plan.description.subtopologies;
         let is_read = |topic: &String| {
             subtopologies
                 .iter()
                 .any(|it| !it.global && it.inputs.iter().any(|input| input.name == *topic))
         };
+
         if let Some(topic) = offset_resets
             .keys()
             .find(|topic| !is_read(topic) && !plan.description.is_matched(topic))
@@ -254,12 +260,14 @@ impl Streams {
                 "offset_reset names {topic}, which no stream or table reads"
             )));
         }
+
         let is_input = |topic: &&String| {
             subtopologies
                 .iter()
                 .flat_map(|it| &it.inputs)
                 .any(|input| input.name == **topic)
         };
+
         if let Some(topic) = settings
             .dead_letter_topic
             .as_ref()
@@ -271,6 +279,7 @@ impl Streams {
                 "errors.dead.letter.queue.topic.name is {topic}, {problem}"
             )));
         }
+
         let own_clients = ClientConfigs::default();
         let mut config = Config::new(
             &id,
@@ -278,6 +287,7 @@ impl Streams {
             pool.as_ref().map_or(&own_clients, |pool| &pool.clients),
         )?;
         settings.is_log_exact = config.exactly_once;
+
         // Allow for earlier records' uncommitted changes, up to a quarter of the state memory.
         settings.max_held_bytes = host.as_ref().map_or(usize::MAX, |host| {
             host.memory_limit()
@@ -285,20 +295,24 @@ impl Streams {
                 .saturating_add(config.memory_bytes / 4)
         });
         settings.host = host;
+
         let workers = match mode {
             _ if subtopologies.iter().all(|it| it.global) => 0,
             Mode::Grouped => config.threads,
             Mode::Alone | Mode::UntilEnd => 1,
         };
         config.threads = workers.max(1);
+
         let has_global = subtopologies.iter().any(|it| it.global);
         let members = workers + usize::from(has_global);
         if members == 0 {
             return Err(StreamsError::Topology("it reads no topic".to_owned()));
         }
+
         if has_global && workers > 0 {
             config.memory_bytes /= 2;
         }
+
         let directory = Directory::lock(
             &config.state_dir,
             if mode == Mode::Grouped {
@@ -307,6 +321,7 @@ impl Streams {
                 GROUPLESS_STATE_DIR
             },
         );
+
         let directory = directory.map_err(|error| state_dir_error(&config.state_dir, &error))?;
         let pool = match pool {
             Some(pool) => pool,
@@ -323,6 +338,7 @@ impl Streams {
         let memory_bytes = config.memory_bytes;
         let group = (mode == Mode::Grouped)
             .then(|| (admin.clone(), id.clone(), config.group_configs.clone()));
+
         let prepared = pool.io().spawn(async move {
             if let Some((admin, id, configs)) = group {
                 configure_group(&admin, &id, &configs).await?;
@@ -337,6 +353,7 @@ impl Streams {
                 .await
                 .map_err(|error| StreamsError::State(error.to_string()))?
         });
+
         let global = prepared
             .await
             .map_err(|error| StreamsError::State(error.to_string()))??;
@@ -344,6 +361,7 @@ impl Streams {
             .host
             .as_ref()
             .is_some_and(|host| host.starts_paused());
+
         let app = Arc::new(Application {
             group_topology: group_topology(&plan.description, &config),
             patterns: Patterns::default(),
@@ -373,12 +391,15 @@ impl Streams {
             global,
             pool,
         });
+
         let mut beside = JoinSet::new();
         beside.spawn_on(watch_inputs(Arc::clone(&app)), app.pool.io());
+
         #[cfg(feature = "metrics")]
         if let Some(port) = metrics_port {
             beside.spawn_on(port.serve(Arc::clone(&app)), app.pool.io());
         }
+
         app.pool
             .spawn_work(None, supervise(Arc::clone(&app), workers, beside));
         Ok(RunningStreams(app))
@@ -398,6 +419,7 @@ impl Streams {
                 "the application id must be valid in a topic name: {cause}"
             ))
         })?;
+
         let Some(pool) = &self.pool else {
             return Ok(self.properties.clone());
         };
@@ -411,6 +433,7 @@ impl Streams {
                 )));
             }
         }
+
         Ok(pool
             .properties
             .clone()
@@ -449,6 +472,7 @@ async fn configure_group(
     if configs.is_empty() || are_set().await {
         return Ok(());
     }
+
     let set = |(name, value): (&String, &String)| AlterConfigOp {
         name: name.clone(),
         type_: AlterConfigOpType::Set,
@@ -466,11 +490,13 @@ async fn configure_group(
             &error,
         )
     })?;
+
     for _ in 0..50 {
         if are_set().await {
             break;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+
     Ok(())
 }

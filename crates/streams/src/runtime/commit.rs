@@ -105,6 +105,7 @@ impl ThreadTasks {
                 .filter_map(|sink| ThreadTasks::local_reader(&app, Destination::Sink(*sink)));
             queues.extend(readers.map(|(reader, input, _)| (writer, reader, input)));
         }
+
         let mut has_changed = false;
         for &(_, reader, input) in &queues {
             let mut before: BTreeSet<usize> = queues
@@ -112,16 +113,19 @@ impl ThreadTasks {
                 .filter(|&&(_, to, at)| (to, at) == (reader, input))
                 .map(|&(from, ..)| from)
                 .collect_set();
+
             while let Some(&(from, ..)) = queues
                 .iter()
                 .find(|(from, to, _)| before.contains(to) && !before.contains(from))
             {
                 before.insert(from);
             }
+
             // Skip cycles, such as foreign-key joins, where the tasks would deadlock.
             if before.contains(&reader) {
                 continue;
             }
+
             let is_backpressured = before
                 .iter()
                 .any(|subtopology| self.is_backpressured(TaskId::new(*subtopology, 0)));
@@ -129,6 +133,7 @@ impl ThreadTasks {
                 .all
                 .values()
                 .any(|work| before.contains(&work.id.subtopology) && work.task.is_behind());
+
             for work in self
                 .all
                 .values_mut()
@@ -146,6 +151,7 @@ impl ThreadTasks {
                 work.task.set_lag(input, lag);
             }
         }
+
         has_changed
     }
 
@@ -163,6 +169,7 @@ impl ThreadTasks {
         let Some(work) = self.all.get_mut(&id) else {
             return Ok(());
         };
+
         let mut local = Vec::new();
         if app.mode != Mode::Grouped {
             let partitions = &app.status().partitions;
@@ -172,6 +179,7 @@ impl ThreadTasks {
                 else {
                     continue;
                 };
+
                 let key = output.key.map(Bytes::copy_from_slice);
                 let value = output.value.map(Bytes::copy_from_slice);
                 let record = Record {
@@ -181,6 +189,7 @@ impl ThreadTasks {
                     value,
                     headers: output.headers.to_vec(),
                 };
+
                 self.local_offset += 1;
                 local.push((
                     TaskId::new(
@@ -192,6 +201,7 @@ impl ThreadTasks {
                 ));
             }
         }
+
         if local.len() < work.task.outputs().len() {
             let writer = match &mut self.writer {
                 Some(writer) => writer,
@@ -207,12 +217,14 @@ impl ThreadTasks {
         } else {
             work.task.outputs().clear();
         }
+
         for (reader, input, record) in local {
             self.all
                 .get_mut(&reader)
                 .into_iter()
                 .for_each(|work| work.task.push(input, record.clone()));
         }
+
         Ok(())
     }
 
@@ -248,10 +260,12 @@ impl ThreadTasks {
                     .map(|input| (input.partition.clone(), input.committed.clone())),
             );
         }
+
         let (Some(writer), Some(link), false) = (&mut self.writer, &self.link, stores.is_empty())
         else {
             return Ok(());
         };
+
         // Store stream times, or a restart would derive them from a changelog that is ahead.
         for offset in committed
             .values_mut()
@@ -259,6 +273,7 @@ impl ThreadTasks {
         {
             offset.metadata = offset_metadata::init_stream_times(&offset.metadata);
         }
+
         let mut asked_at: Option<Instant> = None;
         for store in stores.into_iter().rev() {
             // Recommit the old offsets as a fencing check, so that a zombie cannot overwrite the
@@ -273,11 +288,13 @@ impl ThreadTasks {
                     .commit(&mut self.all, Some((link, &committed)))
                     .await?;
             }
+
             for id in Vec::from_iter(self.all.keys().copied()) {
                 writer.log(&mut self.all, id, store).await?;
             }
             writer.commit(&mut self.all, None).await?;
         }
+
         Ok(())
     }
 
@@ -292,12 +309,15 @@ impl ThreadTasks {
         if ids.is_empty() {
             return Ok(());
         }
+
         for id in &ids {
             self.flush(*id).await?;
         }
+
         for id in &ids {
             self.send(*id).await?;
         }
+
         let mut offsets = Offsets::new();
         let metadata = self.app.cluster.metadata();
         for work in ids.iter().filter_map(|id| self.all.get(id)) {
@@ -307,6 +327,7 @@ impl ThreadTasks {
                 .iter()
                 .map(|it| (&it.partition, it.topic_id))
                 .chain(work.logs.iter().map(|it| (&it.partition, it.topic_id)));
+
             for (partition, topic_id) in used {
                 if metadata
                     .topic(&partition.topic)
@@ -318,11 +339,13 @@ impl ThreadTasks {
                     )));
                 }
             }
+
             for offset in work.task.offsets() {
                 let Some(input) = work.inputs.iter().find(|input| input.index == offset.input)
                 else {
                     continue;
                 };
+
                 let metadata = match input.first_partitions {
                     Some(count) => with_partitions(&offset.metadata, input.topic_id, count),
                     None => offset.metadata,
@@ -335,6 +358,7 @@ impl ThreadTasks {
                 offsets.insert(input.partition.clone(), next);
             }
         }
+
         self.send_changelogs_after_outputs().await?;
         if let Some(writer) = &mut self.writer {
             writer
@@ -345,6 +369,7 @@ impl ThreadTasks {
                 .await?;
             writer.mark_results_committed();
         }
+
         let now_ms = self.app.clock.now_ms();
         for work in self.all.values_mut().filter(|work| ids.contains(&work.id)) {
             let sources = work
@@ -355,6 +380,7 @@ impl ThreadTasks {
             let mut checkpoints: Vec<_> = sources
                 .map(|(log, next)| log.checkpoint(next.offset, next.leader_epoch, now_ms))
                 .collect();
+
             for (store, delivery) in std::mem::take(&mut work.logged) {
                 // If no offset is returned, keep the old checkpoint; a restore just replays more.
                 let offset = delivery
@@ -368,8 +394,10 @@ impl ThreadTasks {
                         .map(|(log, offset)| log.checkpoint(offset + 1, None, now_ms)),
                 );
             }
+
             work.state.apply(work.task.take_writes(), checkpoints)?;
             work.must_commit = false;
+
             for input in &mut work.inputs {
                 if let Some(next) = offsets.remove(&input.partition) {
                     input.committed = next;
@@ -377,6 +405,7 @@ impl ThreadTasks {
                 }
             }
         }
+
         Ok(())
     }
 }

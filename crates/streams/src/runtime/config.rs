@@ -198,6 +198,7 @@ impl ClientConfigs {
         fixed: &[(&str, &str)],
     ) -> Result<Arc<ClientConfig>, StreamsError> {
         let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
+
         // A busy or loading coordinator recovers much faster than the default 100 ms backoff.
         let mut all: Properties = [("retry.backoff.ms", "20")]
             .iter()
@@ -205,6 +206,7 @@ impl ClientConfigs {
             .copied()
             .map(owned)
             .collect();
+
         for prefix in [""].iter().chain(prefixes) {
             let own = given
                 .iter()
@@ -217,6 +219,7 @@ impl ClientConfigs {
                 .map(owned),
             );
         }
+
         all.extend(fixed.iter().copied().map(owned));
         let mut known = self.0.lock();
         known.retain(|(_, config)| config.strong_count() > 0);
@@ -227,6 +230,7 @@ impl ClientConfigs {
         if let Some(config) = equal.into_iter().find(|config| config.kind() == kind) {
             return Ok(config);
         }
+
         let config = ClientConfig::builder(kind)
             .file(all.clone())
             .build()
@@ -236,6 +240,7 @@ impl ClientConfigs {
                 return Err(StreamsError::Config(warning.clone()));
             }
         }
+
         log_config_warnings(config.warnings());
         let config = Arc::new(config);
         known.push((all, Arc::downgrade(&config)));
@@ -293,6 +298,7 @@ fn offset_reset(text: &str) -> Result<OffsetReset, StreamsError> {
         .ok()
         .map(OffsetReset::ByDuration)
     };
+
     match text {
         "earliest" => Ok(OffsetReset::Earliest),
         "latest" => Ok(OffsetReset::Latest),
@@ -342,6 +348,7 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
         let is_free = ["topic.", "client.tag.", "group.streams."]
             .iter()
             .any(|prefix| key.starts_with(prefix));
+
         // Generated client files have the URLs of services, which only profiles use.
         let is_service_url = key.starts_with("ottla.") && key.ends_with(".url");
         if settings.set(key, value)?
@@ -351,17 +358,20 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
         {
             continue;
         }
+
         let prefix = CLIENT_PREFIXES
             .into_iter()
             .find(|prefix| key.starts_with(prefix))
             .unwrap_or_default();
         let name = &key[prefix.len()..];
+
         if let Some((_, only)) = FIXED_PROPERTIES.iter().find(|(fixed, _)| *fixed == name) {
             if !value.trim().eq_ignore_ascii_case(only) {
                 return Err(invalid_value(key, value, only));
             }
             continue;
         }
+
         if let Some((reason, _)) = UNSUPPORTED
             .iter()
             .find(|(_, starts)| starts.iter().any(|start| name.starts_with(start)))
@@ -371,6 +381,7 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
                 line(key)
             )));
         }
+
         let kinds: &[ClientKind] = match prefix {
             "" => &[
                 ClientKind::Admin,
@@ -381,6 +392,7 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
             "producer." => &[ClientKind::Producer],
             _ => &[ClientKind::Consumer],
         };
+
         if !kinds.iter().any(|kind| is_property_of(*kind, name)) {
             let of_clients = kinds
                 .iter()
@@ -394,6 +406,7 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
                     .filter(|_| prefix.is_empty())
                     .chain(of_clients),
             );
+
             let hint = near
                 .map(|near| format!("; did you mean {prefix}{near}?"))
                 .unwrap_or_default();
@@ -402,6 +415,7 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
                 line(key)
             )));
         }
+
         let is_ignored = match name {
             "auto.offset.reset" | "max.poll.interval.ms" => {
                 ["restore.consumer.", "global.consumer."].contains(&prefix)
@@ -409,17 +423,20 @@ pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result
             "isolation.level" => prefix == "restore.consumer." && value.trim() != "read_committed",
             _ => false,
         };
+
         if is_ignored {
             return Err(StreamsError::Config(format!(
                 "{key} is not supported: set main.consumer.{name} for the inputs"
             )));
         }
+
         if !prefix.is_empty() && name.starts_with("bootstrap.") {
             return Err(StreamsError::Config(format!(
                 "{key} is not supported: an application works on one cluster"
             )));
         }
     }
+
     Ok(())
 }
 
@@ -440,6 +457,7 @@ impl Config {
                 &format!("{id}, the id set in the program"),
             ));
         }
+
         let exactly_once = match given.get("processing.guarantee").map(|text| text.trim()) {
             None | Some("exactly_once_v2") => true,
             Some("at_least_once") => false,
@@ -451,6 +469,7 @@ impl Config {
                 ));
             }
         };
+
         let server = given
             .get("application.server")
             .map(|text| text.trim())
@@ -481,6 +500,7 @@ impl Config {
             ("fetch.max.wait.ms", "5000"),
             ("isolation.level", isolation),
         ];
+
         let consumer = |prefix, fixed: &[(&str, &str)]| {
             clients.build(
                 ClientKind::Consumer,
@@ -490,8 +510,10 @@ impl Config {
                 fixed,
             )
         };
+
         // The runtime resolves all offsets itself, so readers must never reset them.
         let no_reset = ("auto.offset.reset", "none");
+
         // Never auto-create a deleted topic: a changelog would come back without its configs.
         let no_creation = ("allow.auto.create.topics", "false");
         let input = consumer("main.consumer.", &[no_reset, no_creation])?;
@@ -521,6 +543,7 @@ impl Config {
             "commit.interval.ms",
             if exactly_once { 100 } else { 1000 },
         )?;
+
         if exactly_once {
             let conflict = if [&input, &global]
                 .iter()
@@ -533,6 +556,7 @@ impl Config {
                 (commit_interval >= producer.millis("transaction.timeout.ms"))
                     .then_some("commit.interval.ms below transaction.timeout.ms")
             };
+
             if let Some(needed) = conflict {
                 return Err(StreamsError::Config(format!(
                     "exactly once needs {needed}; or set processing.guarantee=at_least_once"
@@ -542,10 +566,12 @@ impl Config {
 
         let mut group_configs = with_prefix(given, "group.");
         group_configs.retain(|key, _| key.starts_with("streams."));
+
         if given.contains_key("num.standby.replicas") {
             let count: u16 = parse_number(given, "num.standby.replicas", 0, |_| true, "0 or more")?;
             group_configs.insert("streams.num.standby.replicas".to_owned(), count.to_string());
         }
+
         let retention = "windowstore.changelog.additional.retention.ms";
         Ok(Config {
             exactly_once,
@@ -646,6 +672,7 @@ mod tests {
                 .unwrap_or_else(|| panic!("{line} was accepted"));
             assert!(error.contains(said), "{line}: {error}");
         }
+
         assert!(config("processing.guarantee=at_least_once\nacks=1\ncommit.interval.ms=30000\ngroup.protocol=STREAMS").is_ok());
     }
 }

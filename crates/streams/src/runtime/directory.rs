@@ -50,6 +50,7 @@ impl Directory {
     pub(super) fn lock(root: &Path, application_id: &str) -> io::Result<Arc<Directory>> {
         let create = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
         create(root)?;
+
         if root == default_root()
             && fs::symlink_metadata(root)?.uid() != rustix::process::geteuid().as_raw()
         {
@@ -58,11 +59,13 @@ impl Directory {
                 "the state directory belongs to another user",
             ));
         }
+
         let mut number = 0;
         loop {
             number += 1;
             let path = root.join(application_id).join(format!("ottla-{number}"));
             create(&path)?;
+
             let lock = File::options()
                 .read(true)
                 .write(true)
@@ -123,6 +126,7 @@ impl Directory {
                 .filter(|_| path.extension().is_some_and(|it| it == EXTENSION));
             let since =
                 name.and_then(|name| released.get(name).copied().unwrap_or(Some(self.opened)));
+
             if since.is_some_and(|since| since.elapsed() >= delay) {
                 match fs::remove_file(&path) {
                     Ok(()) => {
@@ -168,6 +172,7 @@ fn process_id(file: &File) -> io::Result<Uuid> {
     );
     let mut bytes = Vec::new();
     file.take(4096).read_to_end(&mut bytes)?;
+
     let text = String::from_utf8_lossy(&bytes);
     let known = text
         .trim_end()
@@ -177,6 +182,7 @@ fn process_id(file: &File) -> io::Result<Uuid> {
     if let Some(id) = known {
         return Ok(id);
     }
+
     let id = Uuid::random(&mut Random::from_entropy());
     file.set_len(0)?;
     file.write_all_at(format!("{id} {place}\n").as_bytes(), 0)?;

@@ -50,6 +50,7 @@ fn subtopology_of(
             .filter(|input| !input.internal)
             .map(|input| &input.name),
     );
+
     let repartitions = subtopology.inputs.iter().filter(|input| input.internal);
     let repartitions = repartitions.map(|input| {
         topic(
@@ -59,6 +60,7 @@ fn subtopology_of(
             config,
         )
     });
+
     let repartition_source_topics = sorted(repartitions.collect());
     let changelogs = subtopology
         .stores
@@ -70,14 +72,17 @@ fn subtopology_of(
             }
             Changelog::None => None,
         });
+
     let mut state_changelog_topics = sorted(changelogs.collect());
     state_changelog_topics.dedup_by(|a, b| a.name == b.name);
+
     let copartition_group = |inputs: &Vec<usize>| {
         let mut group = CopartitionGroup::default();
         let names: Vec<&str> = inputs
             .iter()
             .map(|input| subtopology.inputs[*input].name.as_str())
             .collect();
+
         for name in to_hash_set_order(names) {
             group.source_topics.extend(
                 source_topics
@@ -92,8 +97,10 @@ fn subtopology_of(
                     .map(|at| at as i16),
             );
         }
+
         group
     };
+
     let sinks = subtopology
         .sinks
         .iter()

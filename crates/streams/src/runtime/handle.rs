@@ -144,6 +144,7 @@ impl RunningStreams {
                 StreamsState::Stopped | StreamsState::Failed
             );
             let members = &self.0.status().members;
+
             let part = |partition: &i32| {
                 let id = TaskId::new(subtopology, *partition);
                 let lease = members.iter().find_map(|member| member.leases.get(&id));
@@ -165,7 +166,9 @@ impl RunningStreams {
                         ))
                     })
             };
+
             let mut parts = partitions.iter().map(part).collect::<Result<Vec<_>, _>>()?;
+
             // All partitions of a global table share a single store.
             parts.truncate(if self.0.description().subtopologies[subtopology].global {
                 1
@@ -198,6 +201,7 @@ impl RunningStreams {
                 partition_for_number(partitioner.number(key).ok_or_else(wrong)?, count),
             )));
         }
+
         let bytes = StoreReader::new(&self.0.plan.description, store, |_| Ok(Vec::new()))?
             .key_bytes(key)?;
         Ok(self.owner(TaskId::new(
@@ -231,6 +235,7 @@ impl RunningStreams {
         } else {
             others.map(|(endpoint, ..)| endpoint.clone()).next()
         };
+
         let standbys = status
             .endpoints
             .iter()

@@ -227,6 +227,7 @@ async fn describe(
     if resources.is_empty() {
         return Ok(found);
     }
+
     let keys = [
         CLEANUP_POLICY,
         TIMESTAMP_AFTER_MAX,
@@ -236,6 +237,7 @@ async fn describe(
         "retention.ms",
     ]
     .map(str::to_owned);
+
     for (ConfigResource { name, .. }, entries) in app
         .admin
         .describe_configs(&resources, Some(&keys), false, false)
@@ -262,6 +264,7 @@ async fn describe(
             },
         }
     }
+
     Ok(found)
 }
 
@@ -278,6 +281,7 @@ async fn raise_config(
     else {
         return Ok(());
     };
+
     let changes = BTreeMap::from([(ConfigResource::topic(topic), vec![set(key, wanted)])]);
     let Some(Err(error)) = app
         .admin
@@ -300,6 +304,7 @@ async fn raise_config(
         .await;
         return Ok(());
     };
+
     let what = format_args!(
         "{topic} needs {key}={wanted} instead of {value}; set that with kafka-configs, since the \
          application cannot"
@@ -310,5 +315,6 @@ async fn raise_config(
         }
         error => return Err(error),
     }
+
     Ok(())
 }

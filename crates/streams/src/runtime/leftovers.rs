@@ -38,6 +38,7 @@ pub(super) async fn check_no_stranded_records(
         .collect_set();
     let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
     let mut partitions = partitions_of(app, &names).await?;
+
     // A long-unused topic may have partially expired offsets, so skip partitions without one.
     partitions.retain(|partition, _| {
         committed.contains_key(partition) || former.contains(&partition.topic.as_str())
@@ -45,6 +46,7 @@ pub(super) async fn check_no_stranded_records(
     if partitions.is_empty() {
         return Ok(());
     }
+
     let committed = group_offsets(app, Some(&Vec::from_iter(partitions.keys().cloned()))).await?;
     let each = |spec: OffsetSpec| {
         partitions
@@ -64,6 +66,7 @@ pub(super) async fn check_no_stranded_records(
         &format!("{}-restore-consumer", app.id),
     )
     .map_err(from_consumer_error)?;
+
     for (partition, topic_id) in &partitions {
         let offset_in =
             |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(partition).copied().unwrap_or(0);
@@ -72,6 +75,7 @@ pub(super) async fn check_no_stranded_records(
         if start >= end {
             continue;
         }
+
         reader.add(partition, *topic_id, start, None);
         let found = tokio::time::timeout(READ_TIMEOUT, first_record(&reader, partition, end)).await;
         if let Some(offset) = found.map_err(|_| {
@@ -86,6 +90,7 @@ pub(super) async fn check_no_stranded_records(
         }
         reader.remove(partition);
     }
+
     Ok(())
 }
 
@@ -110,12 +115,14 @@ async fn partitions_of(
     if names.is_empty() {
         return Ok(partitions);
     }
+
     // Any error resurfaces below.
     drop(
         app.cluster
             .refresh(Topics::Named(names), AutoCreate::Never)
             .await,
     );
+
     for (name, topic) in app
         .cluster
         .topics(names, AutoCreate::Never)
@@ -133,6 +140,7 @@ async fn partitions_of(
                 .map(|partition| (TopicPartition::new(&name, partition), topic.id)),
         );
     }
+
     Ok(partitions)
 }
 
@@ -155,6 +163,7 @@ async fn group_offsets(
             )
         })?,
     };
+
     let mut offsets = BTreeMap::new();
     for (partition, offset) in listed {
         match offset {
@@ -172,6 +181,7 @@ async fn group_offsets(
             ),
         }
     }
+
     Ok(offsets)
 }
 

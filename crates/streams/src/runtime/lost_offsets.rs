@@ -45,6 +45,7 @@ pub(super) async fn warn(
             .logs
             .iter()
             .any(|log| !log.is_source && log.position < log.end);
+
         if !resumed.is_empty() && !uses_offset_backup(app) {
             let last = |input: &Input| {
                 Some(format!(
@@ -53,6 +54,7 @@ pub(super) async fn warn(
                     copied.get(&input.partition)?.offset
                 ))
             };
+
             let last = Vec::from_iter(work.inputs.iter().filter_map(last));
             work.task.warn(format!(
                 "the group has lost offsets of task {}, so records may be repeated or missed: \
@@ -91,6 +93,7 @@ pub(super) async fn warn(
             );
         }
     }
+
     if in_group.is_empty()
         && !uncertain.is_empty()
         && let Some(output) = find_nonempty_output(app).await
@@ -133,6 +136,7 @@ async fn find_nonempty_output(app: &Application) -> Option<&str> {
             (0..topic.partitions.len() as i32)
                 .map(|at| (TopicPartition::new(&sink.name, at), OffsetSpec::Latest)),
         );
+
         if app
             .list_offsets(specs, IsolationLevel::ReadCommitted)
             .await
@@ -141,5 +145,6 @@ async fn find_nonempty_output(app: &Application) -> Option<&str> {
             return Some(&sink.name);
         }
     }
+
     None
 }

@@ -121,6 +121,7 @@ pub(super) async fn run(
             Arc::clone(&wake),
         ))
     });
+
     let input = reader(
         &app,
         if is_global {
@@ -130,10 +131,12 @@ pub(super) async fn run(
         },
         &format!("{thread}-consumer"),
     )?;
+
     let (leave, must_leave) = oneshot::channel::<()>();
     let heartbeats = link
         .clone()
         .map(|link| tokio::spawn(membership::run(Arc::clone(&app), link, must_leave)));
+
     let mut member = Member {
         has_spare_group: link.is_some() && number == 0,
         works: ThreadTasks {
@@ -164,6 +167,7 @@ pub(super) async fn run(
         counters: Counters::default(),
         has_updates: false,
     };
+
     tokio::select! {
         biased;
         () = app.aborted() => {}
@@ -174,6 +178,7 @@ pub(super) async fn run(
     if let Some(heartbeats) = heartbeats {
         drop(heartbeats.await);
     }
+
     Ok(())
 }
 
@@ -205,6 +210,7 @@ impl Member {
             if std::mem::take(&mut self.has_updates) {
                 self.publish();
             }
+
             match outcome {
                 // Safe to give up while stopping: the tasks' next owner reprocesses uncommitted
                 // work.
@@ -244,11 +250,13 @@ impl Member {
             }
             return Err(from_consumer_error(error));
         }
+
         if let Some(opened) = Job::finished(&mut self.opening) {
             opened?.into_iter().try_for_each(|work| self.add(work))?;
             is_busy = true;
             self.has_updates = true;
         }
+
         is_busy |= self.restore()?;
         if self
             .works
@@ -259,6 +267,7 @@ impl Member {
             self.commit().await?;
             is_busy = true;
         }
+
         let may_process = self.is_global || self.app.may_process();
         let ids: Vec<TaskId> = self
             .works
@@ -267,12 +276,14 @@ impl Member {
             .filter(|work| may_process && work.is_running())
             .map(|work| work.id)
             .collect();
+
         self.works.update_local_lags();
         for id in ids {
             let is_backpressured = self.works.is_backpressured(id);
             let Some(work) = self.works.all.get_mut(&id) else {
                 continue;
             };
+
             if is_backpressured {
                 // Report zero lag, so that the task does not wait for more input and block other
                 // tasks.
@@ -285,6 +296,7 @@ impl Member {
                     self.app.mode == Mode::UntilEnd && !self.is_global,
                 )?;
             }
+
             let queued = self.works.local_offset;
             let has_worked = work.process(self.app.clock.now_ms())?;
             with_stall_detection(
@@ -294,6 +306,7 @@ impl Member {
                 self.works.send_if_due(id),
             )
             .await?;
+
             is_busy |= has_worked || queued != self.works.local_offset;
             if has_worked {
                 self.commit_if_due().await?;
@@ -303,15 +316,18 @@ impl Member {
                     .for_each(|link| link.state().seen_at = Instant::now());
             }
         }
+
         is_busy |= self.works.update_local_lags();
         is_busy |= self.commit_if_due().await?;
         if self.maintained_at <= Instant::now() && self.target.is_some() && self.opening.is_none() {
             self.start_maintenance()?;
         }
+
         if let Some(findings) = Job::finished(&mut self.maintenance) {
             self.apply_maintenance(findings)?;
             is_busy = true;
         }
+
         Ok(self.handle_reached_ends(is_busy)? || is_busy)
     }
 
@@ -403,6 +419,7 @@ impl Member {
             }
             return Ok(false);
         };
+
         let target = {
             let mut state = link.state();
             state.seen_at = Instant::now();
@@ -414,6 +431,7 @@ impl Member {
             }
             state.target.clone()
         };
+
         self.opening = None;
         let tasks = target.clone().unwrap_or_default();
         let stays = |work: &OpenTask| {
@@ -424,6 +442,7 @@ impl Member {
             }
             .contains(&work.id)
         };
+
         if self
             .works
             .all
@@ -432,10 +451,12 @@ impl Member {
         {
             self.commit().await?;
         }
+
         self.close(|work| !stays(work));
         link.own(tasks.clone());
         self.target = None;
         self.has_updates = true;
+
         if target.is_some() {
             if self.works.writer.is_none() {
                 // Starting the producer ends a previous run's open transaction, which blocks
@@ -451,6 +472,7 @@ impl Member {
                     .await?,
                 );
             }
+
             let list = |ids: &std::collections::BTreeSet<TaskId>| {
                 ids.iter()
                     .map(TaskId::to_string)
@@ -466,6 +488,7 @@ impl Member {
             );
             self.set_target_tasks(tasks);
         }
+
         Ok(true)
     }
 
@@ -473,6 +496,7 @@ impl Member {
     fn set_target_tasks(&mut self, target: Tasks) {
         let app = &self.app;
         let all = &self.works.all;
+
         let has_stores = |id: &&TaskId| {
             app.description()
                 .subtopologies
@@ -487,6 +511,7 @@ impl Member {
             .count()
             .max(1)
             * app.config.threads;
+
         let memory_bytes = app.config.memory_bytes / sharers;
         all.values()
             .filter(|_| !self.is_global)
@@ -495,6 +520,7 @@ impl Member {
         [&mut tasks.active, &mut tasks.standby]
             .into_iter()
             .for_each(|ids| ids.retain(|id| !all.contains_key(id)));
+
         let are_new = self.works.link.is_none() && self.target.is_some();
         let opening = TaskOpener {
             app: Arc::clone(app),
@@ -514,6 +540,7 @@ impl Member {
             Some(self.app.pool.io().clone()),
             Arc::new(WakeMember(Arc::clone(&self.works.wake))).into(),
         );
+
         if work.role == TaskRole::Global {
             std::mem::take(&mut work.inputs)
                 .into_iter()
@@ -535,6 +562,7 @@ impl Member {
                 changelogs.add(&log.partition, log.topic_id, log.position, log.leader_epoch);
             }
         }
+
         self.works.all.insert(work.id, work);
         Ok(())
     }
@@ -551,6 +579,7 @@ impl Member {
             if let Some(changelogs) = &self.changelogs {
                 is_busy |= work.restore(changelogs, self.app.clock.now_ms())?;
             }
+
             if work.role == TaskRole::Restoring && work.is_restored() {
                 self.changelogs.iter().for_each(|changelogs| {
                     work.logs
@@ -564,9 +593,11 @@ impl Member {
                 is_busy = true;
             }
         }
+
         if self.works.all.values().all(OpenTask::is_running) {
             self.changelogs = None;
         }
+
         self.has_updates |= is_busy;
         Ok(is_busy)
     }
@@ -608,11 +639,13 @@ impl Member {
             .map_or((0, Instant::now()), |restarts| {
                 (restarts.count, restarts.since)
             });
+
         if count >= 2 && since.elapsed() >= self.app.config.task_timeout {
             return Err(StreamsError::Unavailable(format!(
                 "nothing was committed for longer than task.timeout.ms: {reason}"
             )));
         }
+
         tracing::warn!(
             application = self.app.id,
             thread = self.works.thread,
@@ -643,6 +676,7 @@ impl Member {
         {
             return Ok(false);
         }
+
         if self.is_global {
             if self.app.awaits_global.swap(false, Ordering::SeqCst) {
                 self.has_updates = true;
@@ -650,6 +684,7 @@ impl Member {
             }
         } else if !is_busy && !self.works.need_commit() && self.app.may_process() {
             self.has_updates |= self.failures.take().is_some();
+
             // Records that were repartitioned in memory may still wait for `max.task.idle.ms`.
             let is_at_end = self.app.mode == Mode::UntilEnd
                 && !self.works.all.values().any(|work| work.task.has_records());
@@ -664,6 +699,7 @@ impl Member {
                 self.app.stop();
             }
         }
+
         Ok(false)
     }
 
@@ -672,12 +708,14 @@ impl Member {
         if self.restores_logged_at.elapsed() < MAINTENANCE_INTERVAL {
             return;
         }
+
         self.restores_logged_at = Instant::now();
         let restoring = self
             .works
             .all
             .values()
             .filter(|work| work.role == TaskRole::Restoring);
+
         for log in restoring
             .flat_map(|work| &work.logs)
             .filter(|log| log.position < log.end)
@@ -705,15 +743,18 @@ impl Member {
             .values()
             .for_each(|work| work.back_up_offsets(&app.offset_file));
         app.offset_file.save();
+
         if self.number == 0 {
             app.close_parked(REVOKED_STATE_TTL.min(app.config.state_cleanup_delay))?;
             app.directory.remove_unused(app.config.state_cleanup_delay);
         }
+
         self.check_retentions();
         self.log_restores();
         if self.maintenance.is_some() {
             return Ok(());
         }
+
         let mut consumed = BTreeMap::new();
         if self.purged_at.elapsed() >= app.config.purge_interval {
             self.purged_at = Instant::now();
@@ -736,6 +777,7 @@ impl Member {
                 }
             }
         }
+
         let standbys = self
             .works
             .all
@@ -745,6 +787,7 @@ impl Member {
             .flat_map(|work| &work.inputs)
             .map(|input| input.partition.clone())
             .collect();
+
         // Offsets expire by commit time once the group is empty, so a restart would reprocess idle
         // partitions. Renew them soon after startup too, in case no run lasts a full interval.
         let is_first_due = !self.has_renewed
@@ -759,6 +802,7 @@ impl Member {
                 .values()
                 .flat_map(|work| &work.inputs)
                 .any(|input| input.committed.offset > 0);
+
         let is_renewal_due =
             is_first_due || self.renewed_at.elapsed() >= app.config.max_poll_interval;
         let renewed = self
@@ -773,6 +817,7 @@ impl Member {
         let had_spare_group = self.has_spare_group;
         let is_global = self.is_global;
         let copies_group = self.number == 0 && lost_offsets::uses_offset_backup(&app);
+
         // Failures are retried in the next maintenance run.
         let maintenance = async move {
             if !consumed.is_empty()
@@ -789,8 +834,10 @@ impl Member {
                      {error}"
                 );
             }
+
             // Without a group, new partitions must be discovered here.
             drop(opening::fetch_topic_metadata(&app, is_global, app.mode == Mode::Alone).await);
+
             let has_spare_group = had_spare_group
                 && !topology_change::delete_backup_group(&app)
                     .await
@@ -802,9 +849,11 @@ impl Member {
                     must_renew: false,
                 };
             };
+
             let committed = offsets::committed(&app, &link, &followed)
                 .await
                 .unwrap_or_default();
+
             // Check connectivity first: a failed commit would drop tasks that can still serve
             // queries.
             let must_renew =
@@ -812,6 +861,7 @@ impl Member {
             if copies_group && let Ok(of_group) = offsets::fetch_all(&app).await {
                 app.offset_file.record_group_offsets(&of_group);
             }
+
             MaintenanceResult {
                 committed,
                 has_spare_group,
@@ -856,6 +906,7 @@ impl Member {
                 .filter(|work| work.is_running())
                 .for_each(|work| work.must_commit = true);
         }
+
         let app = Arc::clone(&self.app);
         let metadata = self.app.cluster.metadata();
         for work in self.works.all.values_mut() {
@@ -871,6 +922,7 @@ impl Member {
                         .map_or(0, |committed| committed.offset),
                 );
             }
+
             for committed in work
                 .inputs
                 .iter()
@@ -880,6 +932,7 @@ impl Member {
                     work.task.load_store_times(&committed.metadata);
                 }
             }
+
             for (index, input) in patterns::inputs(&app, work.id.subtopology, &mut work.task) {
                 let is_new = work.is_running()
                     && !input.internal
@@ -902,12 +955,14 @@ impl Member {
                 }
             }
         }
+
         if self.works.link.is_none() && self.opening.is_none() && app.mode != Mode::UntilEnd {
             let target = opening::all_tasks(&app, self.is_global)?;
             if self.target.as_ref() != Some(&target) {
                 self.set_target_tasks(target);
             }
         }
+
         Ok(())
     }
 

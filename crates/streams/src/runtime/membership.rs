@@ -170,6 +170,7 @@ pub(super) async fn run(app: Arc<Application>, link: Arc<MemberLink>, leave: imp
         warned: String::new(),
         has_other_topology: Arc::clone(&has_other_topology),
     };
+
     let mut heartbeats = Heartbeats::new(app.cluster.clone(), app.id.clone(), membership);
     let stay = async {
         for refusals in 0.. {
@@ -185,6 +186,7 @@ pub(super) async fn run(app: Arc<Application>, link: Arc<MemberLink>, leave: imp
         }
         std::future::pending::<()>().await;
     };
+
     tokio::select! {
         () = stay => {}
         () = check_assignments(&app, &link) => {}
@@ -212,6 +214,7 @@ async fn check_assignments(app: &Application, link: &MemberLink) {
             standby: ids(&it.assignment.standby),
         });
         let mut state = link.state();
+
         if state.lost.is_none()
             && !state.must_rejoin
             && assigned != Some(state.target.clone().unwrap_or_default())
@@ -276,14 +279,17 @@ impl HeartbeatProtocol for Membership {
             ..self.request(self.epoch)
         };
         self.reported = Some(owned);
+
         if self.epoch == 0 {
             let config = &self.app.config;
+
             // A new tag forces a write, so a zombie coordinator cannot serve stale offsets.
             let tag = (
                 "ottla.join".to_owned(),
                 format!("{:x}", Random::from_entropy().next_u64()),
             );
             let tags = config.client_tags.clone().into_iter().chain([tag]);
+
             request.client_tags = Some(
                 tags.map(|(key, value)| KeyValue {
                     key,
@@ -292,6 +298,7 @@ impl HeartbeatProtocol for Membership {
                 })
                 .collect(),
             );
+
             request.topology = Some(patterns::group_topology(&self.app));
             request.rebalance_timeout_ms =
                 i32::try_from(config.max_poll_interval.as_millis()).unwrap_or(i32::MAX);
@@ -308,6 +315,7 @@ impl HeartbeatProtocol for Membership {
             });
             request.endpoint_information_epoch = -1;
         }
+
         request
     }
 
@@ -324,11 +332,13 @@ impl HeartbeatProtocol for Membership {
                 response.error_message,
             );
         }
+
         self.epoch = response.member_epoch;
         self.endpoints_epoch = response.endpoint_information_epoch;
         if let Some(endpoints) = &response.partitions_by_user_endpoint {
             self.app.learn_endpoints(endpoints);
         }
+
         let interval =
             Duration::from_millis(u64::try_from(response.heartbeat_interval_ms).unwrap_or(0));
         let has_status = |code: i8| {
@@ -338,6 +348,7 @@ impl HeartbeatProtocol for Membership {
                 .flatten()
                 .any(|status| status.status_code == code)
         };
+
         let is_held_up = [
             MISSING_SOURCE_TOPICS,
             MISSING_INTERNAL_TOPICS,
@@ -345,11 +356,13 @@ impl HeartbeatProtocol for Membership {
         ]
         .into_iter()
         .any(has_status);
+
         let is_pending = is_held_up || has_status(ASSIGNMENT_DELAYED);
         self.handle_status(&response, interval);
 
         let mut state = self.link.state();
         state.epoch = self.epoch;
+
         // The response is stale if the member has dropped its tasks meanwhile.
         if !state.must_rejoin {
             let tasks = |ids: &[ottla_client::protocol::messages::streams_group_heartbeat_response::TaskIds]| {
@@ -365,20 +378,24 @@ impl HeartbeatProtocol for Membership {
             });
             let target = given.or(state.target.clone()).unwrap_or_default();
             let target = Some(target).filter(|target| !is_pending || *target != Tasks::default());
+
             if state.target != target {
                 state.target = target;
                 self.link.wake_member.notify_one();
             }
         }
+
         if std::mem::take(&mut self.has_failed) && response.active_tasks.is_none() {
             self.link.must_check.notify_one();
         }
+
         let waits = is_pending
             || state
                 .target
                 .as_ref()
                 .is_none_or(|target| target.active.is_empty());
         self.waits_since = waits.then(|| self.waits_since.unwrap_or_else(Instant::now));
+
         // Back off as the wait grows, since the member may never be assigned tasks.
         let pause = self
             .waits_since
@@ -500,8 +517,10 @@ impl Membership {
             self.app.status().stalls.group_warning = None;
             return self.warned.clear();
         };
+
         let detail = &status.status_detail;
         let code = i16::from(status.status_code) + 1000;
+
         let (max_wait, advice) = match status.status_code {
             MISSING_SOURCE_TOPICS if self.app.patterns.request_refresh() => (
                 patterns::MISSING_TOPIC_GRACE.max(2 * interval),
@@ -526,6 +545,7 @@ impl Membership {
             SHUTDOWN_APPLICATION => (Duration::ZERO, "See the log of that member."),
             _ => return self.warn(detail.clone()),
         };
+
         if self.has_problem_persisted(code, max_wait) {
             self.app.fail(StreamsError::Cluster(format!(
                 "{} {advice}",

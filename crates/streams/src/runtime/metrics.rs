@@ -45,6 +45,7 @@ impl MetricsPort {
                 "metrics_listener must be HOST:PORT, not {address:?}"
             )));
         };
+
         let bound = pool
             .io()
             .spawn(TcpListener::bind((host.clone(), port)))
@@ -99,6 +100,7 @@ fn exposition(app: &Application, format: Format) -> String {
         "1 for the state that the application is in.",
         states,
     );
+
     let roles = ROLES.map(|(name, role)| {
         (
             with("role", name),
@@ -115,6 +117,7 @@ fn exposition(app: &Application, format: Format) -> String {
         "Records that were processed and committed.",
         [(own(), counters.processed as f64)],
     );
+
     let losses =
         dropped_by_reason(counters).map(|(reason, count)| (with("reason", reason), count as f64));
     text.counter(
@@ -127,6 +130,7 @@ fn exposition(app: &Application, format: Format) -> String {
         "How often a thread has started over from its last commit.",
         [(own(), restarts as f64)],
     );
+
     let lag = |role| {
         with_dropped
             .iter()
@@ -134,12 +138,14 @@ fn exposition(app: &Application, format: Format) -> String {
             .map(TaskStatus::lag)
             .sum::<i64>() as f64
     };
+
     let lags = ROLES.map(|(name, role)| (with("role", name), lag(role)));
     text.gauge(
         "ottla_streams_lag",
         "Offsets that the tasks have yet to commit or restore.",
         lags,
     );
+
     let last_commit = committed_at_ms.map(|ms| (own(), ms as f64 / 1000.0));
     text.gauge(
         "ottla_streams_last_commit_timestamp_seconds",

@@ -82,6 +82,7 @@ impl OffsetFile {
         if contents.owner != owner {
             before.clear();
         }
+
         let is_replaced = |name: &String, topic: &mut Topic| {
             ids.get(name.as_str())
                 .is_some_and(|id| id.to_string() != topic.id)
@@ -93,6 +94,7 @@ impl OffsetFile {
         if are_all_new || replaced.iter().any(|name| is_internal(name)) {
             before.clear();
         }
+
         for (name, id) in ids {
             let topic = before.remove(*name).unwrap_or_else(|| Topic {
                 id: id.to_string(),
@@ -100,6 +102,7 @@ impl OffsetFile {
             });
             contents.topics.insert((*name).to_owned(), topic);
         }
+
         contents
             .recent
             .retain(|partition, _| ids.contains_key(partition.topic.as_str()));
@@ -236,10 +239,12 @@ mod tests {
             (file, replaced.concat())
         };
         fs::write(&path, "{").expect("written");
+
         let (file, _) = opened("a", 1, 1);
         file.note(&partition, Uuid([1; 16]), &7.into());
         file.note(&partition, Uuid([2; 16]), &8.into());
         file.save();
+
         for ((cluster, input, log), offset, names) in [
             (("a", 1, 1), Some(7), ""),
             (("a", 2, 1), None, "in"),

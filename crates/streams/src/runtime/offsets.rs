@@ -103,6 +103,7 @@ pub(super) async fn commit(
             ),
             ..Default::default()
         };
+
         let coordinator = app
             .cluster
             .coordinator(CoordinatorKind::Group, &app.id)
@@ -113,6 +114,7 @@ pub(super) async fn commit(
             .await?
             .send_at(&request, COMMIT_VERSION)
             .await?;
+
         response
             .topics
             .iter()
@@ -132,6 +134,7 @@ pub(super) async fn commit(
                 }
             })
     };
+
     with_retries(app, None, attempt).await
 }
 
@@ -164,6 +167,7 @@ async fn request_leaders(
             ..Default::default()
         })
         .collect();
+
     let request = MetadataRequest {
         topics: Some(topics),
         allow_auto_topic_creation: false,
@@ -175,6 +179,7 @@ async fn request_leaders(
         .await?;
     let response = app.cluster.send_to(coordinator, &request).await?;
     ApiError::check(response.error_code, None)?;
+
     let known = app.cluster.metadata();
     for partition in partitions {
         let Some(topic) = known.topic(&partition.topic) else {
@@ -188,6 +193,7 @@ async fn request_leaders(
         }
         app.cluster.update_leader(partition, leader, epoch);
     }
+
     Ok(())
 }
 
@@ -264,6 +270,7 @@ async fn request_epoch_end(
         ..Default::default()
     };
     let response = app.cluster.send_to(leader, &request).await?;
+
     let Some(end) = response
         .topics
         .first()
@@ -271,6 +278,7 @@ async fn request_epoch_end(
     else {
         return Ok(None);
     };
+
     ApiError::check(end.error_code, None)?;
     Ok((end.leader_epoch >= 0 && end.end_offset >= 0).then_some(end.end_offset))
 }

@@ -53,6 +53,7 @@ pub(super) async fn fetch_topic_metadata(
     } else {
         app.patterns.topics()
     });
+
     if must_be_fresh {
         // Any error resurfaces below.
         drop(
@@ -61,12 +62,14 @@ pub(super) async fn fetch_topic_metadata(
                 .await,
         );
     }
+
     let found = app
         .cluster
         .topics(&names, AutoCreate::Never)
         .await
         .map_err(|error| client_error("cannot look up the topics", &error))?;
     let mut topics = Metadata::new();
+
     for (name, topic) in found {
         let topic = topic.map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if app.mode != Mode::Grouped || global => {
@@ -77,6 +80,7 @@ pub(super) async fn fetch_topic_metadata(
         app.status()
             .partitions
             .insert(name.clone(), topic.partitions.len());
+
         let old_partitions = if app.patterns.is_new(&name) {
             0
         } else {
@@ -87,6 +91,7 @@ pub(super) async fn fetch_topic_metadata(
             .see(&name, topic.id, old_partitions);
         topics.insert(name, topic);
     }
+
     patterns::record_task_counts(app);
     Ok(topics)
 }
@@ -115,6 +120,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
             .filter_map(|input| partitions.get(&input.name).copied())
             .max()
             .unwrap_or(1);
+
         for group in &subtopology.copartitioned {
             let joined = || group.iter().map(|input| &subtopology.inputs[*input]);
             let counts: BTreeSet<usize> = joined()
@@ -127,6 +133,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
                     names.join(", ")
                 )));
             }
+
             partitions.extend(joined().map(|input| {
                 (
                     input.name.clone(),
@@ -134,6 +141,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
                 )
             }));
         }
+
         let count = subtopology
             .inputs
             .iter()
@@ -144,6 +152,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
             .active
             .extend((0..count as i32).map(|partition| TaskId::new(id, partition)));
     }
+
     Ok(tasks)
 }
 
@@ -175,6 +184,7 @@ impl TaskOpener {
             app.retentions.get_or_try_init(check).await?;
             self.prune_offset_file(&topics);
         }
+
         let mut works = Vec::new();
         for (ids, role) in [
             (&self.tasks.active, TaskRole::Restoring),
@@ -184,6 +194,7 @@ impl TaskOpener {
                 works.push(self.work(*id, role, &topics).await?);
             }
         }
+
         // Standbys need offsets only for source changelogs or, without EOS, for stream times.
         for work in works
             .iter_mut()
@@ -192,6 +203,7 @@ impl TaskOpener {
             work.inputs
                 .retain(|input| work.logs.iter().any(|log| log.partition == input.partition));
         }
+
         let inputs: Vec<TopicPartition> = works
             .iter()
             .flat_map(|work| &work.inputs)
@@ -199,12 +211,14 @@ impl TaskOpener {
             .collect();
         let mut committed = Offsets::new();
         let mut in_group = Offsets::new();
+
         if let Some(link) = &self.link {
             committed = offsets::committed(app, link, &inputs).await?;
             let is_incomplete = committed.len() < inputs.len();
             let is_latest = |work: &OpenTask, input: &Input| {
                 self.policy(work.id, input.index, &input.partition) == OffsetReset::Latest
             };
+
             if is_incomplete {
                 in_group = topology_change::backup_offsets(app)
                     .await
@@ -212,6 +226,7 @@ impl TaskOpener {
                         client_error("failed to read offsets from the backup group", &error)
                     })?;
             }
+
             if is_incomplete
                 || works
                     .iter()
@@ -219,9 +234,11 @@ impl TaskOpener {
             {
                 in_group.extend(offsets::fetch_all(app).await?);
             }
+
             in_group.extend(committed.clone());
             self.drop_outdated(&mut works, &mut in_group);
         }
+
         let logs = works
             .iter()
             .flat_map(|work| &work.logs)
@@ -230,6 +247,7 @@ impl TaskOpener {
         if self.link.is_some() {
             offsets::refresh_leaders(app, &all).await?;
         }
+
         let each = |spec: OffsetSpec| {
             all.iter()
                 .map(|partition| (partition.clone(), spec))
@@ -246,6 +264,7 @@ impl TaskOpener {
         let ends = app
             .list_offsets(each(OffsetSpec::Latest), isolation)
             .await?;
+
         app.status().first_start.learn(&in_group);
         let (stored, copied) = self.stored_offsets(&works, &in_group);
         let epoch_ends = offsets::epoch_ends(app, &stored).await?;
@@ -263,6 +282,7 @@ impl TaskOpener {
                 let known = stored.get(&partition);
                 let is_active = work.role != TaskRole::Standby;
                 let mut start = known.cloned().unwrap_or_default();
+
                 match epoch_ends.get(&partition) {
                     Some(&kept) if kept < start.offset => {
                         if is_active {
@@ -273,6 +293,7 @@ impl TaskOpener {
                                 (kept, start.offset),
                             )?;
                         }
+
                         start = OffsetAndMetadata {
                             offset: kept.min(end),
                             leader_epoch: None,
@@ -285,6 +306,7 @@ impl TaskOpener {
                     // that epoch.
                     None => start.leader_epoch = None,
                 }
+
                 if known.is_none() || !(first..=end).contains(&start.offset) {
                     let offset = if is_active {
                         self.reset(work.id, index, &partition, known, (first, end))
@@ -292,6 +314,7 @@ impl TaskOpener {
                     } else {
                         first
                     };
+
                     // Commit even for an empty partition: a second reset to the end would skip new
                     // records.
                     let may_skip = is_active
@@ -304,17 +327,20 @@ impl TaskOpener {
                         ..start
                     };
                 }
+
                 work.must_commit |= known.is_some() && !committed.contains_key(&partition);
                 work.task.load_store_times(&start.metadata);
                 let mut input = Input::new(index, partition, topic_id, start, end);
                 input.is_committed =
                     is_active && committed.get(&input.partition) == Some(&input.committed);
+
                 if self.policy(work.id, index, &input.partition) == OffsetReset::Latest {
                     input.first_partitions =
                         app.status().first_start.partitions(&input.partition.topic);
                 }
                 work.inputs.push(input);
             }
+
             for log in &mut work.logs {
                 let source = work
                     .inputs
@@ -326,6 +352,7 @@ impl TaskOpener {
                 });
             }
         }
+
         if self.link.is_some() {
             let active = Vec::from_iter(
                 works
@@ -334,6 +361,7 @@ impl TaskOpener {
             );
             lost_offsets::warn(app, active, &in_group, &copied).await;
         }
+
         let epoch_ends = offsets::epoch_ends(app, &checkpoints_of(&works)).await?;
         if self.link.is_some() {
             works.iter_mut().try_for_each(|work| {
@@ -343,6 +371,7 @@ impl TaskOpener {
             // All global tables share one state.
             self.use_checkpoints(&mut works, &epoch_ends)?;
         }
+
         Ok(works)
     }
 
@@ -410,6 +439,7 @@ impl TaskOpener {
                     copied.insert(partition.clone(), offset.clone());
                     lost_offsets::uses_offset_backup(&self.app).then_some(offset)
                 };
+
                 let of_host = || {
                     self.app
                         .settings
@@ -418,6 +448,7 @@ impl TaskOpener {
                         .first_offset(*topic_id, partition.partition)
                         .map(OffsetAndMetadata::from)
                 };
+
                 let known = in_group
                     .get(partition)
                     .cloned()
@@ -426,6 +457,7 @@ impl TaskOpener {
                 stored.extend(known.map(|known| (partition.clone(), known)));
             }
         }
+
         (stored, copied)
     }
 
@@ -459,6 +491,7 @@ impl TaskOpener {
             Some(global) => Arc::clone(global),
             None => self.state(id).await?,
         };
+
         let global = app
             .global
             .clone()
@@ -471,10 +504,12 @@ impl TaskOpener {
             state.clone(),
             global,
         );
+
         let mut inputs = Vec::new();
         for (index, input) in patterns::inputs(app, id.subtopology, &mut task) {
             // A merged topic may lack this partition, so don't wait for it.
             task.set_lag(index, Some(0));
+
             if let Some(topic) = topics
                 .get(&input.name)
                 .filter(|topic| topic.partition(id.partition).is_some())
@@ -489,9 +524,11 @@ impl TaskOpener {
                 ));
             }
         }
+
         if self.link.is_some() && inputs.is_empty() {
             return Err(unknown());
         }
+
         let mut logs = if self.link.is_some() || subtopology.global {
             task_changelogs(app.description(), id, role == TaskRole::Standby)
         } else {
@@ -500,9 +537,11 @@ impl TaskOpener {
         for log in &mut logs {
             log.topic_id = topics.get(&log.partition.topic).ok_or_else(unknown)?.id;
         }
+
         logs.retain(|log| {
             !log.is_source || inputs.iter().any(|input| input.partition == log.partition)
         });
+
         let role = if subtopology.global {
             TaskRole::Global
         } else {
@@ -529,6 +568,7 @@ impl TaskOpener {
             if let Some((state, _)) = app.parked().remove(&id) {
                 return Ok(state);
             }
+
             if let Some(claim) = app.directory.claim(&id.to_string()) {
                 let description = Arc::clone(&app.plan.description);
                 let bytes = self.memory_bytes;
@@ -543,6 +583,7 @@ impl TaskOpener {
                     .await
                     .map_err(|error| StreamsError::State(error.to_string()))?;
             }
+
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -609,6 +650,7 @@ impl TaskOpener {
         };
         let was_added_later = app.status().first_start.was_added_later(partition);
         let policy = self.policy(id, input, partition);
+
         let offset = match policy {
             OffsetReset::Earliest => first,
             OffsetReset::Latest if known.is_none() && was_added_later => first,
@@ -633,6 +675,7 @@ impl TaskOpener {
                 )));
             }
         };
+
         if let Some(problem) = problem {
             tracing::warn!(
                 application = app.id,
@@ -651,6 +694,7 @@ impl TaskOpener {
                  auto.offset.reset=latest skips none of its records"
             );
         }
+
         Ok(offset)
     }
 
@@ -665,6 +709,7 @@ impl TaskOpener {
         let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else {
             return Ok(());
         };
+
         let logs = || works.iter().flat_map(|work| &work.logs);
         let mut checkpoints = state.checkpoints();
         let checkpoint_problem = checkpoints.iter().find_map(|(name, checkpoint)| {
@@ -680,6 +725,7 @@ impl TaskOpener {
                 None => Some("the topology, whose stores have changed".to_owned()),
             }
         });
+
         let subtopology = &app.description().subtopologies[id.subtopology];
         let is_unlogged = |store: &usize| {
             !subtopology.global && app.description().stores[*store].changelog == Changelog::None
@@ -690,6 +736,7 @@ impl TaskOpener {
             state.clear()?;
             checkpoints.clear();
         }
+
         for work in works {
             for log in &mut work.logs {
                 match checkpoints.get(&log.name) {
@@ -702,6 +749,7 @@ impl TaskOpener {
                         state.apply(Vec::new(), [log.checkpoint(log.position, None, now_ms)])?
                     }
                 }
+
                 // A global table is restored by processing its input.
                 if work.role == TaskRole::Global {
                     for input in work
@@ -724,6 +772,7 @@ impl TaskOpener {
                 }
             }
         }
+
         Ok(())
     }
 }

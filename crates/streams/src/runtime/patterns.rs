@@ -47,6 +47,7 @@ pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
             let waits = app.mode == Mode::Grouped
                 && !has_named
                 && found.matched.values().all(|matched| matched.0 != input.0);
+
             if warned.insert(input) {
                 let action = if waits { "waiting: " } else { "" };
                 tracing::warn!(
@@ -57,6 +58,7 @@ pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
             }
             must_wait |= waits;
         }
+
         if !must_wait {
             *app.patterns.found() = found;
             app.patterns.has_waited.store(false, Ordering::SeqCst);
@@ -77,6 +79,7 @@ pub(super) async fn await_change(app: &Application) -> Result<(), StreamsError> 
     if app.mode == Mode::UntilEnd {
         return std::future::pending().await;
     }
+
     loop {
         pause(app).await;
         let found = list_matches(app).await?;
@@ -126,6 +129,7 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
         }
         pause(app).await;
     };
+
     let mut found = MatchSnapshot::default();
     for topic in response.topics {
         let Some(name) = topic.name else { continue };
@@ -136,6 +140,7 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
         );
         found.partitions.insert(name, topic.partitions.len());
     }
+
     for (topic, input) in &found.matched {
         let count = found.partitions[topic];
         let widest = found
@@ -144,6 +149,7 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
             .or_default();
         *widest = count.max(*widest);
     }
+
     app.patterns
         .first_topics
         .get_or_init(|| found.matched.keys().cloned().collect());
@@ -163,6 +169,7 @@ pub(super) fn group_topology(app: &Application) -> Topology {
     if description.patterns().next().is_none() {
         return topology;
     }
+
     let existing = |topic: &str| {
         found
             .partitions
@@ -170,6 +177,7 @@ pub(super) fn group_topology(app: &Application) -> Topology {
             .copied()
             .filter(|count| *count > 0)
     };
+
     // The brokers report co-partitioning errors.
     let computed = description
         .partition_counts(|topic| existing(topic).unwrap_or(1))
@@ -188,6 +196,7 @@ pub(super) fn group_topology(app: &Application) -> Topology {
             .source_topics
             .extend(matched.map(|(topic, _)| topic.clone()));
         subtopology.source_topics.shared_sort();
+
         for topic in subtopology
             .repartition_source_topics
             .iter_mut()
@@ -198,6 +207,7 @@ pub(super) fn group_topology(app: &Application) -> Topology {
                 .unwrap_or(0) as i32;
         }
     }
+
     topology
 }
 
@@ -247,12 +257,14 @@ pub(super) async fn back_off_if_matches_differ(
     if app.description().patterns().next().is_none() {
         return false;
     }
+
     app.patterns.request_refresh();
     let ours: BTreeSet<String> = group_topology(app)
         .subtopologies
         .into_iter()
         .flat_map(|part| part.source_topics)
         .collect_set();
+
     if ours == theirs
         || !ours
             .symmetric_difference(&theirs)
@@ -261,6 +273,7 @@ pub(super) async fn back_off_if_matches_differ(
         // Retry once: other members may have replaced the group since the rejection.
         return !app.patterns.was_refused.swap(true, Ordering::SeqCst);
     }
+
     if !app.patterns.has_waited.swap(true, Ordering::SeqCst) {
         let topics =
             Vec::from_iter(ours.symmetric_difference(&theirs).map(String::as_str)).join(", ");
@@ -269,6 +282,7 @@ pub(super) async fn back_off_if_matches_differ(
             "waiting until all processes agree whether to read {topics}"
         );
     }
+
     sleep(REFRESH_BACKOFF).await;
     true
 }

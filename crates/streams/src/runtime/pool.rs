@@ -97,6 +97,7 @@ impl Pool {
         let admin = clients.build(ClientKind::Admin, &properties, &["admin."], &[], &[])?;
         let name = name.to_owned();
         let threads = threads.max(1);
+
         // Give user closures the same stack size as a main thread.
         let work = Threads::start(
             Builder::new_multi_thread().thread_stack_size(8 << 20),

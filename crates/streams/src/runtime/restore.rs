@@ -60,17 +60,20 @@ pub(super) fn task_changelogs(
             (Changelog::Source(topic), _) => (topic, true),
             (Changelog::None, _) => continue,
         };
+
         let at = logs
             .iter()
             .position(|log| log.partition.topic == *topic)
             .unwrap_or_else(|| {
                 let partition = TopicPartition::new(topic, id.partition);
+
                 // Standbys must expire rows while restoring. Active tasks do so on their next
                 // record.
                 let is_plain = described.kind == StoreKind::KeyValue
                     || described.kind.expires() && !is_standby;
                 let sorter = (!is_source && is_plain).then(Sorter::default);
                 let name = partition.to_string();
+
                 logs.push(ChangelogPartition {
                     name,
                     partition,
@@ -83,15 +86,18 @@ pub(super) fn task_changelogs(
                     sorter,
                     ahead: None,
                 });
+
                 logs.len() - 1
             });
         logs[at].stores.push(store);
+
         // Include the retention: raising it requires restoring rows that expired locally.
         logs[at].name += &format!(
             " {} {:?} {}",
             described.name, described.kind, described.retention_ms
         );
     }
+
     logs
 }
 
@@ -130,6 +136,7 @@ impl ChangelogPartition {
                 .max(0)
                 .unsigned_abs(),
         );
+
         if checkpoint.topic_id != self.topic_id {
             Some("belongs to an earlier topic of that name, or to another cluster")
         } else if checkpoint.offset > self.end {
@@ -159,6 +166,7 @@ impl ChangelogPartition {
         if self.position >= self.end && (self.is_source || !follows) {
             return Ok(false);
         }
+
         let (mut first, mut batches) = match self.ahead.take() {
             Some((record, batches)) => (Some(record), batches),
             None => match reader.take(&self.partition) {
@@ -166,9 +174,11 @@ impl ChangelogPartition {
                 PartitionPoll::Nothing { .. } => return Ok(false),
             },
         };
+
         if follows && !self.is_source {
             self.end = batches.end_offset.unwrap_or(self.end);
         }
+
         if let Some(mut sorter) = self.sorter.take() {
             let store = self.stores[0];
             let mut stored = Vec::new();
@@ -189,20 +199,24 @@ impl ChangelogPartition {
                         );
                     }
                 });
+
                 restored.clone()?;
                 if !more.map_err(|error| {
                     unreadable_batch_error(&self.partition, batches.position().0, &error)
                 })? {
                     break;
                 }
+
                 if sorter.memory_bytes() > memory_bytes {
                     state.spill(&mut sorter)?;
                 }
             }
+
             (self.position, self.leader_epoch) = (
                 batches.position().0,
                 batches.position().1.or(self.leader_epoch),
             );
+
             if self.position >= self.end || sorter.runs() >= MAX_RUNS {
                 state.load(
                     store,
@@ -210,9 +224,11 @@ impl ChangelogPartition {
                     self.checkpoint(self.position, self.leader_epoch, now_ms),
                 )?;
             }
+
             self.sorter = Some(sorter);
             return Ok(true);
         }
+
         loop {
             let next = first
                 .take()
@@ -221,12 +237,14 @@ impl ChangelogPartition {
                 unreadable_batch_error(&self.partition, batches.position().0, &error)
             })?;
             self.leader_epoch = batches.position().1.or(self.leader_epoch);
+
             let Some(record) = next else {
                 self.position = if self.is_source {
                     batches.position().0.min(self.end)
                 } else {
                     batches.position().0
                 };
+
                 // Only transaction markers remain in the response, possibly beyond the current end.
                 if self.position < batches.position().0 {
                     reader.add(
@@ -238,11 +256,13 @@ impl ChangelogPartition {
                 }
                 break;
             };
+
             if self.is_source && record.offset >= self.end {
                 self.position = self.end;
                 self.ahead = Some((record, batches));
                 break;
             }
+
             for store in &self.stores {
                 task.restore(
                     *store,
@@ -251,6 +271,7 @@ impl ChangelogPartition {
                     record.timestamp,
                 )?;
             }
+
             if task.written_bytes() > memory_bytes / 2 {
                 state.apply(
                     task.take_writes(),
@@ -258,6 +279,7 @@ impl ChangelogPartition {
                 )?;
             }
         }
+
         state.apply(
             task.take_writes(),
             [self.checkpoint(self.position, self.leader_epoch, now_ms)],

@@ -100,6 +100,7 @@ impl Sorter {
         if self.index.is_empty() {
             return Ok(());
         }
+
         let file = match self.file.take() {
             Some(file) => file,
             None => {
@@ -113,12 +114,14 @@ impl Sorter {
                 file
             }
         };
+
         let mut writer = BufWriter::with_capacity(BUFFER_BYTES, file);
         self.drain_memory(&mut |key, value| {
             [&header(key, value), key, value.unwrap_or_default()]
                 .iter()
                 .try_for_each(|bytes| writer.write_all(bytes))
         })?;
+
         let file = writer
             .into_inner()
             .map_err(io::IntoInnerError::into_error)?;
@@ -132,12 +135,14 @@ impl Sorter {
         if self.runs.is_empty() {
             return self.drain_memory(visit);
         }
+
         self.spill(path)?;
         self.entries = Vec::new();
         self.index = Vec::new();
         let Some(file) = &self.file else {
             return Ok(());
         };
+
         let bounds = [0]
             .into_iter()
             .chain(self.runs.iter().copied())
@@ -151,11 +156,13 @@ impl Sorter {
                 })
             })
             .collect();
+
         // For equal keys, the newest run's entry is popped first.
         let mut heads = BinaryHeap::new();
         for (number, run) in runs.iter_mut().enumerate() {
             heads.extend(run.advance(Vec::new())?.map(|key| (Reverse(key), number)));
         }
+
         let mut last: Option<Vec<u8>> = None;
         while let Some(mut head) = heads.peek_mut() {
             let run = &mut runs[head.1];
@@ -168,6 +175,7 @@ impl Sorter {
                 None => drop(PeekMut::pop(head)),
             }
         }
+
         Ok(())
     }
 }

@@ -77,6 +77,7 @@ impl TaskState {
             synced_at: Instant::now(),
             needs_file: false,
         };
+
         let rows = RwLock::new(description.stores.iter().map(|_| Rows::default()).collect());
         let state = TaskState {
             description,
@@ -90,6 +91,7 @@ impl TaskState {
         if !state.path.is_file() {
             return Ok(state);
         }
+
         let opened = state.catch_corruption(|| {
             let (file, checkpoints) = StateFile::open(&state.path, memory_bytes / 4)?;
             state.read_from(&file)?;
@@ -98,12 +100,15 @@ impl TaskState {
             disk.checkpoints = checkpoints;
             Ok(())
         });
+
         if let Err(error) = &opened {
             tracing::warn!("{error}; restoring the state from the changelog");
         }
+
         if opened.is_err() || !is_kept {
             state.clear()?;
         }
+
         Ok(state)
     }
 
@@ -179,6 +184,7 @@ impl TaskState {
         for StoreWrites { store, writes } in all {
             let rows = &mut rows[store];
             disk.unsynced += writes.len();
+
             for (key, value) in writes {
                 let key_bytes = key.len() + ENTRY_BYTES;
                 let size = |value: &Option<Blob>| {
@@ -193,8 +199,10 @@ impl TaskState {
                 disk.recent_bytes -= replaced.as_ref().map_or(0, size);
             }
         }
+
         drop(rows);
         disk.checkpoints.extend(checkpoints);
+
         if disk.recent_bytes > disk.memory_bytes / 2 {
             self.write_out(&mut disk, None, false)
         } else {
@@ -263,6 +271,7 @@ impl TaskState {
             || must_sync
             || disk.synced_at.elapsed() >= SYNC_INTERVAL;
         let name = |store: usize| &self.description.stores[store].name;
+
         let outcome = self.catch_corruption(|| {
             let file = match &mut disk.file {
                 Some(file) => file,
@@ -274,6 +283,7 @@ impl TaskState {
                     file
                 }
             };
+
             let change = file.change()?;
             for (store, rows) in self
                 .rows()
@@ -287,12 +297,15 @@ impl TaskState {
                         .try_for_each(|(key, value)| write(key, value.as_deref()))
                 })?;
             }
+
             if let Some((store, sorter)) = sorted {
                 change.write(name(store), |write| sorter.finish(&self.runs_path(), write))?;
             }
+
             change.commit(&disk.checkpoints, syncs)?;
             self.read_from(file)
         });
+
         // After a failure the checkpoints may be ahead of the rows, so they must never be written.
         disk.unsynced = if syncs || outcome.is_err() {
             0
@@ -365,12 +378,14 @@ impl ByteStore for TaskState {
             }
         })
         .peekable();
+
         self.catch_corruption(|| {
             let mut stored = rows
                 .table
                 .as_ref()
                 .map(|table| table.range(bounds(from, to)))
                 .transpose()?;
+
             while let Some(entry) = stored.as_mut().and_then(|range| {
                 if reverse {
                     range.next_back()
@@ -393,10 +408,12 @@ impl ByteStore for TaskState {
                         return Ok(());
                     }
                 }
+
                 if !is_hidden && !visit(key, value.value()) {
                     return Ok(());
                 }
             }
+
             recent.all(|(key, value)| value.as_ref().is_none_or(|value| visit(key, value)));
             Ok(())
         })

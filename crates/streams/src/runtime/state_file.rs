@@ -132,6 +132,7 @@ impl FileTransaction {
             bytes.extend(leader_epoch.iter().flat_map(|epoch| epoch.to_be_bytes()));
             table.insert(name.as_bytes(), bytes.as_slice())?;
         }
+
         drop(table);
         self.0.set_durability(if syncs {
             Durability::Immediate

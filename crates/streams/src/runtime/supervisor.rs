@@ -21,10 +21,12 @@ pub(super) async fn supervise(app: Arc<Application>, workers: usize, mut beside:
         run_members(&app, workers..app.wakes.len(), true)
     );
     let mut global = app.global.as_ref().map_or(Ok(()), |global| global.close());
+
     // Discard truncated global state now: the next start could not detect it once the log regrows.
     if app.status().is_global_truncated {
         global = global.and(app.global.as_ref().map_or(Ok(()), |global| global.clear()));
     }
+
     app.close_parked(Duration::ZERO)
         .and(global)
         .unwrap_or_else(|error| app.fail(error));
@@ -44,6 +46,7 @@ async fn run_workers(app: &Arc<Application>, workers: usize) {
     if app.description().patterns().next().is_none() {
         return run_members(app, 0..workers, false).await;
     }
+
     let mut ending = app.ending.subscribe();
     loop {
         let started = tokio::select! {
@@ -54,6 +57,7 @@ async fn run_workers(app: &Arc<Application>, workers: usize) {
         if let Err(error) = started {
             return app.fail(error);
         }
+
         let mut members = pin!(run_members(app, 0..workers, false));
         tokio::select! {
             () = &mut members => return,

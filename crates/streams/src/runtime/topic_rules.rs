@@ -49,6 +49,7 @@ impl TopicRules {
                 .filter(|_| !has_own_clock)
                 .unwrap_or(i64::MAX)
         };
+
         TopicRules {
             max_bytes: configs
                 .get(MAX_SIZE)
@@ -87,9 +88,11 @@ impl TopicRules {
         if timestamp.saturating_sub(now_ms) > self.max_ahead_ms {
             return too_far("ahead of", TIMESTAMP_AFTER_MAX, self.max_ahead_ms);
         }
+
         if now_ms.saturating_sub(timestamp) > self.max_behind_ms {
             return too_far("behind", TIMESTAMP_BEFORE_MAX, self.max_behind_ms);
         }
+
         if self.needs_key && record.key.is_none() {
             let cause = format!(
                 "The topic is compacted: give the record a key, or change the topic's \
@@ -100,6 +103,7 @@ impl TopicRules {
                 cause,
             });
         }
+
         let size = BATCH_OVERHEAD + record_size(0, 0, record.key, record.value, record.headers);
         (size > self.max_bytes && !is_compressed).then(|| Rejection {
             flaw: Violation::Size,
@@ -142,6 +146,7 @@ impl Rejection {
             ErrorCode::InvalidRecord => Violation::Content,
             _ => return None,
         };
+
         let suggested_fix = if flaw == Violation::Time {
             format!(" Raise the topic's {TIMESTAMP_AFTER_MAX} or {TIMESTAMP_BEFORE_MAX}.")
         } else {
@@ -164,6 +169,7 @@ impl Rejection {
             );
             format!("with the key {text}{more}")
         });
+
         let cause = &self.cause;
         let (code, message) = if self.flaw == Violation::Size {
             let limit = if is_internal {
@@ -185,6 +191,7 @@ impl Rejection {
             };
             (code, format!("{topic} refuses the record {which}. {cause}"))
         };
+
         ApiError::new(code, Some(message)).into()
     }
 }

@@ -75,9 +75,11 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         drop(app.changing_topology.lock().await);
         return Ok(());
     };
+
     let admin = &app.admin;
     let group = &app.id;
     let spare = backup_group_id(app);
+
     let failed = |error| {
         fault::client_error(
             format!("the topology has changed, and the group {group} cannot be replaced"),
@@ -94,6 +96,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         // Another thread or process has already replaced the group.
         _ => return Ok(()),
     };
+
     let (own, others): (Vec<_>, Vec<_>) = described
         .members
         .iter()
@@ -102,6 +105,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         // Other members may have replaced the group since the rejection.
         return Ok(());
     }
+
     let parts = described
         .topology
         .iter()
@@ -118,12 +122,14 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
             other.client_id, other.host
         )));
     }
+
     let mut inputs: Vec<String> = parts
         .clone()
         .flat_map(|part| part.source_topics.clone())
         .collect();
     inputs.retain(|topic| is_input_topic(app, topic));
     leftovers::await_pending_offsets(app, &inputs).await?;
+
     leftovers::check_no_stranded_records(
         app,
         &Vec::from_iter(
@@ -133,6 +139,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         ),
     )
     .await?;
+
     for member in own {
         // We hold the state directory lock, so this member is left over from a crashed run.
         let member_id = member.member_id.clone();
@@ -147,6 +154,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
             .await
             .map_err(failed)?;
     }
+
     tracing::warn!(
         application = group,
         "the topology's topics have changed: replacing the group and keeping its offsets"
@@ -158,10 +166,12 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     )
     .await
     .map_err(failed)?;
+
     match delete(admin, group).await {
         Err(error) if error.is(ErrorCode::NonEmptyGroup) => return Ok(()),
         outcome => outcome.map_err(failed)?,
     }
+
     // Fails if a member has joined meanwhile. Its tasks then use the backup group.
     if let Err(error) = commit(
         admin,
@@ -172,6 +182,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     {
         tracing::debug!(%error, "keeping the offsets in the backup group for now");
     }
+
     Ok(())
 }
 

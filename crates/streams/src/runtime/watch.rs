@@ -88,6 +88,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
         .get(&thread)
         .cloned()
         .unwrap_or_default();
+
     let names = Vec::from_iter(outputs.keys().cloned());
     let response = match timeout(
         PROBE_TIMEOUT,
@@ -100,6 +101,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
         Ok(Err(error)) => return Ok(client_error("no broker answers", &error).to_string()),
         Err(_) => return Ok("no broker answers".to_owned()),
     };
+
     let mut cause = None;
     for topic in &response.topics {
         let Some((name, id)) = topic
@@ -109,6 +111,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
         else {
             continue;
         };
+
         let is_gone = match ErrorCode::from_code(topic.error_code) {
             ErrorCode::None => *id != Some(topic.topic_id),
             code => code == ErrorCode::UnknownTopicOrPartition,
@@ -120,6 +123,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
         }
         cause = cause.or_else(|| topic_problem(name, topic));
     }
+
     Ok(cause.unwrap_or_else(|| match names.is_empty() {
         true => "it waits for a coordinator or for map_async".to_owned(),
         false => format!(
@@ -143,6 +147,7 @@ fn topic_problem(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
             ));
         }
     }
+
     if let Some(partition) = topic
         .partitions
         .iter()
@@ -153,6 +158,7 @@ fn topic_problem(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
             partition.partition_index
         ));
     }
+
     let partition = topic
         .partitions
         .iter()
@@ -264,9 +270,11 @@ async fn refresh_end_offsets(app: &Application) -> Result<(), StreamsError> {
                 )
             }));
         }
+
         if specs.is_empty() {
             continue;
         }
+
         for (partition, listed) in admin.list_offsets(&specs, isolation_of(config)).await {
             match listed {
                 Ok(listed) => drop(ends.insert(partition, listed.offset)),
@@ -274,10 +282,12 @@ async fn refresh_end_offsets(app: &Application) -> Result<(), StreamsError> {
             }
         }
     }
+
     let known = &mut app.status().ends;
     if outcome.is_ok() {
         known.clear();
     }
+
     known.extend(ends);
     outcome
 }
@@ -341,6 +351,7 @@ mod tests {
                     end_offset: 9,
                 })
                 .into();
+
             let task = TaskStatus {
                 id: TaskId::new(0, 0),
                 role: TaskRole::Active,
@@ -348,6 +359,7 @@ mod tests {
                 stream_time: None,
                 warnings: Vec::new(),
             };
+
             standstills
                 .find_stalled_task(
                     &[task],
@@ -356,6 +368,7 @@ mod tests {
                 )
                 .is_some()
         };
+
         let looks = [
             (0, [0, 0]),
             (29, [0, 0]),

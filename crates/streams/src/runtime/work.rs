@@ -103,6 +103,7 @@ impl Input {
                     }
                 },
             };
+
             let mut position = self.position;
             let mut is_past_stop = false;
             let visited = batches.visit_batch(&mut |lent| {
@@ -119,16 +120,19 @@ impl Input {
                     );
                 }
             });
+
             let has_batch = visited
                 .map_err(|error| unreadable_batch_error(&self.partition, self.position, &error))?;
             (self.position, self.leader_epoch) =
                 (position, batches.position().1.or(self.leader_epoch));
+
             if is_past_stop || !has_batch {
                 self.position = batches.position().0.min(stop);
                 task.advance(self.index, self.position);
                 self.batches = None;
             }
         }
+
         task.set_lag(
             self.index,
             Some(if self.position < stop {
@@ -137,6 +141,7 @@ impl Input {
                 0
             }),
         );
+
         Ok(has_taken)
     }
 }
@@ -273,6 +278,7 @@ impl OpenTask {
             offset,
             end_offset,
         };
+
         let inputs = match self.is_running() {
             true => self
                 .inputs
@@ -285,6 +291,7 @@ impl OpenTask {
                 .map(|log| status(&log.partition, log.position, log.end))
                 .collect(),
         };
+
         let warnings = self.task.warnings().map(str::to_owned).collect();
         TaskStatus {
             id: self.id,

@@ -87,6 +87,7 @@ impl OutputTopic {
                 work.id.partition
             ),
         };
+
         match output.destination {
             Destination::DeadLetters if entry.strip_rejected_part(refusal.flaw) => {
                 if refusal.flaw != Violation::Time {
@@ -142,6 +143,7 @@ impl Writer {
                 .or_default("transactional.id", id)
                 .map_err(|error| StreamsError::Config(error.to_string()))?;
         }
+
         let cluster = app.cluster.with_own_connections(
             Use::General,
             &config,
@@ -154,11 +156,13 @@ impl Writer {
         producer.set_failure_listener(Arc::new(move |tag, error| {
             heard.lock().push((tag as usize, error));
         }));
+
         if let Some(id) = &transactional_id {
             producer.init_transactions().await.map_err(|error| {
                 client_error(format_args!("cannot use the transactional id {id}"), &error)
             })?;
         }
+
         Ok(Writer {
             app: Arc::clone(app),
             thread,
@@ -202,6 +206,7 @@ impl Writer {
         let has_transactions = self.transactional_id.is_some();
         let waits =
             |destination| !has_transactions && matches!(destination, Destination::Changelog(_));
+
         // Loop, because a rejected record may add a dead-letter record.
         while let Some(work) = tasks.get_mut(&id)
             && work.task.outputs().len() > 0
@@ -212,16 +217,19 @@ impl Writer {
                 None
             };
             let outputs = std::mem::replace(work.task.outputs(), spare.unwrap_or_default());
+
             for output in outputs.iter().filter(|_| !has_transactions) {
                 if let Destination::Changelog(store) = output.destination {
                     work.unlogged.entry(store).or_default().append(&output);
                 }
             }
+
             self.write(tasks, id, outputs, &|destination| {
                 !is_local(destination) && !waits(destination)
             })
             .await?;
         }
+
         Ok(())
     }
 
@@ -238,9 +246,11 @@ impl Writer {
         else {
             return Ok(());
         };
+
         if self.app.description().stores[store].kind != StoreKind::Sessions {
             return self.write(tasks, id, unlogged, &|_| true).await;
         }
+
         let (target, _) = self.look_up(Destination::Changelog(store), None).await?;
         for (at, part) in order_session_updates(&unlogged, self.topics[target].rules.max_bytes)
             .into_iter()
@@ -251,6 +261,7 @@ impl Writer {
             }
             self.write(tasks, id, part, &|_| true).await?;
         }
+
         Ok(())
     }
 
@@ -264,6 +275,7 @@ impl Writer {
         let Some(work) = tasks.get_mut(&id) else {
             return Ok(());
         };
+
         let first = self.journal.entries.len();
         let entries = self.admit(work, &outputs, goes).await?;
         if !entries.is_empty() {
@@ -271,6 +283,7 @@ impl Writer {
             self.journal.parts.push((id, outputs));
             self.journal.entries.extend(entries);
         }
+
         let attempt = self
             .send_unsent(tasks, first..self.journal.entries.len())
             .await;
@@ -278,9 +291,11 @@ impl Writer {
         if attempt.is_err() || must_empty || !self.failures().is_empty() {
             self.recover(tasks, attempt).await?;
         }
+
         if must_empty {
             self.empty_journal(tasks);
         }
+
         Ok(())
     }
 
@@ -296,6 +311,7 @@ impl Writer {
         let mut known: Vec<(_, (usize, usize))> = Vec::new();
         let mut entries = Vec::with_capacity(outputs.len());
         let mut renewed = BTreeSet::new();
+
         // Cache missing topics, or the client would send a metadata request per record.
         let mut missing = BTreeSet::new();
         let mut now_ms = self.app.clock.now_ms();
@@ -323,11 +339,13 @@ impl Writer {
                         )?;
                         continue;
                     }
+
                     let facts = self.look_up(output.destination, output.chosen).await?;
                     known.push((address, facts));
                     facts
                 }
             };
+
             let place = (self.journal.parts.len(), index);
             let partition = output.partition(partitions);
             let mut entry = Entry {
@@ -338,6 +356,7 @@ impl Writer {
                 has_own_time: true,
                 has_own_value: true,
             };
+
             while entry.state == SendState::Unsent
                 && let Some(refusal) = self.precheck(&entry, &output, now_ms)
             {
@@ -349,10 +368,12 @@ impl Writer {
                     self.topics[target].refuse(work, &mut entry, &output, &refusal)?;
                 }
             }
+
             if entry.state == SendState::Unsent {
                 entries.push(entry);
             }
         }
+
         Ok(entries)
     }
 
@@ -375,6 +396,7 @@ impl Writer {
             if entry.state != SendState::Unsent {
                 continue;
             }
+
             self.begin()
                 .map_err(|error| ("cannot begin a transaction".to_owned(), error))?;
             let topic = &self.topics[entry.target].name;
@@ -384,6 +406,7 @@ impl Writer {
                 .send_tagged(entry.record(topic, &output), at as u64)
                 .await;
             let delivery = sent.map_err(|error| (format!("cannot write to {topic}"), error))?;
+
             if let Destination::Changelog(store) = output.destination
                 && let Some(work) = tasks.get_mut(&task)
             {
@@ -394,6 +417,7 @@ impl Writer {
             }
             self.journal.entries[at].state = SendState::Sent;
         }
+
         Ok(())
     }
 
@@ -414,6 +438,7 @@ impl Writer {
     ) -> Result<(usize, usize), StreamsError> {
         let app = &self.app;
         let description = self.app.description();
+
         // Like in Java, output topics may be auto-created, but internal topics may not.
         let (name, is_internal) = match destination {
             Destination::Sink(sink) => (
@@ -432,6 +457,7 @@ impl Writer {
                 Changelog::None => ("", true),
             },
         };
+
         let index = self
             .topics
             .iter()
@@ -440,6 +466,7 @@ impl Writer {
         if index == self.topics.len() {
             app.status().stalls.note_output(self.thread, name, None);
         }
+
         let host = app
             .settings
             .host
@@ -447,6 +474,7 @@ impl Writer {
             .filter(|_| matches!(destination, Destination::Sink(_)));
         let policy = host.and_then(|host| host.output_policy());
         let must_exist = is_internal || chosen.is_some() || policy.is_some();
+
         let topic = app
             .cluster
             .topic(
@@ -458,6 +486,7 @@ impl Writer {
                 },
             )
             .await;
+
         let topic = topic.map_err(|error| match error.code() {
             Some(ErrorCode::UnknownTopicOrPartition) if !is_internal => {
                 let suggested_fix = match policy {
@@ -476,6 +505,7 @@ impl Writer {
             }
             _ => client_error(format_args!("cannot write to {name}"), &error),
         })?;
+
         if index == self.topics.len() {
             app.status()
                 .stalls
@@ -489,6 +519,7 @@ impl Writer {
             target.read_rules(app).await;
             self.topics.push(target);
         }
+
         Ok((index, topic.partitions.len()))
     }
 
@@ -502,6 +533,7 @@ impl Writer {
             while let Some(id) = self.asked.pop_first() {
                 self.send(tasks, id, &|_| false).await?;
             }
+
             let attempt = match group {
                 Some((link, offsets)) if self.transactional_id.is_some() => self
                     .commit_transaction(link, offsets)
@@ -517,6 +549,7 @@ impl Writer {
             }
             self.recover(tasks, attempt).await?;
         }
+
         self.empty_journal(tasks);
         match group {
             Some((link, offsets)) if self.transactional_id.is_none() => {
@@ -611,6 +644,7 @@ fn order_session_updates(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
     for it in unlogged.iter() {
         last.insert(it.key.unwrap_or_default(), it);
     }
+
     let mut sorted = Vec::from_iter(last);
     sorted.sort_by_key(|&(key, it)| {
         (
@@ -618,6 +652,7 @@ fn order_session_updates(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
             it.value.is_none(),
         )
     });
+
     let mut parts = Vec::new();
     let mut part = Outputs::default();
     for (_, it) in sorted {
@@ -626,6 +661,7 @@ fn order_session_updates(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
             parts.push(std::mem::take(&mut part));
         }
     }
+
     parts.push(part);
     parts
 }

@@ -83,6 +83,7 @@ fn build_full_topology(app: &Topology, grace: std::time::Duration) {
     let sums = stream
         .group_by_key()
         .reduce("sums", |sum, value| *sum += value);
+
     let tables = [
         ("counts", counts.clone()),
         ("even", sums.filter(|sum| sum % 2 == 0)),
@@ -112,9 +113,11 @@ fn build_full_topology(app: &Topology, grace: std::time::Duration) {
             left.suppress("held", size, Buffer::unbounded().release_after_idle(idle)),
         ),
     ];
+
     tables
         .iter()
         .for_each(|(name, table)| publish(name, table, String::clone));
+
     let groups = stream.group_by_key();
     let windows = [
         (
@@ -140,10 +143,12 @@ fn build_full_topology(app: &Topology, grace: std::time::Duration) {
                 .count("sessions"),
         ),
     ];
+
     for (name, table) in windows {
         publish(name, &table, window_key);
         publish(&format!("final-{name}"), &table.when_closed(), window_key);
     }
+
     let within = Within::between(size, 3.millis())
         .grace(grace)
         .close_after_idle(idle);
@@ -164,16 +169,19 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
             .filter_map(|(key, value)| Some((key, value?)))
             .collect()
     };
+
     let left = table(false);
     let right = table(true);
     let mut counts = Rows::new();
     let mut sums = Rows::new();
     let mut times = BTreeMap::<_, Vec<i64>>::new();
+
     for (key, value, time) in records(inputs, false) {
         *counts.entry((value % 4).to_string()).or_default() += 1;
         *sums.entry(key.clone()).or_default() += value;
         times.entry(key).or_default().push(time);
     }
+
     let only = |rows: &Rows, divisor: i64| -> Rows {
         rows.clone()
             .into_iter()
@@ -186,6 +194,7 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
             .map(|key| (key.clone(), mix(a.get(key), b.get(key))))
             .collect()
     };
+
     let by = |other: &Rows, keeps: bool| -> Rows {
         let found = left.iter().map(|(key, value)| {
             (
@@ -199,6 +208,7 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
             .map(|(key, value, row)| (key.clone(), mix(Some(value), row)))
             .collect()
     };
+
     let mut hopping = Rows::new();
     let mut sliding = Rows::new();
     let mut sessions = Rows::new();
@@ -211,6 +221,7 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
                 .count() as i64;
             rows.extend((count > 0).then(|| (format!("{key} {start} {end}"), count)));
         };
+
         (0..=times[times.len() - 1])
             .step_by(4)
             .for_each(|start| add(&mut hopping, start, start + SIZE, start + SIZE - 1));
@@ -218,6 +229,7 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
             .iter()
             .flat_map(|time| [(time - SIZE).max(0), time + 1])
             .for_each(|start| add(&mut sliding, start, start + SIZE, start + SIZE));
+
         times.chunk_by(|a, b| b - a <= SIZE).for_each(|run| {
             add(
                 &mut sessions,
@@ -227,6 +239,7 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
             )
         });
     }
+
     let tables = [
         ("even", only(&sums, 2)),
         (
@@ -243,6 +256,7 @@ fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
         ("counts", counts),
         ("held", left),
     ];
+
     let windows = [
         ("hopping", hopping),
         ("sliding", sliding),
@@ -274,6 +288,7 @@ fn expected_join_pairs(inputs: &[Input]) -> Vec<(String, Option<i64>, i64)> {
     let near = |a: &(String, i64, i64), b: &(String, i64, i64)| {
         a.0 == b.0 && (a.2 - SIZE..=a.2 + 3).contains(&b.2)
     };
+
     for a in &left {
         pairs.extend(
             right
@@ -286,6 +301,7 @@ fn expected_join_pairs(inputs: &[Input]) -> Vec<(String, Option<i64>, i64)> {
                 .then(|| (a.0.clone(), Some(mix(Some(&a.1), None)), a.2)),
         );
     }
+
     pairs.extend(
         right
             .iter()
@@ -307,12 +323,14 @@ fn final_tables_match_batch_computation() {
                 "statestore.cache.max.bytes",
                 ["0", "500", "1000000"][random.below(3) as usize],
             );
+
         for input in &inputs {
             send(&mut test, input);
             if random.one_in(20) {
                 test.crash_and_restore();
             }
         }
+
         test.advance_clock(1.hour());
         for (name, rows) in expected_tables(&inputs) {
             assert_eq!(
@@ -320,6 +338,7 @@ fn final_tables_match_batch_computation() {
                 rows,
                 "{name} with seed {seed}"
             );
+
             let sum = test
                 .latest(topic_named(&format!("{name}-sum")))
                 .get("sum")
@@ -335,6 +354,7 @@ fn final_tables_match_batch_computation() {
                 "{name} repeats a result with seed {seed}"
             );
         }
+
         let mut pairs = test.read(topic_named("within"));
         for pair in expected_join_pairs(&inputs) {
             pairs.remove(
@@ -344,12 +364,14 @@ fn final_tables_match_batch_computation() {
                     .unwrap_or_else(|| panic!("{pair:?} is missing with seed {seed}")),
             );
         }
+
         // Like in Java, a record whose window has passed is emitted immediately as unmatched.
         let came_late = |at: usize| {
             inputs[..at]
                 .iter()
                 .any(|earlier| earlier.3 > inputs[at].3 + 3)
         };
+
         for (key, value, time) in pairs {
             let is_it = |at: usize| (&inputs[at].1, inputs[at].3) == (&key, time) && came_late(at);
             let is_alone = value.is_some_and(|value| value < 1000 || value % 1000 == 0);

@@ -66,6 +66,7 @@ fn an_error_or_a_panic_undoes_the_whole_record() {
                 .window(ten_ms_windows())
                 .count("counts")
                 .to(WINDOWS);
+
             input
                 .try_map(|value| {
                     if value == 2 {
@@ -76,9 +77,11 @@ fn an_error_or_a_panic_undoes_the_whole_record() {
                 })
                 .to(OUT);
         };
+
         let mut test = driver_skipping_errors(topology, Stage::Processing)
             .property("statestore.cache.max.bytes", cache)
             .commit_every(100);
+
         // The last record would be late if failed records had advanced stream time.
         [("k", 1, 1), ("k", 2, 2), ("new", 0, 500), ("k", 4, 3)]
             .into_iter()
@@ -166,6 +169,7 @@ fn a_table_whose_source_is_its_changelog_has_the_same_rows_after_a_restore() {
         let mut test = driver_skipping_errors(topology, Stage::Processing);
         test.send(IN, "k", 1);
         test.send(IN, "k", 2);
+
         let row = |test: &mut TestDriver| {
             test.store::<String, i64>("rows")
                 .unwrap()
@@ -194,6 +198,7 @@ fn failed_final_result_does_not_affect_other_records() {
             .try_map(|count| if count == 2 { Err("two") } else { Ok(count) })
             .to(WINDOWS);
     };
+
     let mut test = driver_skipping_errors(topology, Stage::Processing);
     send_all(&mut test, "a@1 a@2 b@3 c@15 c@30");
     assert_eq!(windows(&mut test), "b[0,10]=1 c[10,20]=1");
@@ -218,6 +223,7 @@ fn unserializable_result_goes_to_the_production_handler_and_keeps_state() {
         },
         |_, bytes| i64::decode(bytes),
     );
+
     let mut test = driver_skipping_errors(
         |app| {
             app.stream(IN)
@@ -295,6 +301,7 @@ fn the_largest_timestamps_and_durations_overflow_nowhere() {
             );
             input.to_table(Store::named("g").versioned(length));
         });
+
         send_all(
             &mut test,
             &format!("k@0 k@{0} k@{1} k@{0} k@1", i64::MAX, i64::MAX - 1),
@@ -311,6 +318,7 @@ fn a_topology_that_cannot_run_is_refused_with_the_reason() {
     impl ottla_streams::Data for Row {}
 
     type Case = (fn(&Topology), &'static str);
+
     let cases: [Case; 9] = [
         (|_| {}, "it reads no topic"),
         (
@@ -359,10 +367,12 @@ fn a_topology_that_cannot_run_is_refused_with_the_reason() {
             "no processor uses the store",
         ),
     ];
+
     for (topology, reason) in cases {
         let error = Topology::describe("app", topology).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
+
     let mut test = TestDriver::new(|app| {
         app.stream(IN)
             .join("join", &app.table(OTHER), |a, b| a + b)

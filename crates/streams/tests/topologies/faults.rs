@@ -97,6 +97,7 @@ fn a_suppression_forwards_the_old_value_that_it_has_emitted() {
             )
             .to(OUT);
     };
+
     let run = |test: &mut TestDriver| {
         [(1, 0), (2, 10), (3, 11), (4, 21)]
             .into_iter()
@@ -174,6 +175,7 @@ fn a_foreign_key_that_moves_to_a_missing_row_deletes_the_result() {
             )
             .to(OUT)
     };
+
     let run = |test: TestDriver| {
         let mut test = test.commit_every(100);
         test.send(OTHER, "1", 100);

@@ -12,6 +12,7 @@ use super::*;
 #[test]
 fn tuples_work_as_keys_and_aggregates() {
     const MEANS: Topic<(String, bool), (f64, usize)> = Topic::new("means");
+
     let mut test = TestDriver::new(|app| {
         let groups = app
             .stream(IN)
@@ -24,10 +25,12 @@ fn tuples_work_as_keys_and_aggregates() {
             .to(MEANS);
     })
     .partitions(3);
+
     for value in [1, 2, 3] {
         test.send(IN, "k", value);
         test.crash_and_restore();
     }
+
     assert_eq!(
         test.latest(MEANS),
         BTreeMap::from([
@@ -49,6 +52,7 @@ fn ordinary_types_pass_through_a_store() {
             Ok(Some(value))
         );
     }
+
     check((
         u64::MAX,
         usize::MAX,
@@ -59,6 +63,7 @@ fn ordinary_types_pass_through_a_store() {
         u128::MAX,
         'é',
     ));
+
     check(vec![Some(String::new()), None]);
     check(Vec::<i64>::new());
     check(vec![vec![0_u8, 1], Vec::new()]);
@@ -97,6 +102,7 @@ fn check_ranges<K: Data + Debug + PartialOrd>(keys: &[K], bounds: &[K]) {
         .collect();
     let rows = || Topic::<K, i64>::new("rows");
     let found = || Topic::<(), Vec<K>>::new("found");
+
     let mut test = TestDriver::new(|app| {
         let store = app.store::<K, i64>("plain");
         let ranges = ranges.clone();
@@ -106,6 +112,7 @@ fn check_ranges<K: Data + Debug + PartialOrd>(keys: &[K], bounds: &[K]) {
             .process::<_, (), ()>("put", &store, |cx, store, key, value| {
                 store.put(cx, &key, &value)
             });
+
         let scans = app
             .stream(IN)
             .process("scan", &store, move |cx, store, _, at| {
@@ -119,10 +126,12 @@ fn check_ranges<K: Data + Debug + PartialOrd>(keys: &[K], bounds: &[K]) {
             });
         scans.to(found());
     });
+
     for version in [1, 2] {
         keys.iter()
             .for_each(|key| test.send_at(rows(), key.clone(), version, version));
     }
+
     for (at, range) in ranges
         .iter()
         .enumerate()
@@ -133,6 +142,7 @@ fn check_ranges<K: Data + Debug + PartialOrd>(keys: &[K], bounds: &[K]) {
             .filter(|key| range.contains(*key))
             .cloned()
             .collect();
+
         for store in ["plain", "versions"] {
             let entries = test
                 .store::<K, i64>(store)
@@ -148,6 +158,7 @@ fn check_ranges<K: Data + Debug + PartialOrd>(keys: &[K], bounds: &[K]) {
                 "{store} {range:?}"
             );
         }
+
         test.send(IN, "", at as i64);
         assert_eq!(test.read(found())[0].1, Some(expected), "{range:?}");
     }
@@ -162,11 +173,13 @@ fn a_range_of_keys_finds_its_rows_in_their_order() {
     check_ranges(&[i8::MIN, -1, 0, i8::MAX], &[i8::MIN, -1, 0, i8::MAX]);
     check_ranges(&[Some(-1), Some(0), Some(1)], &[Some(-1), Some(1)]);
     check_ranges(&[0, 1, u64::MAX], &[1, u64::MAX]);
+
     // Use enough keys that a query spans several pages.
     check_ranges(
         &Vec::from_iter((-300..4).map(|half| f64::from(half) / 2.0)),
         &[-140.0, -0.5, 1.0],
     );
+
     let pairs =
         [("a", -1), ("a", 1), ("aa", -1), ("b", 0)].map(|(text, number)| (text.to_owned(), number));
     check_ranges(

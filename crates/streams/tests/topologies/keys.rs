@@ -49,6 +49,7 @@ fn a_record_without_a_key_passes_every_operator_that_needs_none() {
             .split(|text| text.len() > 2);
         let texts = long.merge(&short);
         texts.to(Topic::new("copy"));
+
         texts.route(|_| Topic::new("routed"));
         texts
             .repartition("again")
@@ -57,11 +58,13 @@ fn a_record_without_a_key_passes_every_operator_that_needs_none() {
         texts.group_by(String::clone).count("counts").to(OUT);
     });
     send_keyless(&mut test, "a");
+
     send_keyless(&mut test, "bb");
     assert_eq!(
         test.read(OUT),
         [("a!".into(), Some(1), 7), ("bb!".into(), Some(1), 7)]
     );
+
     for topic in ["copy", "routed", "joined"] {
         assert_eq!(
             records(&test, topic),
@@ -89,6 +92,7 @@ fn an_operator_that_needs_the_key_drops_the_record_and_says_how_to_keep_it() {
         },
         |app| app.table(TEXTS).map(|_| 1).to(OUT),
     ];
+
     for topology in needs_keys {
         let mut test = TestDriver::new(topology);
         send_keyless(&mut test, "a");
@@ -123,6 +127,7 @@ fn process_values_needs_no_repartition_and_process_keeps_its_own() {
             .internal_topics(),
         ["app-largest-changelog", "app-last-changelog"]
     );
+
     let mut test = TestDriver::new(by_values).partitions(3);
     [("a", 1), ("b", 7), ("a", 5), ("a", 6)]
         .into_iter()

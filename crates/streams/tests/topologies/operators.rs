@@ -133,6 +133,7 @@ fn a_source_topic_serves_as_the_changelog() {
         ottla_streams::RawRecord::new(Some("a".into()), Some("bad".into()), 0),
     )
     .unwrap();
+
     test.commit().unwrap();
     test.send(IN, "b", 1);
     test.crash_and_restore();
@@ -158,6 +159,7 @@ fn timers_skip_missed_intervals_and_keep_their_schedule_after_a_crash() {
     });
     send_all(&mut test, "k@3 k@9 k@35");
     test.advance_clock(60.millis());
+
     test.crash_and_restore();
     send_all(&mut test, "k@39 k@40");
     [40, 250, 49, 1]
@@ -214,6 +216,7 @@ fn map_async_is_concurrent_up_to_its_limit_and_keeps_order() {
     let most = Arc::new(AtomicUsize::new(0));
     let barrier = Arc::new(tokio::sync::Barrier::new(3));
     let seen = most.clone();
+
     let call = move |value: i64| {
         let running = running.clone();
         let most = most.clone();
@@ -230,6 +233,7 @@ fn map_async_is_concurrent_up_to_its_limit_and_keeps_order() {
             }
         }
     };
+
     let test = TestDriver::new(|app| app.stream(IN).map_async(3, call).to(OUT));
     let mut test = test
         .commit_every(100)
@@ -260,12 +264,14 @@ fn idle_time_releases_suppressed_rows_and_unmatched_records() {
             .to(TEXTS);
     });
     test.send(OTHER, "k", 1);
+
     test.send(IN, "k", 2);
     test.advance_clock(1999.millis());
     assert_eq!(
         (rows(&mut test, OUT), rows(&mut test, TEXTS)),
         ("".into(), "".into())
     );
+
     test.advance_clock(2.millis());
     assert_eq!(
         (rows(&mut test, OUT), rows(&mut test, TEXTS)),
@@ -291,6 +297,7 @@ fn a_null_value_does_not_make_later_records_late() {
 #[ignore = "slow"]
 fn thousands_of_simultaneously_due_rows_are_each_emitted_once() {
     const COUNT: usize = 2_500;
+
     let named = |name: &str| Topic::<String, i64>::named(name);
     let mut test = TestDriver::new(|app| {
         final_counts(app);
@@ -300,6 +307,7 @@ fn thousands_of_simultaneously_due_rows_are_each_emitted_once() {
             .suppress("held", 50.millis(), Buffer::unbounded())
             .to(named("held"));
         stream.in_order("sorted", 50.millis()).to(named("sorted"));
+
         stream
             .left_join_within(
                 "join",
@@ -308,6 +316,7 @@ fn thousands_of_simultaneously_due_rows_are_each_emitted_once() {
                 |a, _| *a,
             )
             .to(named("alone"));
+
         table
             .join_by(
                 "by",
@@ -327,10 +336,12 @@ fn thousands_of_simultaneously_due_rows_are_each_emitted_once() {
             .count(),
         COUNT
     );
+
     test.send_at(OTHER, "one", 7, 1);
     assert_eq!(test.read(named("by")).len(), COUNT);
     test.send_at(IN, "last", 1, 100);
     assert_eq!(test.read(WINDOWS).len(), COUNT);
+
     for topic in ["held", "sorted", "alone"] {
         assert_eq!(
             (test.latest(named(topic)).len(), test.records(topic).len()),
@@ -338,6 +349,7 @@ fn thousands_of_simultaneously_due_rows_are_each_emitted_once() {
             "{topic}"
         );
     }
+
     assert_eq!(
         test.store::<String, i64>("counts")
             .unwrap()
@@ -361,17 +373,20 @@ fn queries_find_keys_ranges_windows_and_sessions() {
             .count(Store::named("sessions").retention(1.hour()));
     });
     send_all(&mut test, "a@1 b@11 ab@12 a@15 a@22 a@35");
+
     let counts = test.store::<String, i64>("counts").unwrap();
     assert_eq!(
         (counts.get(&"a".into()), counts.get(&"z".into())),
         (Ok(Some(4)), Ok(None))
     );
+
     let keys: Vec<_> = counts
         .range("a".to_owned().."b".to_owned())
         .unwrap()
         .map(|entry| entry.unwrap().key)
         .collect();
     assert_eq!(keys, ["a", "ab"]);
+
     for (store, expected) in [
         ("windows", [(10, 20, 1), (20, 30, 1)]),
         ("sessions", [(1, 1, 1), (15, 22, 2)]),
@@ -389,5 +404,6 @@ fn queries_find_keys_ranges_windows_and_sessions() {
             expected
         );
     }
+
     assert!(counts.all_windows(..).is_err() && test.store::<String, i64>("missing").is_err());
 }

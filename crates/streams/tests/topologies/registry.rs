@@ -24,6 +24,7 @@ fn answer(connection: std::net::TcpStream) -> std::io::Result<()> {
             .ok()
     });
     request.read_exact(&mut vec![0; length.unwrap_or(0)])?;
+
     let status = if head.first().is_some_and(|line| line.contains("/ids/2")) {
         503
     } else {

@@ -53,6 +53,7 @@ fn records_made_late_by_a_future_timestamp_are_counted_kept_and_logged() {
         [("k".into(), Some(1), 2), ("k".into(), Some(1), 12)]
     );
     assert_eq!(test.counters().late, 2);
+
     let [warning] = test.warnings()[..] else {
         panic!("{:?}", test.warnings())
     };

@@ -28,6 +28,7 @@ fn a_record_goes_to_its_topic_with_that_topics_format_and_partitioner() {
     let large = Topic::new("large")
         .value_format(decimal)
         .partitioner(&key_length_partitioner());
+
     let mut test = TestDriver::new(|app| {
         app.stream(IN)
             .route(move |value| if *value > 9 { large.clone() } else { OUT });
@@ -97,12 +98,14 @@ fn pattern_aggregates_across_topics_with_different_partition_counts() {
     let mut test = TestDriver::new(topology)
         .partitions(2)
         .partitions_of("in-wide", 5);
+
     for topic in ["in-wide", "in", "in-late"] {
         ["a", "b", "c"]
             .into_iter()
             .for_each(|key| test.send(Topic::<String, i64>::new(topic), key, 1));
         test.crash_and_restore();
     }
+
     test.upgrade(topology).unwrap();
     test.send(IN, "a", 1);
     assert_eq!(Vec::from_iter(test.latest(OUT).into_values()), [4, 3, 3]);
@@ -149,6 +152,7 @@ fn a_pattern_that_cannot_work_is_refused() {
         }),
         "repartition first",
     );
+
     let mut test = TestDriver::new(|app| {
         drop(
             app.stream(pattern("i.*"))
@@ -188,10 +192,12 @@ fn a_join_finds_the_rows_that_a_partitioner_has_placed() {
             .to(OUT);
     })
     .partitions(5);
+
     for key in ["a", "bb", "ccc"] {
         test.send(OTHER, key, 10);
         test.send(IN, key, 1);
     }
+
     assert_eq!(rows(&mut test, OUT), "a=11 bb=11 ccc=11");
     assert_eq!(
         (
@@ -240,6 +246,7 @@ fn topics_with_different_partitioners_share_no_state() {
         }),
         try_build(|app| drop((app.stream(OTHER), app.stream(placed())))),
     ];
+
     refusals
         .into_iter()
         .for_each(|refusal| assert_error_contains(refusal, "different partitioners"));

@@ -185,6 +185,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
             }
         }
     }
+
     // Ignore errors from this extra request, because health checks rely on this tool's exit code.
     if !session.compat()
         && !admin.cluster().is_of_controllers()
@@ -192,6 +193,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
     {
         registered.warn_offline(session);
     }
+
     match session.format() {
         Format::Plain => {
             for (broker, apis) in &answers {
@@ -219,6 +221,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
         }
         Format::Table => print_tables(session, answers)?,
     }
+
     Ok(exit)
 }
 
@@ -252,6 +255,7 @@ fn print_tables(
             None => alike.push((vec![broker], apis)),
         }
     }
+
     for (at, (brokers, apis)) in alike.iter().enumerate() {
         let names: Vec<String> = brokers
             .iter()
@@ -268,12 +272,14 @@ fn print_tables(
             "{before}{}",
             paint(&heading, Tone::Strong, session.color())
         )?;
+
         let mut table = Table::new([
             text("REQUEST"),
             number("KEY"),
             text("VERSIONS"),
             text("USABLE"),
         ]);
+
         for api in apis {
             let usable = match (api.usable_version, api.min_version) {
                 (Some(usable), _) => TableCell::from(usable),
@@ -288,8 +294,10 @@ fn print_tables(
             };
             table.row([api.name.into(), api.key.into(), versions, usable]);
         }
+
         table.print(session)?;
     }
+
     Ok(())
 }
 

@@ -90,6 +90,7 @@ fn command() -> Command {
         "Example:\n  kafka-client-compatibility --bootstrap-server localhost:9092 --topic \
          compatibility-1",
     );
+
     args::with_general_args(command)
 }
 
@@ -114,22 +115,26 @@ impl CompatibilityTest {
         if let Some(missing) = required.find(|name| session.compat() && !options.has(name)) {
             return Err(Usage(format!("argument --{missing} is required")).into());
         }
+
         options.require("topic")?;
         if !connect::has_servers(session, options) {
             options.require("bootstrap-server")?;
         }
+
         let feature = |name: &str, default: bool| match options.value(name)? {
             None => Ok(default),
             Some(text) if text.eq_ignore_ascii_case("true") => Ok(true),
             Some(text) if text.eq_ignore_ascii_case("false") => Ok(false),
             Some(text) => Err(Usage(format!("--{name} takes true or false, not '{text}'"))),
         };
+
         if feature("expect-record-too-large-exception", false)? {
             // Brokers before 0.10.1 share no protocol version with this client.
             return Err(
                 Failure::new("brokers before Kafka 0.10.1 are too old for this client").into(),
             );
         }
+
         let mut config = |kind, settings: &[(&str, &str)]| -> anyhow::Result<ClientConfig> {
             let mut builder = connect::client_builder(session, options, kind, ["command-config"])?;
             for (name, value) in settings {
@@ -137,11 +142,13 @@ impl CompatibilityTest {
             }
             Ok(builder.build().map_err(ConnectError::from)?)
         };
+
         let idempotence: &[(&str, &str)] = if feature("idempotent-producer-supported", true)? {
             &[]
         } else {
             &[("enable.idempotence", "false")]
         };
+
         Ok(CompatibilityTest {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             nodes: options.parsed("num-cluster-nodes")?,
@@ -235,11 +242,13 @@ impl CompatibilityTest {
                 ))
                 .into());
             }
+
             if seen == wanted {
                 break cluster;
             }
             sleep(RETRY_DELAY).await;
         };
+
         match (&cluster.cluster_id, self.cluster_id) {
             (None, true) => {
                 return Err(
@@ -253,6 +262,7 @@ impl CompatibilityTest {
             }
             _ => {}
         }
+
         let broker = cluster
             .brokers
             .first()
@@ -263,11 +273,13 @@ impl CompatibilityTest {
             .await
             .remove(&broker);
         let configs = configs.context("the response does not include the broker's configs")?;
+
         if configs.as_ref().is_ok_and(Vec::is_empty) {
             return Err(
                 Failure::new("Expected to see config entries, but got zero entries").into(),
             );
         }
+
         check_support("describeConfigsSupported", self.describe_configs, configs)?;
         let topic = NewTopic {
             name: NEW_TOPIC.to_owned(),
@@ -281,6 +293,7 @@ impl CompatibilityTest {
             .remove(NEW_TOPIC)
             .context("the response does not include the new topic")?;
         check_support("createTopics", self.create_topics, created)?;
+
         while self.create_topics
             && !admin
                 .list_topics()
@@ -290,6 +303,7 @@ impl CompatibilityTest {
         {
             sleep(RETRY_DELAY).await;
         }
+
         // In ACL filters, code 1 is ANY.
         let all = DescribeAclsRequest {
             resource_type_filter: 1,
@@ -301,6 +315,7 @@ impl CompatibilityTest {
             permission_type: 1,
             ..Default::default()
         };
+
         let acls =
             admin.cluster().send_to_any(&all).await.and_then(
                 |response| match ErrorCode::from_code(response.error_code) {
@@ -360,6 +375,7 @@ impl CompatibilityTest {
             self.offsets_for_times,
             offsets.into_values().collect::<Result<Vec<_>, _>>(),
         )?;
+
         for place in [OffsetSpec::Earliest, OffsetSpec::Latest] {
             consumer
                 .available_offsets(&all(place), READ_TIMEOUT)
@@ -367,10 +383,12 @@ impl CompatibilityTest {
                 .into_values()
                 .collect::<Result<Vec<_>, _>>()?;
         }
+
         consumer.assign(partitions.iter().cloned());
         consumer
             .seek_to_beginning(&partitions)
             .map_err(connect::unwrap_client_error)?;
+
         let mut read = Vec::new();
         while read.len() < values.len() {
             if began.elapsed() > READ_TIMEOUT {
@@ -380,6 +398,7 @@ impl CompatibilityTest {
                 ))
                 .into());
             }
+
             read.extend(
                 consumer
                     .poll(Duration::from_millis(100))
@@ -389,6 +408,7 @@ impl CompatibilityTest {
                     .map(|record| record.value),
             );
         }
+
         // The records may arrive in any order, because they may be in different partitions.
         match values
             .iter()

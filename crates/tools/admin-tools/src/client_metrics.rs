@@ -77,6 +77,7 @@ fn command() -> Command {
              --metrics org.apache.kafka.producer. --interval 30s\n  \
              kafka-client-metrics --bootstrap-server localhost:9092 --describe",
         );
+
     args::with_general_args(command)
 }
 
@@ -105,12 +106,14 @@ fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> 
         ("list", Action::List),
     ];
     let mut given = actions.iter().filter(|(name, _)| options.has(name));
+
     let (Some(&(_, action)), None) = (given.next(), given.next()) else {
         return Err(Usage::new(
             "Command must include exactly one action: --alter, --delete, --describe or --list.",
         )
         .into());
     };
+
     if !connect::has_servers(session, options) {
         let ours = "--bootstrap-server is missing (or KAFKA_BOOTSTRAP_SERVERS, or \
                     bootstrap.servers in the --command-config file)";
@@ -120,12 +123,14 @@ fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> 
             ours,
         ));
     }
+
     let of_alter = ["generate-name", "interval", "match", "metrics"];
     options.conflict("delete", &of_alter)?;
     options.conflict("describe", &of_alter)?;
     options.conflict("list", &["name"])?;
     options.conflict("list", &of_alter)?;
     options.require_used_with("dry-run", &["alter", "delete"])?;
+
     match action {
         Action::Alter if options.has("name") == options.has("generate-name") => {
             let text = "One of --name or --generate-name must be specified with --alter.";
@@ -175,6 +180,7 @@ fn parse_changes(
         };
         changes.insert("interval.ms", interval);
     }
+
     if let Some(selectors) = split_list_flag(options, "match") {
         let mut names = selectors
             .iter()
@@ -188,15 +194,18 @@ fn parse_changes(
         }
         changes.insert("match", selectors.join(","));
     }
+
     if let Some(metrics) = split_list_flag(options, "metrics") {
         changes.insert("metrics", metrics.join(","));
     }
+
     Ok(changes)
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let action = parse_action(session, options)?;
     let changes = parse_changes(session, options)?;
+
     let config = match connect::admin_config(session, options, None) {
         // Kafka's tool prints only this message if it cannot read a file.
         Err(error)
@@ -209,6 +218,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         config => config,
     };
+
     let result = config.and_then(|config| {
         connect::with_client(session, &config, async |session, admin| match action {
             Action::Alter => alter(session, options, &changes, admin).await,
@@ -217,6 +227,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             Action::List => list(session, admin).await,
         })
     });
+
     match result {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             // Print a readable error where Kafka's tool prints a stack trace.
@@ -306,6 +317,7 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
         text("METRICS"),
         text("MATCH"),
     ]);
+
     for resource in &resources {
         if session.format() == Format::Plain {
             writeln!(
@@ -314,10 +326,12 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
                 resource.name
             )?;
         }
+
         let mut entries = described
             .remove(resource)
             .unwrap_or_else(|| Ok(Vec::new()))?;
         entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
+
         let value = |name: &str| {
             entries
                 .iter()
@@ -361,11 +375,13 @@ async fn show(session: &mut Session, names: &[String], admin: &Admin) -> anyhow:
             }
         }
     }
+
     match session.format() {
         Format::Json => print_json(session, &documents)?,
         Format::Table => table.print(session)?,
         Format::Plain => {}
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -421,6 +437,7 @@ async fn alter(
             value: Some(value.clone()),
         },
     });
+
     let dry_run = options.has("dry-run");
     let texts = [
         format!("Altered client metrics config for {name}."),
@@ -428,6 +445,7 @@ async fn alter(
     ];
     let document =
         json!({"name": name, "change": "altered", "dryRun": dry_run, "configs": changes});
+
     apply_changes(
         session,
         admin,
@@ -454,11 +472,13 @@ async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyh
             return Ok(Exit::FAILURE);
         }
     }
+
     let resource = subscription(name);
     let described = admin
         .describe_configs(std::slice::from_ref(&resource), None, false, false)
         .await
         .remove(&resource);
+
     let ops = described
         .unwrap_or_else(|| Ok(Vec::new()))?
         .into_iter()
@@ -467,11 +487,13 @@ async fn delete(session: &mut Session, options: &Options, admin: &Admin) -> anyh
             type_: AlterConfigOpType::Delete,
             value: None,
         });
+
     let texts = [
         format!("Deleted client metrics config for {name}."),
         format!("The client metrics config for {name} would be deleted."),
     ];
     let document = json!({"name": name, "change": "deleted", "dryRun": dry_run});
+
     apply_changes(
         session,
         admin,

@@ -272,6 +272,7 @@ fn command() -> Command {
              kafka-cluster unregister --bootstrap-server localhost:9092 --id 3\n  \
              kafka-cluster init cluster kafka-1 kafka-2 kafka-3 --with all",
     );
+
     args::with_general_args(command)
 }
 
@@ -282,6 +283,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         _ => 0,
     })?;
     options.check_bootstrap_flags()?;
+
     // Kafka 4.3 lacks the other commands, and compatibility mode would auto-confirm their prompts.
     if options.uses_kafka_errors()
         && !matches!(command, "cluster-id" | "unregister" | "list-endpoints")
@@ -291,9 +293,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         ))
         .into());
     }
+
     if command == "init" {
         return init::run(session, options);
     }
+
     let request = match command {
         "add-broker" => Some(resize_request(options, ResizeKind::Add)?),
         "drain" => Some(resize_request(options, ResizeKind::Drain)?),
@@ -313,6 +317,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     } else {
         Vec::new()
     };
+
     let is_purge = command == "quarantine" && quarantine::is_purge(options)?;
     let node = match command {
         "unregister" | "unregister-controller" => Some(node_id(options)?),
@@ -323,11 +328,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         options,
         "one of the arguments --bootstrap-server/-b --bootstrap-controller/-C is required",
     )?;
+
     let call = if command == "unregister" {
         "unregisterBroker"
     } else {
         "listNodes"
     };
+
     let fenced = options.has("include-fenced-brokers");
     if fenced && options.has("bootstrap-controller") {
         return Err(Failure::new(
@@ -335,6 +342,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         )
         .into());
     }
+
     connect::with_admin(session, options, call, async |session, admin| {
         match (command, node, &rebalancing, &request) {
             ("cluster-id", ..) => cluster_id(session, admin).await,
@@ -454,6 +462,7 @@ async fn unregister(
         let broker = registered
             .as_ref()
             .and_then(|brokers| brokers.iter().find(|broker| broker.id == id));
+
         let state = broker.map_or_else(String::new, |it| {
             let state = if it.is_fenced {
                 "not running"
@@ -462,6 +471,7 @@ async fn unregister(
             };
             format!(" ({}:{}, {state})", it.host, it.port)
         });
+
         if registered.is_none() {
             session.warn(format_args!(
                 "cannot check through a controller whether broker {id} holds replicas; use \
@@ -479,6 +489,7 @@ async fn unregister(
                 }
                 session.warn(failure);
             }
+
             if guard::may_have_hidden_topics(admin).await {
                 session.warn(format_args!(
                     "no permission to describe all topics, so broker {id} may hold the last \
@@ -486,6 +497,7 @@ async fn unregister(
                 ));
             }
         }
+
         if dry_run {
             return preview_unregister(session, id, registered.is_some(), broker, &state);
         }
@@ -499,6 +511,7 @@ async fn unregister(
         ))
         .into());
     }
+
     match admin.unregister_broker(id).await {
         Ok(()) => {}
         Err(error) => {
@@ -518,6 +531,7 @@ async fn unregister(
             };
         }
     }
+
     match session.format() {
         Format::Json => print_json(
             session,
@@ -525,6 +539,7 @@ async fn unregister(
         )?,
         _ => writeln!(session.out, "Broker {id} is no longer registered.")?,
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -577,6 +592,7 @@ async fn list_endpoints(
         .served()
         .range(ApiKey::DescribeCluster)
         .map_or(0, |range| range.max);
+
     if fenced && version < FENCED_BROKERS_VERSION {
         if session.compat() {
             writeln!(
@@ -590,6 +606,7 @@ async fn list_endpoints(
             .advise("remove --include-fenced-brokers")
             .into());
     }
+
     let cluster = match admin.describe_cluster(fenced).await {
         Ok(cluster) => cluster,
         Err(error) => {
@@ -597,6 +614,7 @@ async fn list_endpoints(
                 .map_or_else(|| Err(error.into()), Ok);
         }
     };
+
     let of_controllers = admin.cluster().is_of_controllers();
     let endpoints = cluster.brokers.iter().map(|it| Endpoint {
         id: it.id,
@@ -611,12 +629,14 @@ async fn list_endpoints(
             "broker"
         },
     });
+
     let endpoints: Vec<Endpoint<'_>> = endpoints.collect();
     match session.format() {
         Format::Plain => session.out.write_all(format_plain(&endpoints).as_bytes())?,
         Format::Json => print_json(session, &endpoints)?,
         Format::Table => table(&endpoints, of_controllers).print(session)?,
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -637,6 +657,7 @@ fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
             .filter(|rack| !rack.is_empty()),
         10,
     );
+
     let mut text = String::new();
     let mut line = |[id, host, port, rack]: [&str; 4], state: Option<&str>, endpoint_type: &str| {
         let state = state.map_or_else(String::new, |state| format!("{state:<10} "));
@@ -645,12 +666,14 @@ fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
              {state}{endpoint_type:<15}\n"
         ));
     };
+
     let has_state = endpoints.iter().all(|it| it.state.is_some());
     line(
         ["ID", "HOST", "PORT", "RACK"],
         has_state.then_some("STATE"),
         "ENDPOINT_TYPE",
     );
+
     for it in endpoints {
         line(
             [
@@ -663,6 +686,7 @@ fn format_plain(endpoints: &[Endpoint<'_>]) -> String {
             it.endpoint_type,
         );
     }
+
     text
 }
 
@@ -681,6 +705,7 @@ fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
     if !of_controllers {
         columns.push(text("STATE"));
     }
+
     let mut table = Table::new(columns);
     for it in endpoints {
         let mut row = vec![
@@ -689,6 +714,7 @@ fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
             it.port.into(),
             it.rack.unwrap_or("-").into(),
         ];
+
         if let Some(state) = it.state {
             row.push(TableCell::with_tone(
                 state,
@@ -701,6 +727,7 @@ fn table(endpoints: &[Endpoint<'_>], of_controllers: bool) -> Table {
         }
         table.row(row);
     }
+
     table
 }
 
@@ -725,6 +752,7 @@ mod tests {
              1          a     9092       null unfenced   broker         \n\
              2          bcdef 9092       r1 unfenced   broker         \n"
         );
+
         let controller = Endpoint {
             id: 3,
             node_id: 3,

@@ -24,11 +24,13 @@ fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool 
             .ok()
             .map(|limit| if limit < 0 { i64::MAX } else { limit })
     };
+
     let is_on =
         |value: Option<&str>| value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     let has = |list: Option<&str>, item: &str| {
         list.is_some_and(|list| list.split(',').any(|it| it.trim() == item))
     };
+
     match name
         .trim_start_matches("log.")
         .trim_start_matches("cleaner.")
@@ -137,6 +139,7 @@ pub(crate) async fn warn_of_changes(
         .collect_map();
 
     let mut uncertain = Vec::new();
+
     for (resource, entries) in admin.describe_configs(resources, None, false, false).await {
         let (what, mut has_warned) = match (resource.type_, resource.name.as_str()) {
             // Skip missing topics: the alter request will report them.
@@ -154,6 +157,7 @@ pub(crate) async fn warn_of_changes(
             (ConfigResourceType::Broker, id) => (format!("broker {id}"), false),
             _ => continue,
         };
+
         // Removing an item from a list, such as `cleanup.policy`, deletes nothing.
         for change in changes
             .iter()
@@ -173,8 +177,10 @@ pub(crate) async fn warn_of_changes(
                 has_warned = true;
             }
         }
+
         uncertain.extend(has_warned.then_some(what));
     }
+
     Ok(uncertain)
 }
 

@@ -85,6 +85,7 @@ fn command() -> Command {
          client.properties --create\n  kafka-delegation-tokens --bootstrap-server localhost:9092 \
          --command-config client.properties --describe",
     );
+
     args::with_general_args(command)
 }
 
@@ -117,6 +118,7 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
             "Command must include exactly one action: --create, --renew, --expire or --describe",
         ));
     }
+
     connect::require_servers(session, options)?;
     if session.compat() {
         options.require("command-config")?;
@@ -129,6 +131,7 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
             }
         }
     }
+
     for action in ["renew", "expire"]
         .into_iter()
         .filter(|action| options.has(action))
@@ -138,10 +141,12 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
             options.require("expiry-time-period")?;
         }
     }
+
     options.conflict(
         "create",
         &["hmac", "renew-time-period", "expiry-time-period"],
     )?;
+
     options.conflict(
         "renew",
         &[
@@ -151,6 +156,7 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
             "owner-principal",
         ],
     )?;
+
     options.conflict(
         "expire",
         &[
@@ -159,6 +165,7 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
             "owner-principal",
         ],
     )?;
+
     options.conflict(
         "describe",
         &[
@@ -187,6 +194,7 @@ fn principals(options: &Options, flag: &str) -> Result<Vec<KafkaPrincipal>, Fail
             })
         }
     };
+
     options
         .values(flag)
         .into_iter()
@@ -204,6 +212,7 @@ impl Request {
             text.strip_prefix('@')
                 .map_or_else(|| Ok(text.to_owned()), secret::from_file)
         };
+
         Ok(if options.has("create") {
             Request::Create {
                 renewers: principals(options, "renewer-principal")?,
@@ -236,6 +245,7 @@ impl Request {
                 .collect::<Vec<_>>()
                 .join(", ")
         };
+
         match self {
             Request::Create {
                 renewers,
@@ -284,6 +294,7 @@ impl Request {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     check(session, options)?;
     let request = Request::read(options)?;
+
     // Kafka's tool echoes a secret from the command line. A secret from a file is not printed.
     let is_from_file = options
         .value("hmac")?
@@ -296,6 +307,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         execute(session, admin, &request).await
     });
+
     // Kafka's tool prints this line after creating the client, even if the connection then fails.
     if let Err(error) = &result
         && session.compat()
@@ -304,6 +316,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     {
         writeln!(session.out, "{opening_line}")?;
     }
+
     result.map_err(|error| match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::DelegationTokenRequestNotAllowed => {
             Failure::new(api.message())
@@ -357,6 +370,7 @@ async fn execute(session: &mut Session, admin: &Admin, request: &Request) -> any
             print_expiry(session, "expire", expiry)?;
         }
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -397,6 +411,7 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
             .map(ToString::to_string)
             .collect::<Vec<_>>()
     };
+
     let hmac = |token: &DelegationToken| STANDARD.encode(&token.hmac);
     match session.format() {
         Format::Plain => session.out.write_all(format_plain(tokens).as_bytes())?,
@@ -420,6 +435,7 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
                 text("AT THE LATEST").optional(),
                 text("HMAC").optional(),
             ]);
+
             for it in tokens {
                 let expiry = TableCell::with_tone(
                     local_minute(it.expiry_timestamp),
@@ -429,6 +445,7 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
                         Tone::Normal
                     },
                 );
+
                 table.row([
                     it.token_id.as_str().into(),
                     TableCell::from(&it.owner),
@@ -439,9 +456,11 @@ fn show(session: &mut Session, tokens: &[DelegationToken]) -> anyhow::Result<()>
                     hmac(it).into(),
                 ]);
             }
+
             table.print(session)?;
         }
     }
+
     Ok(())
 }
 
@@ -454,6 +473,7 @@ fn format_plain(tokens: &[DelegationToken]) -> String {
              {expiry:<15} {max:<15}\n"
         )
     };
+
     let mut text = line([
         "TOKENID",
         "HMAC",
@@ -464,6 +484,7 @@ fn format_plain(tokens: &[DelegationToken]) -> String {
         "EXPIRYDATE",
         "MAXDATE",
     ]);
+
     for token in tokens {
         let renewers = token
             .renewers
@@ -471,6 +492,7 @@ fn format_plain(tokens: &[DelegationToken]) -> String {
             .map(ToString::to_string)
             .collect::<Vec<_>>()
             .join(", ");
+
         text.push_str(&line([
             &token.token_id,
             &STANDARD.encode(&token.hmac),
@@ -482,6 +504,7 @@ fn format_plain(tokens: &[DelegationToken]) -> String {
             &local_minute(token.max_timestamp),
         ]));
     }
+
     text
 }
 
@@ -531,6 +554,7 @@ mod tests {
             expiry_timestamp: 0,
             max_timestamp: 0,
         };
+
         let text = format_plain(&[token]);
         let lines: Vec<&str> = text.split('\n').collect();
         assert_eq!((lines.len(), lines[0], lines[2], lines[4]), (5, "", "", ""));

@@ -114,6 +114,7 @@ pub(crate) fn print_version_mapping(
         print_json(session, &json!({"release": name, "features": levels}))?;
         return Ok(Exit::SUCCESS);
     }
+
     writeln!(session.out, "{METADATA_VERSION}={} ({name})", version.0)?;
     for feature in &FEATURES {
         writeln!(
@@ -123,6 +124,7 @@ pub(crate) fn print_version_mapping(
             known.default_level(feature, version)
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -158,6 +160,7 @@ fn lookup_dependencies(
             needed: Vec::new(),
         });
     }
+
     let feature = FEATURES
         .iter()
         .find(|feature| feature.name == name)
@@ -165,6 +168,7 @@ fn lookup_dependencies(
     if !known.has_level(feature, level) {
         return Err(Failure::new((wording.unknown_level)(&name, level)));
     }
+
     Ok(LevelDeps {
         name,
         level,
@@ -186,6 +190,7 @@ pub(crate) fn print_dependencies(
             version_name,
             needed,
         } = lookup_dependencies(argument, wording, KnownLevels::from_session(session))?;
+
         if session.format() == Format::Json {
             let requires: Map<String, Value> = needed
                 .iter()
@@ -194,6 +199,7 @@ pub(crate) fn print_dependencies(
             all.push(json!({"feature": name, "level": level, "requires": requires}));
             continue;
         }
+
         let out = &mut session.out;
         match version_name {
             Some(version_name) => {
@@ -202,6 +208,7 @@ pub(crate) fn print_dependencies(
             None if needed.is_empty() => writeln!(out, "{name}={level} has no dependencies.")?,
             None => writeln!(out, "{name}={level} requires:")?,
         }
+
         for (name, level) in needed {
             match MetadataVersion(level)
                 .name_of_any()
@@ -212,8 +219,10 @@ pub(crate) fn print_dependencies(
             }
         }
     }
+
     if session.format() == Format::Json {
         print_json(session, &all)?;
     }
+
     Ok(Exit::SUCCESS)
 }

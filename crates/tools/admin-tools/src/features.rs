@@ -95,6 +95,7 @@ fn command() -> Command {
              kafka-features --bootstrap-server localhost:9092 describe\n  \
              kafka-features --bootstrap-server localhost:9092 upgrade --release-version 4.3 --dry-run",
         );
+
     args::with_general_args(command)
 }
 
@@ -105,6 +106,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if command == "feature-dependencies" && !options.has("feature") {
             return Err(options.mistake("argument --feature is required", "--feature is missing"));
         }
+
         let node = options.integer("node-id", "")?;
         if !matches!(command, "version-mapping" | "feature-dependencies") {
             connect::require_servers_or(
@@ -113,8 +115,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 "You must specify either --bootstrap-controller or --bootstrap-server.",
             )?;
         }
+
         Ok((command, node))
     };
+
     // Kafka's tool prints the `--help` hint on the same line as the error.
     let in_one_line = |error: Usage| {
         options.mistake(
@@ -123,6 +127,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         )
     };
     let (command, node) = check().map_err(in_one_line)?;
+
     match command {
         "version-mapping" => {
             feature_levels::print_version_mapping(session, options.last("release-version"))
@@ -144,6 +149,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 "updateFeatures",
                 async |session, admin| change.make(session, admin).await,
             );
+
             match result
                 .as_ref()
                 .err()
@@ -217,6 +223,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
     if let Some(id) = node.filter(|id| *id < 0) {
         return Err(Failure::new(format!("Invalid node id {id}: must be non-negative.")).into());
     }
+
     ottla_cli::brokers::require_online(session, admin, node).await?;
     let FeatureMetadata {
         finalized,
@@ -230,6 +237,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
         finalized_version_level: finalized.get(feature).map_or(0, |level| level.max),
         epoch: finalized_epoch,
     });
+
     let features: Vec<FeatureJson<'_>> = features.collect();
     let known = KnownLevels::from_session(session);
     match session.format() {
@@ -256,9 +264,11 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
                 text("SUPPORTED"),
                 number("EPOCH").optional(),
             ]);
+
             for it in &features {
                 let level = |level| level_text(known, it.feature, level);
                 let in_use = it.finalized_version_level;
+
                 // Highlight features whose finalized level is below the supported maximum.
                 let tone = if in_use < it.supported_max_version {
                     Tone::Warning
@@ -280,9 +290,11 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
                     epoch.into(),
                 ]);
             }
+
             table.print(session)?;
         }
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -306,6 +318,7 @@ impl Change {
         };
         let known = KnownLevels::from_session(session);
         let mut levels: BTreeMap<String, i16> = BTreeMap::new();
+
         let release_version = options.last("release-version");
         let metadata = options.last("metadata");
         if release_version.is_some() && (metadata.is_some() || options.has("feature")) {
@@ -314,6 +327,7 @@ impl Change {
             )
             .into());
         }
+
         if let Some(text) = release_version {
             let version = known.release(text, true)?;
             levels.insert(METADATA_VERSION.to_owned(), version.0);
@@ -328,23 +342,27 @@ impl Change {
                 others.filter(|(_, level)| upgrade_type != UpgradeType::Upgrade || *level > 0),
             );
         }
+
         if let Some(text) = metadata {
             session.deprecated(
                 " `metadata` flag is deprecated and may be removed in a future release.",
             )?;
             levels.insert(METADATA_VERSION.to_owned(), known.release(text, true)?.0);
         }
+
         let parse = if session.compat() {
             parse_feature_level
         } else {
             parse_level_or_name
         };
+
         for text in options.values("feature") {
             let (name, level) = if command == "disable" {
                 (text.to_owned(), 0)
             } else {
                 parse(text)?
             };
+
             if level == 0 && upgrade_type == UpgradeType::Upgrade {
                 let kafkas = "The upgradeType flag should be set to SAFE_DOWNGRADE or \
                               UNSAFE_DOWNGRADE when the provided maxVersionLevel:0 is < 1.";
@@ -357,24 +375,28 @@ impl Change {
                 })
                 .into());
             }
+
             if level < 0 {
                 return Err(Failure::new("Cannot specify a negative version level.").into());
             }
             if name.trim().is_empty() {
                 return Err(Failure::new("Provided feature can not be empty.").into());
             }
+
             if levels.insert(name.clone(), level).is_some() {
                 return Err(
                     Failure::new(format!("Feature {name} was specified more than once.")).into(),
                 );
             }
         }
+
         if levels.is_empty() {
             return Err(Failure::new(format!(
                 "You must specify at least one feature to {command}"
             ))
             .into());
         }
+
         let update = |(name, max_version_level)| {
             (
                 name,
@@ -384,6 +406,7 @@ impl Change {
                 },
             )
         };
+
         Ok(Change {
             command,
             updates: levels.into_iter().map(update).collect(),
@@ -444,6 +467,7 @@ impl Change {
                 return Ok(Exit::FAILURE);
             }
         }
+
         let results = session
             .with_progress(
                 "Asking the controller",
@@ -452,6 +476,7 @@ impl Change {
             .await;
         let mut failures = 0;
         let mut done: Vec<Value> = Vec::new();
+
         for (feature, result) in results {
             let level = self
                 .updates
@@ -491,9 +516,11 @@ impl Change {
                 }
             }
         }
+
         if session.format() == Format::Json {
             print_json(session, &done)?;
         }
+
         match failures {
             0 => Ok(Exit::SUCCESS),
             _ if !session.compat() => Ok(Exit::FAILURE),

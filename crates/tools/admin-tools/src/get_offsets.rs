@@ -87,6 +87,7 @@ fn command() -> Command {
              kafka-get-offsets --bootstrap-server localhost:9092 --topic orders\n  \
              kafka-get-offsets --bootstrap-server localhost:9092 --topic orders --time -2h",
     );
+
     args::with_general_args(command)
 }
 
@@ -117,6 +118,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             Usage::new("--topic-partitions cannot be used with --topic or --partitions").into(),
         );
     }
+
     let spec = offset_spec(session, options)?;
     let filters = parse_filters(options)?;
     let config = connect::admin_config(session, options, None)?;
@@ -135,6 +137,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .await;
         let mut offsets = Vec::new();
+
         for (partition, result) in results {
             match result {
                 Ok(offset) => offsets.push((partition, offset)),
@@ -154,6 +157,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 }
             }
         }
+
         print(session, offsets)?;
         Ok(exit)
     })
@@ -168,6 +172,7 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
     {
         return Ok(*spec);
     }
+
     if let Ok(timestamp) = asked.parse::<i64>() {
         // Kafka's tool accepts any number and this tool is read-only, so a warning is enough.
         if let Some(doubt) = time::wrong_unit_hint(asked).filter(|_| !session.compat()) {
@@ -175,6 +180,7 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
         }
         return Ok(OffsetSpec::Timestamp(timestamp));
     }
+
     if session.compat() {
         let known = "-1 or latest / -2 or earliest / -3 or max-timestamp / -4 or earliest-local / \
                      -5 or latest-tiered / -6 or earliest-pending-upload";
@@ -184,6 +190,7 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
         );
         return Err(Failure::new(message).into());
     }
+
     let moment = time::parse_time(asked, SystemClock::new().now_ms()).map_err(|error| {
         let words = join_names(TIME_KEYWORDS.map(|(word, ..)| word), "or");
         Usage(format!("--time: {error}; or one of {words}"))
@@ -194,6 +201,7 @@ fn offset_spec(session: &mut Session, options: &Options) -> anyhow::Result<Offse
             time::utc_and_local_text(moment)
         ));
     }
+
     Ok(OffsetSpec::Timestamp(moment.max(0)))
 }
 
@@ -211,6 +219,7 @@ fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
             .map(|rule| Ok(parse_filter(options, rule)?))
             .collect();
     }
+
     let partitions = match options.value("partitions")?.filter(|text| !text.is_empty()) {
         // Kafka's tool does not accept ranges here.
         Some(text) => Partitions::parse(text)
@@ -223,12 +232,14 @@ fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
             })?,
         None => Partitions::all(),
     };
+
     if options.uses_kafka_errors() {
         return Ok(vec![Filter {
             topic: options.value("topic")?.map(str::to_owned),
             partitions,
         }]);
     }
+
     let topics = options.values("topic");
     let all = topics.is_empty().then_some(None);
     let topics = topics
@@ -283,6 +294,7 @@ async fn select_partitions(
             internal: it.is_internal,
         })
         .collect();
+
     let metadata = admin.cluster().metadata();
     let mut found: Vec<TopicPartition> = Vec::new();
     let mut failures = Vec::new();
@@ -297,11 +309,13 @@ async fn select_partitions(
         for name in &selection.missing {
             failures.push(select::unlisted_topic_error(admin, name, &all, false).await);
         }
+
         let topics = selection
             .names
             .iter()
             .filter_map(|name| metadata.topic(name));
         let before = found.len();
+
         let mut most = 0;
         for topic in topics {
             most = most.max(topic.partitions.len() as i32);
@@ -312,6 +326,7 @@ async fn select_partitions(
                 .filter(|it| filter.partitions.contains(*it));
             found.extend(numbers.map(|number| TopicPartition::new(topic.name.clone(), number)));
         }
+
         if let [name] = &selection.names[..]
             && !selection.by_pattern
             && let Some(missing) = filter.partitions.first_missing(most)
@@ -325,14 +340,17 @@ async fn select_partitions(
             );
         }
     }
+
     found.shared_sort();
     found.dedup();
+
     if session.compat() && found.is_empty() {
         return Err(Failure::new(
             "Could not match any topic-partitions with the specified filters",
         )
         .into());
     }
+
     let mut exit = Exit::SUCCESS;
     if !session.compat() {
         if found.is_empty() && failures.is_empty() {
@@ -342,6 +360,7 @@ async fn select_partitions(
             exit = session.report(&failure.into());
         }
     }
+
     Ok((found, exit))
 }
 
@@ -377,6 +396,7 @@ fn print(
                 number("OFFSET"),
             ];
             columns.extend(with_times.then(|| text("TIME")));
+
             let mut table = Table::new(columns);
             for (partition, listed) in &offsets {
                 let shown = |number: i64, text: String| {
@@ -392,8 +412,10 @@ fn print(
                 );
                 table.row(row);
             }
+
             table.print(session)?;
         }
     }
+
     Ok(())
 }

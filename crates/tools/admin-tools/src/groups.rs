@@ -56,6 +56,7 @@ fn command() -> Command {
              kafka-groups --bootstrap-server localhost:9092 --list\n  \
              kafka-groups --bootstrap-server localhost:9092 --list --share --output json",
         );
+
     args::with_general_args(command)
 }
 
@@ -81,11 +82,13 @@ impl Filter {
                 "Missing required option(s) [bootstrap-server]{also}"
             )));
         }
+
         if !options.has("list") {
             return Err(Usage::new(
                 "Command must include exactly one action: --list.",
             ));
         }
+
         let type_ = match options.value("group-type")? {
             Some(text) => match GroupType::parse(text) {
                 GroupType::Unknown => {
@@ -98,10 +101,12 @@ impl Filter {
             },
             None => None,
         };
+
         for only in ["consumer", "share", "streams"] {
             let others: Vec<&str> = FILTERS.into_iter().filter(|other| *other != only).collect();
             options.conflict(only, &others)?;
         }
+
         let flagged = [("share", GroupType::Share), ("streams", GroupType::Streams)];
         Ok(Filter {
             type_: type_.or(flagged
@@ -200,8 +205,10 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
             )
             .await
     });
+
     // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
     runtime.shutdown_background();
+
     let listed = listed?;
     let mut exit = Exit::SUCCESS;
     for (broker, error) in listed.errors {
@@ -214,16 +221,19 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
                 .into(),
         );
     }
+
     let rows: Vec<Row> = included(options, listed.groups, |group| &group.group_id)?
         .into_iter()
         .filter(|group| filter.passes(group))
         .map(Row::from)
         .collect();
+
     match session.format() {
         Format::Json => print_json(session, &rows)?,
         Format::Table => table(&rows).print(session)?,
         Format::Plain => session.out.write_all(format_plain(&rows).as_bytes())?,
     }
+
     Ok(exit)
 }
 

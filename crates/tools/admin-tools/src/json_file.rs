@@ -60,6 +60,7 @@ fn jackson_error_message(text: &str) -> String {
         return "The input string shouldn't be empty\n at [Source: UNKNOWN; byte offset: #UNKNOWN]"
             .to_owned();
     }
+
     let start = text
         .find(|character: char| !character.is_whitespace())
         .unwrap_or_default();
@@ -70,6 +71,7 @@ fn jackson_error_message(text: &str) -> String {
     if !word.starts_with(char::is_alphabetic) {
         return NOT_JSON_MESSAGE.to_owned();
     }
+
     let before = &text[..start];
     let line = before.matches('\n').count() + 1;
     let column = before.len() - before.rfind('\n').map_or(0, |at| at + 1) + 1;
@@ -84,6 +86,7 @@ fn parse(text: &str) -> Result<Value, Failure> {
     if text.trim().is_empty() {
         return Err(Failure::new("the file is empty"));
     }
+
     let value = serde_json::from_str(text).map_err(|error| {
         let failure = Failure::new(format!("not JSON: {error}"));
         if text.contains(" partition re")
@@ -94,6 +97,7 @@ fn parse(text: &str) -> Result<Value, Failure> {
             return Failure::new("the file contains the tool's entire output")
                 .advise("keep only the line that begins with {\"version\"");
         }
+
         let line = text
             .lines()
             .nth(error.line().saturating_sub(1))
@@ -101,6 +105,7 @@ fn parse(text: &str) -> Result<Value, Failure> {
         let rest = line
             .get(error.column().saturating_sub(1)..)
             .unwrap_or_default();
+
         if text.contains(['“', '”', '„']) {
             failure.advise("the file has curly quotes; JSON needs \"")
         } else if rest.starts_with("```") {
@@ -114,6 +119,7 @@ fn parse(text: &str) -> Result<Value, Failure> {
             failure
         }
     })?;
+
     reject_duplicate_keys(text, true)?;
     Ok(value)
 }
@@ -165,15 +171,18 @@ impl<'a> Node<'a> {
         if let Some(value) = fields.get(name) {
             return Ok(Some(self.child(value, at)));
         }
+
         if self.is_compat {
             return Ok(None);
         }
+
         if let Some((_, value)) = fields
             .iter()
             .find(|(field, _)| field.eq_ignore_ascii_case(name))
         {
             return Ok(Some(self.child(value, at)));
         }
+
         let mut unknown = fields
             .keys()
             .filter(|field| !known.iter().any(|known| field.eq_ignore_ascii_case(known)));
@@ -330,6 +339,7 @@ mod tests {
         ] {
             assert_eq!(partition(text, false), Err(error.into()), "{text}");
         }
+
         assert!(
             partition("{\"partition\":7} {}", false)
                 .unwrap_err()
@@ -364,6 +374,7 @@ mod tests {
             utf16(u16::to_le_bytes),
             utf16(u16::to_be_bytes),
         ];
+
         for bytes in saved {
             let path = dir.path().join("f.json");
             std::fs::write(&path, &bytes).unwrap();
@@ -373,6 +384,7 @@ mod tests {
                 "{bytes:x?}"
             );
         }
+
         assert!(
             read("none.json", false)
                 .unwrap_err()

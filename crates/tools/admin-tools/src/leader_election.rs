@@ -76,6 +76,7 @@ fn command() -> Command {
          preferred --all-topic-partitions\n  kafka-leader-election --bootstrap-server \
          localhost:9092 --election-type unclean --topic orders --partition 0",
     );
+
     args::with_general_args(command)
 }
 
@@ -99,11 +100,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .or_default("default.api.timeout.ms", TIMEOUT_MS)?
         .or_default("request.timeout.ms", "15000")?;
     let dry_run = options.has("dry-run");
+
     let result = connect::with_client(session, &config, async |session, admin| {
         let partitions = partitions(admin, scope).await?;
         if dry_run {
             return preview(session, admin, election_type, partitions).await;
         }
+
         if let Some(named) = partitions
             .as_ref()
             .filter(|_| options.has("path-to-json-file") && !session.compat())
@@ -115,6 +118,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .await?;
         }
+
         if election_type == ElectionType::Unclean {
             let what = match &partitions {
                 Some(partitions) => join_partitions(partitions),
@@ -127,8 +131,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 return Ok(Exit::FAILURE);
             }
         }
+
         elect(session, admin, election_type, partitions).await
     });
+
     match result {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             Err(kafka_error(session, error)?)
@@ -166,9 +172,11 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
     if !connect::has_servers(session, options) {
         missing.push("bootstrap-server");
     }
+
     if !options.has("election-type") {
         missing.push("election-type");
     }
+
     if !missing.is_empty() {
         let ours = args::join_names(missing.iter().map(|name| format!("--{name}")), "and");
         let verb = if missing.len() == 1 { "is" } else { "are" };
@@ -177,6 +185,7 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
             format!("{ours} {verb} missing"),
         ));
     }
+
     options.conflict(args::FORMER_COMMAND_CONFIG, &["command-config"])?;
     if SCOPE_FLAGS.iter().filter(|name| options.has(name)).count() != 1 {
         let ours = args::join_names(SCOPE_FLAGS.map(|name| format!("--{name}")), "or");
@@ -188,15 +197,18 @@ fn check(session: &Session, options: &Options) -> Result<(), Usage> {
             format!("select partitions with one of {ours}"),
         ));
     }
+
     if session.compat() && options.has("topic") && !options.has("partition") {
         return Err(Usage::new("Missing required option(s): partition"));
     }
+
     if options.has("partition") && !options.has("topic") {
         return Err(options.mistake(
             "Option partition is only allowed if topic is used",
             "--partition works only with --topic",
         ));
     }
+
     Ok(())
 }
 
@@ -242,6 +254,7 @@ fn scope(session: &Session, options: &Options) -> anyhow::Result<PartitionScope>
 /// uses its messages.
 fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPartition>, Failure> {
     const ENTRY_KEYS: [&str; 2] = ["topic", "partition"];
+
     let value = json_file::read(path, kafkas_way).map_err(|failure| match std::fs::read(path) {
         Ok(_) if kafkas_way => Failure::new("Replica election data is empty"),
         Ok(_) => failure,
@@ -256,6 +269,7 @@ fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPa
     };
     let mut partitions = BTreeSet::new();
     let mut duplicates = BTreeSet::new();
+
     for entry in root
         .get("partitions", &["partitions", "version"])?
         .ok_or_else(missing)?
@@ -268,9 +282,11 @@ fn read_partitions_file(path: &str, kafkas_way: bool) -> Result<BTreeSet<TopicPa
             duplicates.insert(partition);
         }
     }
+
     if duplicates.is_empty() {
         return Ok(partitions);
     }
+
     let twice = join_partitions(&duplicates);
     Err(root.refuse(
         format!("Replica election data contains duplicate partitions: [{twice}]"),
@@ -331,6 +347,7 @@ async fn elect(
     let mut succeeded = Vec::new();
     let mut noop = Vec::new();
     let mut failed = Vec::new();
+
     for (partition, result) in results {
         match result {
             Ok(()) => succeeded.push(partition),
@@ -338,6 +355,7 @@ async fn elect(
             Err(error) => failed.push((partition, error)),
         }
     }
+
     let election = name(election_type);
     if session.format() == Format::Json {
         let result = |it: &TopicPartition, result: &str| json!({"topic": it.topic, "partition": it.partition, "result": result});
@@ -356,6 +374,7 @@ async fn elect(
                 join_partitions(&succeeded)
             )?;
         }
+
         if !noop.is_empty() {
             writeln!(
                 session.out,
@@ -363,6 +382,7 @@ async fn elect(
                 join_partitions(&noop)
             )?;
         }
+
         if succeeded.is_empty()
             && noop.is_empty()
             && failed.is_empty()
@@ -372,14 +392,17 @@ async fn elect(
             writeln!(session.out, "No partition needs an election.")?;
         }
     }
+
     if failed.is_empty() {
         return Ok(Exit::SUCCESS);
     }
+
     let down = if session.compat() {
         Vec::new()
     } else {
         find_offline_preferred(admin, failed.iter().map(|(partition, _)| partition)).await
     };
+
     for (partition, error) in &failed {
         if session.compat() {
             let exception = java_exception::exception(error);
@@ -402,6 +425,7 @@ async fn elect(
             session.report(&with_advice(partition, error).into());
         }
     }
+
     match session.compat() {
         true => {
             Err(Failure::new(format!("{} replica(s) could not be elected", failed.len())).into())
@@ -497,6 +521,7 @@ async fn preview(
             .map(|topic| topic.name)
             .collect(),
     };
+
     let mut exit = Exit::SUCCESS;
     let mut candidates = Vec::new();
     let mut unknown: BTreeSet<TopicPartition> = partitions.iter().flatten().cloned().collect_set();
@@ -518,6 +543,7 @@ async fn preview(
             }
         }
     }
+
     // If the user asks for all partitions, only those that would change are shown.
     candidates.retain(|it| partitions.is_some() || it.outlook.is_some());
     let replicas = |it: &Candidate| {
@@ -527,6 +553,7 @@ async fn preview(
             .collect::<Vec<_>>()
             .join(",")
     };
+
     let leader = |it: &Candidate| {
         it.leader
             .map_or_else(|| "none".to_owned(), |leader| leader.to_string())
@@ -547,6 +574,7 @@ async fn preview(
                 text("REPLICAS"),
                 text("ELECTION"),
             ]);
+
             for it in &candidates {
                 let outlook = it.outlook.as_deref().unwrap_or("not needed");
                 let cells = [
@@ -561,6 +589,7 @@ async fn preview(
                         .collect::<Vec<_>>(),
                 );
             }
+
             table.print(session)?;
         }
         _ => {
@@ -579,9 +608,11 @@ async fn preview(
             }
         }
     }
+
     for partition in unknown {
         exit = session.report(&Failure::new(format!("there is no partition {partition}")).into());
     }
+
     Ok(exit)
 }
 
@@ -606,6 +637,7 @@ mod tests {
             .chain(plain.encode_utf16())
             .flat_map(u16::to_le_bytes)
             .collect();
+
         for content in [
             plain.as_bytes(),
             format!("\u{feff}{plain}").as_bytes(),
@@ -613,6 +645,7 @@ mod tests {
         ] {
             assert_eq!(parse_temp_file(content, false), Ok("a-0, b-1".to_owned()));
         }
+
         assert_eq!(
             parse_temp_file(plain.as_bytes(), true),
             Ok("a-0, b-1".to_owned())

@@ -82,6 +82,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
         })
     };
+
     let wanted: BTreeSet<i32> = split_commas(options.value("broker-list")?)
         .map(id)
         .collect::<Result<_, Usage>>()?;
@@ -92,6 +93,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let registered = RegisteredBrokers::fetch(&admin).await?;
         let running = registered.running();
         let unknown: BTreeSet<i32> = wanted.difference(&running).copied().collect_set();
+
         if !unknown.is_empty() && session.compat() {
             let unknown = join_ids(&unknown);
             let known = join_ids(&running);
@@ -101,6 +103,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             );
             return Err(Failure::new(format!("ERROR: {text}")).into());
         }
+
         // An offline broker is fatal only if it is the only one requested.
         unknown
             .iter()
@@ -109,20 +112,24 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         for failure in unknown.iter().filter_map(|id| registered.check(*id).err()) {
             session.report(&failure.into());
         }
+
         if wanted.is_empty() && !session.compat() {
             registered.warn_offline(session);
         }
+
         let asked = if wanted.is_empty() {
             running
         } else {
             &wanted & &running
         };
+
         if session.format() == Format::Plain {
             writeln!(
                 session.out,
                 "Querying brokers for log directories information"
             )?;
         }
+
         let ids: Vec<i32> = asked.iter().copied().collect();
         let results = session
             .with_progress(
@@ -134,11 +141,13 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if !unknown.is_empty() {
             exit = Exit::FAILURE;
         }
+
         if !session.compat() {
             for topic in topics.iter().filter(|topic| !has_topic(&brokers, topic)) {
                 exit = session.report(&anyhow::anyhow!("no log directory has topic '{topic}'"));
             }
         }
+
         match session.format() {
             Format::Plain => {
                 let asked = brokers.keys().copied().collect();
@@ -156,6 +165,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             Format::Json => print_json(session, &to_json(&brokers, &topics, true))?,
             Format::Table => print_tables(session, &brokers, &topics)?,
         }
+
         Ok(exit)
     })
 }
@@ -221,12 +231,15 @@ fn to_json(brokers: &LogDirsByBroker, topics: &BTreeSet<&str>, is_extended: bool
             .as_ref()
             .map(|error| format!("org.apache.kafka.common.errors.{}", error.code.exception()));
         let mut document = json!({"partitions": partitions, "error": error, "logDir": path});
+
         if is_extended {
             document["totalBytes"] = directory.total_bytes.into();
             document["usableBytes"] = directory.usable_bytes.into();
         }
+
         document
     };
+
     let broker = |(id, directories): (&i32, &BTreeMap<String, LogDirDescription>)| {
         let directories: Vec<Value> = directories.iter().map(directory).collect();
         let mut document = json!({"broker": id, "logDirs": directories});
@@ -272,6 +285,7 @@ fn print_tables(
         number("FREE").optional(),
         text("STATE"),
     ]);
+
     let mut by_topic: BTreeMap<&str, ReplicaTotals> = BTreeMap::new();
     let mut all = ReplicaTotals::default();
     for (broker, found) in brokers {
@@ -289,6 +303,7 @@ fn print_tables(
                     total.add(replica.size, replica.is_future);
                 }
             }
+
             let state = match &directory.error {
                 Some(error) => TableCell::with_tone(error.message(), Tone::Bad),
                 None if directory.is_cordoned => TableCell::with_tone("cordoned", Tone::Warning),
@@ -297,6 +312,7 @@ fn print_tables(
                 }
                 None => TableCell::with_tone("ok", Tone::Good),
             };
+
             let free = directory
                 .usable_bytes
                 .map_or_else(|| "-".to_owned(), format_size);
@@ -311,6 +327,7 @@ fn print_tables(
             directories.row(cells);
         }
     }
+
     let label = |text| TableCell::with_tone(text, Tone::Quiet);
     directories.row([
         label(""),
@@ -320,10 +337,12 @@ fn print_tables(
         label(""),
         label(""),
     ]);
+
     directories.print(session)?;
     if by_topic.is_empty() {
         return Ok(());
     }
+
     let mut table = Table::new([
         text("TOPIC").cut(Elide::Middle),
         number("REPLICAS"),
@@ -331,6 +350,7 @@ fn print_tables(
     ]);
     let mut by_size: Vec<(&str, ReplicaTotals)> = by_topic.into_iter().collect();
     by_size.shared_sort_by_key(|(_, total)| -total.bytes);
+
     for (topic, total) in by_size {
         table.row([
             TableCell::from(topic),
@@ -338,6 +358,7 @@ fn print_tables(
             format_size(total.bytes).into(),
         ]);
     }
+
     writeln!(session.out)?;
     table.print(session)?;
     Ok(())

@@ -301,6 +301,7 @@ pub fn resolve(
             class => break class.to_owned(),
         }
     };
+
     let is_meant = |current: &str, former: &[&str]| {
         current == class || (!session.compat() && former.contains(&class.as_str()))
     };
@@ -310,18 +311,22 @@ pub fn resolve(
     else {
         return Err(unknown_class_error(session, &class).into());
     };
+
     if current != class && !words.iter().any(|word| word == "--quiet") {
         session.warn_unless_scripted(format_args!("{class} is now called {current}, or {tool}"));
     }
+
     if is_daemon && tool != SERVER && !tool.starts_with("connect-") {
         return Err(Usage(format!(
             "-daemon works only with kafka.Kafka; run {tool} in the background with nohup"
         ))
         .into());
     }
+
     if is_daemon {
         words.push_front("--daemon".into());
     }
+
     Ok(Some((tool, words.into())))
 }
 
@@ -329,12 +334,14 @@ fn unknown_class_error(session: &Session, class: &str) -> Failure {
     if session.compat() {
         return Failure::new(format!("Error: Could not find or load main class {class}"));
     }
+
     let short = |class: &'static str| class.rsplit('.').next().unwrap_or(class);
     let typed = class.rsplit('.').next().unwrap_or(class);
     let near = suggest::closest(typed, CLASSES.iter().map(|(_, current, _)| short(current)));
     let near = CLASSES
         .iter()
         .find(|(_, current, _)| short(current) == typed || Some(short(current)) == near);
+
     let advice = match (
         REMOVED_CLASSES.iter().find(|(gone, _)| *gone == typed),
         near,

@@ -67,6 +67,7 @@ pub struct Screen {
 impl Screen {
     pub fn open() -> io::Result<Screen> {
         static PANIC_HOOK: Once = Once::new();
+
         PANIC_HOOK.call_once(|| {
             ottla_security::internal::wrap_commands(yield_terminal);
             let report = std::panic::take_hook();
@@ -76,9 +77,11 @@ impl Screen {
                 PANIC.notify_one();
             }));
         });
+
         let (sender, input) = mpsc::channel(64);
         let mut looks = tokio::time::interval(Duration::from_millis(200));
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         // From here on, dropping the screen restores the terminal.
         let screen = Screen {
             input,
@@ -89,8 +92,10 @@ impl Screen {
             awaits_foreground: false,
             looks,
         };
+
         ottla_cli::retry_notices::stop();
         enter_full_screen()?;
+
         if io::stdin().is_terminal() {
             // These blocking calls cannot be cancelled, so they run on detached threads.
             let keys = sender.clone();
@@ -101,6 +106,7 @@ impl Screen {
                 .name("hang-up".to_owned())
                 .spawn(move || await_hang_up(&sender))?;
         }
+
         Ok(screen)
     }
 
@@ -165,6 +171,7 @@ fn enter_full_screen() -> io::Result<()> {
     if CREDENTIAL_COMMANDS.load(Ordering::SeqCst) > 0 {
         return Ok(());
     }
+
     if matches!(*state, State::Normal) {
         *state = State::FullScreen(
             io::stdin()
@@ -173,6 +180,7 @@ fn enter_full_screen() -> io::Result<()> {
                 .transpose()?,
         );
     }
+
     if let State::FullScreen(Some(original)) = &*state {
         let mut by_key = original.clone();
         // Keep the Ctrl-C and Ctrl-Z signals. Disable Ctrl-S, which would look like a hang.
@@ -184,6 +192,7 @@ fn enter_full_screen() -> io::Result<()> {
         by_key.special_codes[SpecialCodeIndex::VTIME] = 0;
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &by_key)?;
     }
+
     execute!(
         io::stdout(),
         event::EnableBracketedPaste,
@@ -301,6 +310,7 @@ mod tests {
                 screen.write(b"too late").unwrap();
             });
         }
+
         let outside = pty::openpt(pty::OpenptFlags::RDWR | pty::OpenptFlags::NOCTTY).unwrap();
         pty::grantpt(&outside)
             .and_then(|()| pty::unlockpt(&outside))
@@ -318,14 +328,17 @@ mod tests {
             .stdin(inside())
             .stdout(inside())
             .stderr(inside());
+
         let mut child = command.spawn().unwrap();
         drop(command);
         let mut outside = File::from(outside);
         let mut shown = Vec::new();
+
         // Linux reports EOF on a pseudo-terminal as an error.
         let _ = outside.read_to_end(&mut shown);
         let shown = String::from_utf8_lossy(&shown);
         assert!(child.wait().unwrap().success(), "{shown}");
+
         let (_, afterwards) = shown
             .split_once("\x1b[?1049l")
             .expect("the screen was left");

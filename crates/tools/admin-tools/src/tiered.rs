@@ -19,6 +19,7 @@ pub async fn tier_sizes(
     if partitions.is_empty() {
         return sizes;
     }
+
     let leaders = admin.cluster().leaders(partitions).await;
     let by_leader = by_topic(
         leaders
@@ -26,6 +27,7 @@ pub async fn tier_sizes(
             .zip(partitions)
             .filter_map(|(leader, it)| Some((leader.ok()?.0, it.clone()))),
     );
+
     for (leader, led) in by_leader {
         let topic = |(topic, partitions)| DescribableLogDirTopic {
             topic,
@@ -41,6 +43,7 @@ pub async fn tier_sizes(
             ..Default::default()
         };
         report::add_request_tag(&mut request.unknown_tagged_fields);
+
         let response = admin.cluster().send_to(leader, &request).await;
         let report = response
             .ok()
@@ -53,6 +56,7 @@ pub async fn tier_sizes(
                 .filter_map(|(name, it)| Some((name, it.sizes?))),
         );
     }
+
     sizes
 }
 
@@ -67,6 +71,7 @@ pub async fn partition_sizes(
     let described = admin
         .describe_log_dirs(&Vec::from_iter(brokers), Some(&partitions))
         .await;
+
     let size = |(partition, leader): &(TopicPartition, i32)| {
         let mut replicas = described
             .get(leader)?
@@ -92,6 +97,7 @@ pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition
             .map(|partition| (partition.clone(), spec))
             .collect_map()
     };
+
     // Querying in this order ensures that retention cannot make a local partition look tiered.
     let local_starts = admin
         .list_offsets(
@@ -106,6 +112,7 @@ pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition
         )
         .await;
     let mut partly_remote = Vec::new();
+
     for (partition, start) in starts {
         if matches!((start, local_starts.get(&partition)), (Ok(start), Some(Ok(local))) if start.offset < local.offset)
         {
@@ -113,6 +120,7 @@ pub async fn add_remote_bytes(admin: &Admin, sizes: &mut BTreeMap<TopicPartition
             partly_remote.push(partition);
         }
     }
+
     for (partition, tiers) in tier_sizes(admin, &partly_remote).await {
         sizes.insert(partition, i64::try_from(tiers.total()).unwrap_or(i64::MAX));
     }

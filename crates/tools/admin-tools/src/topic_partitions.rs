@@ -164,6 +164,7 @@ mod tests {
             parse_to_strings("t:0-2,5", false),
             Ok(vec!["t-0".into(), "t-1".into(), "t-5".into()])
         );
+
         for wrong in [
             "t",
             "t:",
@@ -180,6 +181,7 @@ mod tests {
                 ))
             );
         }
+
         assert_eq!(
             (parse_range("3"), parse_range("0-3"), parse_range("5-")),
             (Some(3..4), Some(0..3), Some(5..i32::MAX))

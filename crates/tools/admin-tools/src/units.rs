@@ -79,6 +79,7 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
     if let Some(number) = unlimited_value(name).filter(|_| value == UNLIMITED) {
         return Ok(number.to_string());
     }
+
     if let Some((unit, unit_ms)) = DURATION_CONFIG_SUFFIXES
         .iter()
         .find(|(end, _)| name.ends_with(end))
@@ -97,6 +98,7 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
             Err(_) => as_is(),
         };
     }
+
     if SIZE_CONFIG_SUFFIXES.iter().any(|end| name.ends_with(end)) {
         bytes(name, value)
     } else {
@@ -111,12 +113,14 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
     let Ok(count) = digits.trim().parse::<i64>() else {
         return Ok(value.to_owned());
     };
+
     if let Some((_, power)) = SUFFIXES.iter().find(|(known, _)| *known == suffix) {
         let bytes = count.checked_mul(1024_i64.pow(*power));
         return bytes
             .map(|bytes| bytes.to_string())
             .ok_or_else(|| Failure::new(format!("{name}={value} is out of range")));
     }
+
     if let Some((prefix, power)) = [("k", 1), ("m", 2), ("g", 3), ("t", 4)]
         .iter()
         .find(|(prefix, _)| suffix == format!("{prefix}b"))
@@ -128,6 +132,7 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
             "write the number, or {digits}{prefix} for {binary}"
         )));
     }
+
     Ok(value.to_owned())
 }
 
@@ -138,12 +143,14 @@ pub(crate) fn format_with_unit(name: &str, value: &str) -> Option<String> {
     if rest == i64::MAX || Some(rest) == unlimited_value(name) {
         return Some(UNLIMITED.to_owned());
     }
+
     if name.ends_with(".bytes") && rest > 0 {
         let (unit, bits) = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)]
             .into_iter()
             .find(|(_, bits)| rest.trailing_zeros() >= *bits)?;
         return Some(format!("{} {unit}", rest >> bits));
     }
+
     let mut parts = Vec::new();
     for (unit, ms) in [
         ("d", DAY_MS),
@@ -157,6 +164,7 @@ pub(crate) fn format_with_unit(name: &str, value: &str) -> Option<String> {
             rest %= ms;
         }
     }
+
     (name.ends_with(".ms") && !parts.is_empty()).then(|| parts.join(" "))
 }
 

@@ -138,12 +138,14 @@ pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
     {
         return Some(advice);
     }
+
     let failures = error
         .chain()
         .find_map(|cause| match cause.downcast_ref::<ClientError>() {
             Some(ClientError::Connect(failures)) => Some(failures),
             _ => None,
         })?;
+
     match failures.authentication() {
         Some(conn::AuthenticationError::Login(_)) => {
             return Some("check the credentials; the broker's log has the reason");
@@ -153,12 +155,14 @@ pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
         }
         _ => {}
     }
+
     let all = |matches: fn(&conn::ConnectError) -> bool| {
         failures
             .failures
             .iter()
             .all(|failure| matches(&failure.error))
     };
+
     if all(|error| matches!(error, conn::ConnectError::Io(_))) {
         Some("is a broker running there?")
     } else if all(|error| matches!(error, conn::ConnectError::TimedOut(_))) {

@@ -102,6 +102,7 @@ mod tests {
                 "{message}"
             );
         }
+
         assert_eq!(
             advice("cannot read x: Permission denied", "", None, &[]),
             None

@@ -68,6 +68,7 @@ fn split_at_breaks(line: &str, longest: usize) -> Vec<String> {
         }
         character == ' ' && quote.is_none()
     });
+
     let mut parts: Vec<String> = Vec::new();
     for word in words.filter(|word| !word.is_empty()) {
         match parts.last_mut().filter(|last| {
@@ -78,5 +79,6 @@ fn split_at_breaks(line: &str, longest: usize) -> Vec<String> {
             None => parts.push(word.to_owned()),
         }
     }
+
     parts
 }

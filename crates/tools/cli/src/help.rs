@@ -146,6 +146,7 @@ pub fn parse_operands<'a>(
         };
         return Err(Usage(format!("unknown option '{option}'{hint}")).into());
     }
+
     if let Some(missing) = wanted.get(words.len()).filter(|arg| arg.is_required_set()) {
         let name = missing
             .get_value_names()
@@ -164,6 +165,7 @@ pub fn parse_operands<'a>(
         };
         return Err(Usage(format!("{name} is missing{choices}")).into());
     }
+
     match words.get(wanted.len()) {
         Some(extra) => {
             Err(Usage(format!("unexpected argument '{}'", extra.to_string_lossy())).into())

@@ -76,6 +76,7 @@ pub fn exception(error: &ClientError) -> String {
             bare_message(error)
         );
     }
+
     match error {
         ClientError::Api(error) => format!(
             "org.apache.kafka.common.errors.{}: {}",
@@ -107,6 +108,7 @@ pub fn from_error(error: &anyhow::Error) -> Option<String> {
                 .map(str::to_owned)
         })
     });
+
     // Fall back to matching the text, because aggregated failures lose their error types.
     typed.or_else(|| {
         let text = one_line(error);
@@ -216,6 +218,7 @@ pub fn check_offsets_altered(outcomes: Results<TopicPartition, ()>) -> anyhow::R
         .map(|(partition, _)| partition.as_str())
         .collect();
     let names = names.join(", ");
+
     match failed.first() {
         None => Ok(()),
         Some((_, error @ ClientError::Api(_))) => {

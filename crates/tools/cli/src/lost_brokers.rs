@@ -47,12 +47,14 @@ impl OutageNotices {
             if let Some(notice) = self.waiting.pop_front() {
                 return notice;
             }
+
             while *self.lost.borrow_and_update() == self.reported {
                 if self.lost.changed().await.is_err() {
                     // The client was dropped, so there will be no more notices.
                     std::future::pending::<()>().await;
                 }
             }
+
             tokio::time::sleep(MIN_OUTAGE_TIME).await;
             let now = self.lost.borrow().clone();
             match self.reachability.unreported_diagnosis() {

@@ -587,6 +587,7 @@ mod tests {
             text("HOST").optional(),
             text("CLIENT").optional(),
         ]);
+
         table.row(
             [
                 "orders",
@@ -607,6 +608,7 @@ mod tests {
             "TOPIC      OFFSET  MEMBER\n\
              orders  123456789  …ole-consumer-9b86f69\n"
         );
+
         for width in 15..100 {
             for line in table.render(Some(width), false).lines() {
                 assert!(line.width() <= width, "{width}: {line}");

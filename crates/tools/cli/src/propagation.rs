@@ -169,6 +169,7 @@ impl CommittedChanges {
                 .map(|op| op.name.clone())
                 .collect_set(),
         );
+
         let described = admin
             .describe_configs(&topics, Some(&keys), false, false)
             .await;

@@ -210,6 +210,7 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
             .map_err(|problem| Usage(format!("--schema-registry: {problem}")))?;
         properties.insert(URL.to_owned(), url.to_owned());
     }
+
     let user_info = match (user?, password?) {
         (None, None) => None,
         (Some(user), None) if user.contains(':') => Some(user.to_owned()),
@@ -224,6 +225,7 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
             .into());
         }
     };
+
     if let Some(user_info) = user_info {
         properties.insert(
             "basic.auth.credentials.source".to_owned(),
@@ -231,6 +233,7 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
         );
         properties.insert(USER_INFO.to_owned(), user_info);
     }
+
     if let Some(path) = authority? {
         // Store an absolute path, because a profile is used from other directories too.
         properties.insert(
@@ -239,6 +242,7 @@ pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
         );
         properties.insert(format!("{TRUSTSTORE}type"), "PEM".to_owned());
     }
+
     Ok(properties)
 }
 
@@ -277,6 +281,7 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
             .collect::<Vec<_>>()
     };
     let mut layers = Vec::new();
+
     for path in values(&[
         "consumer.config",
         "consumer-config",
@@ -285,6 +290,7 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
     ]) {
         layers.push(read_properties(path)?);
     }
+
     let mut typed = Properties::new();
     for (key, value) in values(&["consumer-property", "producer-property", "command-property"])
         .iter()
@@ -292,6 +298,7 @@ fn client_properties(options: &Options) -> anyhow::Result<Vec<Properties>> {
     {
         typed.insert(key.to_owned(), value.to_owned());
     }
+
     typed.extend(options.client_properties()?);
     layers.push(typed);
     Ok(layers)
@@ -359,6 +366,7 @@ fn choose(
             .get(URL)
             .is_some_and(|url| !url.trim().is_empty())
     };
+
     // An empty URL on the command line turns the registry off.
     let is_typed = given.contains_key(URL);
     let profile = profile.filter(|profile| has_url(profile.properties));
@@ -367,12 +375,14 @@ fn choose(
     {
         given.insert(URL.to_owned(), url.to_owned());
     }
+
     if !has_url(&given) && (is_typed || profile.is_none()) {
         return Ok(None);
     }
     let Some(profile) = profile else {
         return Ok(Some((serdes::registry_properties(given)?, None)));
     };
+
     for (key, value) in profile
         .properties
         .iter()
@@ -380,11 +390,13 @@ fn choose(
     {
         given.entry(key.clone()).or_insert_with(|| value.clone());
     }
+
     let given = serdes::registry_properties(given)?;
     let mut properties = serdes::registry_properties(profile.properties.clone())?;
     let name = profile.name;
     let own = urls(&properties);
     let is_own = |url: &RegistryUrl| own.iter().any(|own| own.covers(url));
+
     if !urls(&given).iter().all(is_own) {
         if !is_typed && profile.by == ChosenBy::Variable {
             let failure = Failure::new(format!(
@@ -395,6 +407,7 @@ fn choose(
                 .advise(format!("unset one of them, or add --profile {name}"))
                 .into());
         }
+
         let is_missed =
             profile.by != ChosenBy::Use && has_credentials(&properties) && !has_credentials(&given);
         return Ok(Some((
@@ -406,6 +419,7 @@ fn choose(
             }),
         )));
     }
+
     // Keep the credentials embedded in the profile's URL when an explicit URL replaces it.
     if let Some(user_info) = own
         .iter()
@@ -417,6 +431,7 @@ fn choose(
             Properties::from([(USER_INFO.to_owned(), user_info.expose().to_owned())]),
         );
     }
+
     overlay(&mut properties, given);
     Ok(Some((properties, None)))
 }
@@ -457,12 +472,14 @@ mod tests {
                 chosen_values("schema.registry.url=https://OWN:443/", None, PROFILE, by),
                 "ann:p k https://OWN:443/"
             );
+
             for other in ["https://other", "http://own", "https://own,https://other"] {
                 assert_eq!(
                     chosen_values(&format!("{URL}={other}"), None, PROFILE, by),
                     other
                 );
             }
+
             assert_eq!(
                 chosen_values(
                     "schema.registry.url=https://other",
@@ -538,6 +555,7 @@ mod tests {
             format!(r#"{{"current": "prod", "profiles": {{"prod": {prod}}}}}"#),
         )
         .unwrap();
+
         let mut session = Session::for_test(
             [(
                 "KAFKA_CONFIG_DIR".to_owned(),
@@ -545,6 +563,7 @@ mod tests {
             )]
             .into(),
         );
+
         let command = crate::args::command("tool", "")
             .args(crate::args::connection_args())
             .args(args());

@@ -97,6 +97,7 @@ pub fn warning(flag: &str, value: &str) -> Option<String> {
             && !is_command(name)
             && !rest.trim_start_matches(['"', '\'']).starts_with("${")
     };
+
     let way_out = match flag {
         "hmac" if !value.is_empty() && !value.starts_with('@') => "use --hmac @FILE",
         "schema-registry" if url_credentials(value).next().is_some() => {
@@ -114,6 +115,7 @@ pub fn warning(flag: &str, value: &str) -> Option<String> {
              ${file:PATH:KEY}"
         }
     };
+
     Some(format!(
         "ps shows the secret in --{flag} to other users of this machine; {way_out}"
     ))
@@ -152,6 +154,7 @@ mod tests {
         ] {
             assert_eq!(redact(text), expected);
         }
+
         assert_eq!(
             redacted_value("schema.registry.url", "http://a:p@ss@one,http://two"),
             "http://[hidden]@one,http://two"

@@ -319,6 +319,7 @@ mod tests {
                 .unwrap()
                 .by_pattern
         );
+
         let message = |names_first| {
             select(&all(), &["[a".into()], false, names_first)
                 .unwrap_err()

@@ -42,11 +42,13 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     if text == "now" {
         return Ok(now_ms);
     }
+
     if let Some(length) = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"))
         && let Ok(ms) = duration_ms(length)
     {
         return Ok(now_ms.saturating_sub(ms));
     }
+
     // More than 8 digits means epoch milliseconds rather than a YYYYMMDD date.
     if text.len() > 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return wrong_unit_hint(text).map_or_else(
@@ -54,6 +56,7 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
             Err,
         );
     }
+
     parse_rfc3339(text).ok_or_else(|| match strip_sign(text) {
         length if duration_ms(length).is_err() => {
             format!(
@@ -103,6 +106,7 @@ pub fn wrong_unit_hint(number: &str) -> Option<String> {
     if !number.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let as_date =
         matches!(number.len(), 12 | 14) && (number.starts_with("19") || number.starts_with("20"));
     if as_date && let Ok(time) = format!("{}T{}", &number[..8], &number[8..]).parse::<DateTime>() {
@@ -111,6 +115,7 @@ pub fn wrong_unit_hint(number: &str) -> Option<String> {
              {time}?"
         ));
     }
+
     let (unit, meant) = match number.len() {
         9..=11 => ("seconds", format!("{number}000")),
         14..=17 => ("microseconds", number[..number.len() - 3].to_owned()),
@@ -131,6 +136,7 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
     if let Ok(timestamp) = text.parse::<Timestamp>() {
         return Some(timestamp.as_millisecond());
     }
+
     // The parsers below would ignore a time zone in brackets.
     if text.contains('[') {
         return text
@@ -138,6 +144,7 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
             .ok()
             .map(|zoned| zoned.timestamp().as_millisecond());
     }
+
     // Java also accepts an offset that consists only of hours, such as +02.
     if let Some((rest, hours)) = text.rsplit_once(['+', '-'])
         && rest.contains('T')
@@ -155,6 +162,7 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
             .ok()
             .map(|zoned| zoned.timestamp().as_millisecond());
     }
+
     let datetime = match text.parse::<DateTime>() {
         Ok(datetime) => datetime,
         Err(_) => text
@@ -162,6 +170,7 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
             .ok()?
             .to_datetime(jiff::civil::Time::midnight()),
     };
+
     datetime
         .to_zoned(TimeZone::UTC)
         .ok()
@@ -182,6 +191,7 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
         Some((days, time)) => (days, time),
         None => (rest, ""),
     };
+
     let mut total_ms: i64 = 0;
     let mut parts = 0;
     let mut read = |text: &str, units: &[(char, i64)]| -> Option<()> {
@@ -192,6 +202,7 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
             let unit = rest[end..].chars().next()?;
             let (_, unit_ms) = units.find(|(name, _)| *name == unit)?;
             let number = &rest[..end];
+
             // Only seconds can have a fraction.
             let amount_ms = match number.split_once(['.', ',']) {
                 Some((whole, fraction))
@@ -214,9 +225,11 @@ pub fn kafka_duration_ms(text: &str) -> Result<i64, String> {
             parts += 1;
             rest = &rest[end + 1..];
         }
+
         Some(())
     };
     read(days, &[('D', 86_400_000)]).ok_or_else(unparseable)?;
+
     read(time, &[('H', 3_600_000), ('M', 60_000), ('S', 1000)]).ok_or_else(unparseable)?;
     if parts == 0 {
         Err(unparseable())
@@ -232,12 +245,14 @@ pub fn duration_ms(text: &str) -> Result<i64, String> {
             "'{text}' is not a duration; try 90s, 2h30m, 1d or P1DT2H3M4S"
         ));
     };
+
     if length.is_negative() {
         return Err(format!(
             "'{text}' is a negative duration; did you mean {}?",
             strip_sign(text).replace('-', "")
         ));
     }
+
     let has_thousands = text
         .split(',')
         .skip(1)
@@ -249,9 +264,11 @@ pub fn duration_ms(text: &str) -> Result<i64, String> {
             text.replace(',', ".")
         ));
     }
+
     if length.subsec_nanos() % 1_000_000 != 0 {
         return Err(format!("'{text}' is not a whole number of milliseconds"));
     }
+
     i64::try_from(length.as_millis()).map_err(|_| format!("'{text}' is out of range"))
 }
 
@@ -412,6 +429,7 @@ mod tests {
         ] {
             assert_eq!(parse_time(text, 0), Ok(SAMPLE_TIME_MS), "{text}");
         }
+
         assert_eq!(parse_time("2026-01-31", 0), Ok(SAMPLE_TIME_MS - 30_600_000));
         assert_eq!(
             parse_time("-2h", SAMPLE_TIME_MS),
@@ -479,6 +497,7 @@ mod tests {
                 .unwrap_err()
                 .starts_with("'%!' is not a valid time format (")
         );
+
         // The string depends on the local time zone, so compare the parsed instant.
         assert_eq!(
             text("local")

@@ -68,6 +68,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         }
         _ => return Err(Usage::new("DIR is missing: the directory for the certificates").into()),
     };
+
     let validity = certificate_days(&options)?.map_or(Request::default().validity, Validity::days);
     let machine = rustix::system::uname();
     let aliases = machine.nodename().to_str().into_iter().collect();
@@ -82,18 +83,21 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     for gap in directory.revocation_warnings(&revoked) {
         session.warn(gap);
     }
+
     if directory.is_new && request.hosts.len() >= 3 {
         session.warn(
             "server.properties describes one node; for a cluster of these hosts, 'ottla cluster \
              init' writes a finished folder for each",
         );
     }
+
     if session.format() == Format::Json {
         print_json(session, &to_json(&directory, validity, &revoked))?;
     } else {
         print_files(&mut session.out, &directory, validity)?;
         print_next_steps(&mut session.out, &directory, &revoked)?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -129,6 +133,7 @@ fn print_files(out: &mut impl Write, directory: &Directory, validity: Validity) 
         "Copy to each node:  {}",
         directory.server_folder().display()
     )?;
+
     writeln!(
         out,
         "Give to each user:  {}",
@@ -154,6 +159,7 @@ fn print_next_steps(
             directory.connect_command(&format!("{}:9092", directory.advertised_host()))
         );
     }
+
     if !revoked.is_empty() {
         writeln!(
             out,
@@ -165,6 +171,7 @@ fn print_next_steps(
             "Restart the nodes: until then the old passwords and the open connections still work."
         );
     }
+
     let kept = if directory.has_edited_properties {
         ", the passwords and your server.properties"
     } else {

@@ -130,6 +130,7 @@ pub async fn plan_reset(
                 .into(),
         );
     }
+
     let target = match to {
         ResetTo::Earliest => ResetTarget::Earliest,
         ResetTo::Latest => ResetTarget::Latest,
@@ -137,11 +138,13 @@ pub async fn plan_reset(
         ResetTo::ShiftBy(by) => ResetTarget::ShiftBy(by),
         ResetTo::Since(moment) => ResetTarget::Since(moment),
     };
+
     let notices = StderrCapture::default();
     let partitions = named.unwrap_or_else(|| committed.keys().cloned().collect());
     let mut session = notices.session();
     let behavior = Behavior::of(&session);
     check_partitions(behavior, admin, &partitions).await?;
+
     let new = target::new_offsets(
         &mut session,
         behavior,
@@ -152,6 +155,7 @@ pub async fn plan_reset(
         &committed,
     )
     .await?;
+
     if matches!(kind, GroupType::Classic | GroupType::Consumer) {
         let described = admin.describe_consumer_groups(&[group.to_owned()]).await;
         ottla_admin_tools::group_status::reset_warnings(
@@ -162,6 +166,7 @@ pub async fn plan_reset(
         .iter()
         .for_each(|it| session.warn(it));
     }
+
     let old = committed
         .into_iter()
         .filter_map(|(partition, committed)| Some((partition, committed?.offset)))
@@ -206,6 +211,7 @@ pub async fn committed_offsets(
         }
         _ => committed = target::fetch_committed(admin, group).await?,
     }
+
     Ok(committed)
 }
 
@@ -256,6 +262,7 @@ pub async fn check_moves(
             replicas: replicas.clone(),
             isr: isr.clone(),
         };
+
         match (targets, running.get(partition)) {
             (Some(targets), _) => {
                 guard::check_targets(&registered, replicas, targets)?;
@@ -271,6 +278,7 @@ pub async fn check_moves(
             }
         }
     }
+
     let notices = StderrCapture::default();
     stalls::warn(&mut notices.session(), admin, &copies).await;
     Ok(notices.lines())

@@ -50,11 +50,13 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if dir.exists() && !dir.is_dir() {
         return Err(Failure::new(format!("{} is not a directory", dir.display())).into());
     }
+
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let names: Vec<String> = TOOLS
         .iter()
         .flat_map(|tool| [tool.name.to_owned(), format!("{}.sh", tool.name)])
         .collect();
+
     for path in names.iter().map(|name| dir.join(name)) {
         if !is_replaceable(&path).with_context(|| format!("cannot read {}", path.display()))? {
             let failure = Failure::new(format!(
@@ -66,12 +68,14 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                 .into());
         }
     }
+
     for name in &names {
         let path = dir.join(name);
         install(&program, name, &path)
             .with_context(|| format!("cannot create {}", path.display()))?;
         writeln!(session.out, "{}", path.display())?;
     }
+
     if !is_on_path(session, dir) {
         session.out.flush()?;
         let dir = fs::canonicalize(dir)
@@ -83,6 +87,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             shell_word(&dir)
         ));
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -111,9 +116,11 @@ fn install(program: &Path, name: &str, path: &Path) -> io::Result<()> {
             Err(error)
         }
     })?;
+
     if !name.ends_with(".sh") {
         return symlink(program, path);
     }
+
     // The path is quoted as bytes, because it need not be UTF-8.
     let parts: Vec<&[u8]> = program
         .as_os_str()

@@ -286,6 +286,7 @@ fn print_common(session: &mut Session, commands: &[(String, String)]) -> io::Res
             .any(|(known, _)| known == name)
             .then_some((name, about))
     };
+
     let groups: Vec<Group> = COMMON_COMMANDS
         .iter()
         .map(|(title, rows)| (*title, rows.iter().filter_map(row).collect()))
@@ -320,6 +321,7 @@ fn print_all(session: &mut Session, commands: &[(String, String)]) -> io::Result
             .filter(|(name, _)| !GROUPS.iter().any(|(_, names)| names.contains(name)))
             .collect(),
     ));
+
     print(session, &groups)?;
     writeln!(
         session.out,
@@ -339,6 +341,7 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
         "Kafka as one native program: the broker and its command-line tools.\nUsage: ottla COMMAND \
          [OPTIONS]"
     )?;
+
     let width = max_width(
         groups
             .iter()
@@ -346,12 +349,14 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
             .map(|(name, _)| *name),
         0,
     );
+
     for (title, rows) in groups.iter().filter(|(_, rows)| !rows.is_empty()) {
         writeln!(
             out,
             "\n{}",
             paint(&format!("{title}:"), Tone::Strong, color)
         )?;
+
         for (name, about) in rows {
             let mut name = *name;
             let room = COLUMNS.saturating_sub(width + 4);
@@ -365,6 +370,7 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
             }
         }
     }
+
     Ok(())
 }
 

@@ -34,6 +34,7 @@ fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow:
     {
         return Ok(());
     }
+
     let config = active(session, Some(name)).ok().and_then(|it| {
         ClientConfig::builder(ClientKind::Admin)
             .profile_from(it)
@@ -41,6 +42,7 @@ fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow:
             .ok()
     });
     let runtime = runtime()?;
+
     let met = config.is_some_and(|config| {
         // A credential command may prompt for a passphrase, and must not outlive this process.
         runtime.block_on(async {
@@ -51,6 +53,7 @@ fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow:
                 )
         })
     });
+
     runtime.shutdown_background();
     if !met && !session.quiet() {
         session.warn(format_args!(
@@ -58,6 +61,7 @@ fn cache_cluster_id(session: &mut Session, name: &str, entry: &Entry) -> anyhow:
              at other addresses"
         ));
     }
+
     Ok(())
 }
 
@@ -135,6 +139,7 @@ pub(super) fn command() -> Command {
              ottla profile use prod\n  \
              kafka-topics --list --profile prod",
         );
+
     args::with_general_args(command).mut_arg("connect-to", |arg| arg.help_heading("Create options"))
 }
 
@@ -148,6 +153,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if let Some(extra) = words.next() {
         return Err(Usage(format!("unexpected argument '{extra}'")).into());
     }
+
     let of_create = [
         "bootstrap-server",
         "command-config",
@@ -161,6 +167,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         "read-only",
         "ask-first",
     ];
+
     if let Some(flag) = of_create
         .iter()
         .chain(&schema_registry::FLAGS)
@@ -171,9 +178,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         ))
         .into());
     }
+
     if options.has("none") && (action != "use" || name.is_some()) {
         return Err(Usage::new("--none is only valid as 'ottla profile use --none'").into());
     }
+
     let mut profiles = Profiles::load(session)?;
     let named =
         || name.ok_or_else(|| Usage(format!("NAME is missing: ottla profile {action} NAME")));
@@ -206,6 +215,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             name.map(|name| profiles.get(name)).transpose()?;
             profiles.current = name.map(str::to_owned);
             profiles.save(session)?;
+
             if !session.quiet() {
                 session.warn(
                     name.map_or("the current profile is unset".to_owned(), |name| {
@@ -213,6 +223,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                     }),
                 );
             }
+
             warn_env_overrides(session, &profiles);
             if let Some(name) = name {
                 cache_cluster_id(session, name, profiles.get(name)?)?;
@@ -234,6 +245,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             .into());
         }
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -253,6 +265,7 @@ fn create(
         ))
         .into());
     }
+
     session.warn_of_secrets(options);
     let mut properties = BTreeMap::new();
     for text in options.values("command-property") {
@@ -261,9 +274,11 @@ fn create(
         };
         properties.insert(key.to_owned(), value.to_owned());
     }
+
     if let Some(servers) = options.value("bootstrap-server")? {
         properties.insert("bootstrap.servers".to_owned(), servers.to_owned());
     }
+
     properties.extend(
         options
             .mappings("connect-to")
@@ -271,6 +286,7 @@ fn create(
     );
     properties.extend(schema_registry::flag_properties(options)?);
     add_services(options, &mut properties)?;
+
     // The path must be absolute, because the tools will run in other directories.
     let file = match options.value("command-config")? {
         Some(path) => Some(std::path::absolute(path)?.to_string_lossy().into_owned()),
@@ -283,8 +299,10 @@ fn create(
         ask_first: options.has("ask-first"),
     };
     add_commands(options, &mut entry)?;
+
     // Validate the profile now rather than on first use.
     let merged = entry.merged()?;
+
     // A registry changes how records are printed and produced, so a profile never gains one later.
     if let Some(url) = merged
         .get(&service_url_property("schema-registry"))
@@ -294,6 +312,7 @@ fn create(
             .properties
             .insert("schema.registry.url".to_owned(), url.clone());
     }
+
     if !is_only_registry(&merged) {
         let config = ClientConfig::builder(ClientKind::Admin)
             .file(merged)
@@ -303,24 +322,29 @@ fn create(
             session.warn(warning);
         }
     }
+
     schema_registry::check_profile(session, options, entry.merged()?)?;
     if profiles.profiles.contains_key(name)
         && !session.confirm(&format!("Replace profile '{name}'?"), true)?
     {
         return Ok(());
     }
+
     profiles.profiles.insert(name.to_owned(), entry);
     if options.has("use") {
         profiles.current = Some(name.to_owned());
         warn_env_overrides(session, &profiles);
     }
+
     let is_first = profiles.profiles.len() == 1 && profiles.current.is_none();
     profiles.save(session)?;
+
     if is_first && !session.quiet() {
         session.warn(format_args!(
             "created; 'ottla profile use {name}' makes it the default"
         ));
     }
+
     cache_cluster_id(session, name, profiles.get(name)?)
 }
 
@@ -358,10 +382,12 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
             continue;
         };
         let words = split_command(line).map_err(|problem| Usage(format!("--{flag}: {problem}")))?;
+
         // Make the program path absolute, because tools run from other directories.
         if words[0].contains('/') && !words[0].starts_with('/') {
             return Err(Usage(format!("--{flag} has a relative path; use an absolute one")).into());
         }
+
         let given = entry.merged()?;
         if !given.contains_key("sasl.mechanism") && !given.contains_key("sasl.mechanisms") {
             if key == PASSWORD_COMMAND {
@@ -375,6 +401,7 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
                 .properties
                 .insert("sasl.mechanism".to_owned(), "OAUTHBEARER".to_owned());
         }
+
         match given.get("security.protocol") {
             None => drop(
                 entry
@@ -389,8 +416,10 @@ fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
                 .into());
             }
         }
+
         entry.properties.insert(key.to_owned(), line.to_owned());
     }
+
     Ok(())
 }
 
@@ -443,6 +472,7 @@ fn list(session: &mut Session, profiles: &Profiles) -> anyhow::Result<()> {
                 );
                 return Ok(());
             }
+
             let mut table =
                 Table::new([text(""), text("PROFILE"), text("CHANGES"), text("SERVERS")]);
             for (name, entry) in &profiles.profiles {
@@ -455,6 +485,7 @@ fn list(session: &mut Session, profiles: &Profiles) -> anyhow::Result<()> {
                     servers(entry).into(),
                 ]);
             }
+
             Ok(table.print(session)?)
         }
     }

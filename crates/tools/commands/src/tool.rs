@@ -245,9 +245,11 @@ mod tests {
                     .find(|command| command.get_name() == name)
                     .unwrap(),
             };
+
             for flag in flags.split(' ') {
                 let shortest = flag.find('[').unwrap();
                 let long = flag.replace(['[', ']'], "");
+
                 // Provoke a missing or unexpected value error, which names the resolved flag.
                 let is_bare = command.get_arguments().any(|arg| {
                     arg.get_long() == Some(long.as_str()) && !arg.get_action().takes_values()
@@ -258,6 +260,7 @@ mod tests {
                         .map(|options| options.occurrences(&[long.as_str()]).len())
                 };
                 let expected = meaning(&long);
+
                 // In the console consumer, the value determines whether `--key` is an abbreviation.
                 let is_own_flag =
                     |typed: &&str| (name, *typed) == ("kafka-console-consumer", "key");

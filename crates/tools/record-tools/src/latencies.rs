@@ -99,6 +99,7 @@ mod tests {
         for us in 1..=100_000 {
             latencies.record(us);
         }
+
         assert_eq!((latencies.mean_ms(), latencies.max_ms()), (50.0005, 100.0));
         for (percent, exact) in [
             (50.0, 50_000_u64),
@@ -112,6 +113,7 @@ mod tests {
                 "{percent}: {found}"
             );
         }
+
         latencies.clear();
         assert!(latencies.mean_ms().is_nan());
         assert_eq!(latencies.to_json()["mean"], Value::Null);

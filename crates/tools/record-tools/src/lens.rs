@@ -111,9 +111,11 @@ impl DecodedParts {
             .is_none_or(|decoding| decoding.decode(&record));
         self.shown = *self.schema_decoded_view(record).shown;
         self.misfit = None;
+
         for (at, bytes) in [record.key, record.value].into_iter().enumerate() {
             let text = &mut self.texts[at];
             text.clear();
+
             if let Some(bytes) =
                 bytes.filter(|_| self.is_raw_protobuf[at] && self.shown[at] == DataFormat::Bytes)
             {
@@ -132,12 +134,14 @@ impl DecodedParts {
                     }
                 }
             }
+
             let Some((deserializer, bytes)) = self.deserializers[at]
                 .filter(|it| it.prints_json())
                 .zip(bytes)
             else {
                 continue;
             };
+
             if deserializer.write(bytes, text).is_err() {
                 let format = deserializer
                     .name()
@@ -150,12 +154,14 @@ impl DecodedParts {
                 ));
                 continue;
             }
+
             // JSON has no numbers for NaN and the infinities.
             if text == b"NaN" || text.ends_with(b"Infinity") {
                 *text = [b"\"", &text[..], b"\""].concat();
             }
             self.shown[at] = DataFormat::Json(None);
         }
+
         self.is_decoded
     }
 
@@ -221,6 +227,7 @@ impl RecordInspector {
         if let Some(decoding) = &mut decoding {
             decoding.warns_of_unknown_fields = [true; 2];
         }
+
         RecordInspector {
             parts: DecodedParts {
                 decoding,
@@ -359,6 +366,7 @@ impl RecordInspector {
                     .key
                     .is_some_and(|key| readable::render(key, Layout::OneLine) == *typed);
         }
+
         if let Some(pattern) = &self.pattern {
             let headers = record
                 .headers
@@ -373,6 +381,7 @@ impl RecordInspector {
             return all
                 .any(|(bytes, is_hex)| bytes.is_some_and(|bytes| pattern.is_match(bytes, is_hex)));
         }
+
         let Some(query) = &mut self.query else {
             return true;
         };

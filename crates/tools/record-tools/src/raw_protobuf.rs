@@ -26,6 +26,7 @@ pub(crate) fn decode(mut bytes: &[u8], depth: usize) -> Option<Value> {
             WireValue::Sized(inner) | WireValue::Group(inner) => decode_delimited(inner, depth + 1),
         });
     }
+
     let unwrapped = |mut values: Vec<Value>| {
         if values.len() == 1 {
             values.remove(0)
@@ -33,6 +34,7 @@ pub(crate) fn decode(mut bytes: &[u8], depth: usize) -> Option<Value> {
             values.into()
         }
     };
+
     Some(
         fields
             .into_iter()

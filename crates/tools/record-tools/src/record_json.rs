@@ -200,6 +200,7 @@ pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
             record.partition, record.offset
         ),
     );
+
     append(
         out,
         format_args!(
@@ -208,13 +209,16 @@ pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
             record.timestamp_type.name()
         ),
     );
+
     match record.leader_epoch {
         Some(epoch) => append(out, format_args!("{epoch}")),
         None => out.extend_from_slice(b"null"),
     }
+
     if let Some(count) = record.delivery_count {
         append(out, format_args!(",\"deliveryCount\":{count}"));
     }
+
     write_headers(out, record.headers);
     out.extend_from_slice(b",\"key\":");
     write_part(out, "key", record.key, record.decoded[0]);
@@ -302,6 +306,7 @@ pub(crate) fn read(
         line,
         reason: parse_error_message(&error),
     };
+
     if !text.trim_ascii_start().starts_with(b"{") {
         return Err(at.type_error(
             "",
@@ -309,7 +314,9 @@ pub(crate) fn read(
             &serde_json::from_slice::<Value>(text).map_err(syntax)?,
         ));
     }
+
     let Fields(fields) = serde_json::from_slice(text).map_err(syntax)?;
+
     // Returns the text of a value that is neither a string nor bytes.
     let as_json = |field: &str| -> Option<Bytes> {
         let fields: BTreeMap<Cow<'_, str>, &RawValue> = serde_json::from_slice(text).ok()?;
@@ -323,6 +330,7 @@ pub(crate) fn read(
     let is_exported = fields.iter().any(|(field, _)| field == "offset");
     let mut holds_bytes = [false; 2];
     let mut seen = [false; FIELDS.len()];
+
     for (field, value) in fields {
         let name = KCAT_ALIASES
             .iter()
@@ -339,10 +347,12 @@ pub(crate) fn read(
                 reason: "the field appears twice".to_owned(),
             });
         }
+
         if let Some(part) = ["key", "value"].iter().position(|part| *part == name) {
             holds_bytes[part] =
                 !is_json(&value) && (value.is_object() || (value.is_string() && is_exported));
         }
+
         match name {
             "topic" => record.topic = Some(at.text(&field, value)?),
             "partition" => record.partition = at.number(&field, value, 0)?,
@@ -388,6 +398,7 @@ pub(crate) fn read(
             }
         }
     }
+
     // A lenient schema would otherwise encode the exported form of the bytes as data.
     if let Some(part) =
         (0..2).find(|part| by_schema[*part] && holds_bytes[*part] && !was_decoded[*part])
@@ -401,6 +412,7 @@ pub(crate) fn read(
             reason,
         });
     }
+
     // A null that was decoded by a schema is a value, not a tombstone.
     for (part, _) in [&mut record.key, &mut record.value]
         .into_iter()
@@ -409,6 +421,7 @@ pub(crate) fn read(
     {
         part.get_or_insert(Bytes::from_static(b"null"));
     }
+
     // The value is required, so that a mistake cannot produce a tombstone.
     if has_value {
         Ok(record)
@@ -534,6 +547,7 @@ impl LineContext {
                 let Value::String(encoded) = encoded else {
                     return Err(self.type_error(&name(), "a string", encoded));
                 };
+
                 let bytes = STANDARD.decode(encoded);
                 bytes
                     .map(|bytes| Some(bytes.into()))
@@ -571,6 +585,7 @@ impl LineContext {
             }
             other => return Err(self.type_error("headers", EXPECTED_HEADERS, &other)),
         };
+
         headers
             .into_iter()
             .enumerate()
@@ -597,6 +612,7 @@ impl LineContext {
                 }
             }
         }
+
         let key = key.ok_or_else(|| RecordJsonError::Missing {
             line: self.line,
             field: format!("{name}.key"),
@@ -638,6 +654,7 @@ mod tests {
                 value,
             })
         };
+
         assert_eq!(fast(line).as_ref(), Some(expected));
         for (at, byte) in
             (0..line.len()).flat_map(|at| b"\"\\09-,]}bfru \t\xff".map(|byte| (at, byte)))
@@ -659,6 +676,7 @@ mod tests {
                 .map(|record| record.value)
                 .map_err(|error| error.to_string())
         };
+
         for text in [
             r#"{"offset":0,"value":"\u0000a"}"#,
             r#"{"value":{"base64":"AA=="}}"#,
@@ -670,6 +688,7 @@ mod tests {
                 "{text}"
             );
         }
+
         for text in [
             r#"{"offset":0,"key":"k","value":"a","valueSchemaId":1}"#,
             r#"{"value":"a"}"#,
@@ -695,6 +714,7 @@ mod tests {
             header(b"", Some(b"\x80\x00")),
             header("ü\"\n".as_bytes(), Some("\u{0}\u{2028}".as_bytes())),
         ];
+
         for (key, value) in [
             (None, None),
             (Some(&b"text"[..]), Some(&b"\xf0\x28"[..])),
@@ -721,6 +741,7 @@ mod tests {
                 1,
                 "one line"
             );
+
             let read = read(&line, 1).unwrap();
             let expected = ParsedRecord {
                 topic: Some("t".to_owned()),
@@ -731,6 +752,7 @@ mod tests {
                 value: value.map(Bytes::copy_from_slice),
             };
             assert_eq!(read, expected);
+
             line.clear();
             write(
                 &mut line,
@@ -751,6 +773,7 @@ mod tests {
             value: Some(Bytes::from_static(b"x")),
         }];
         let mut line = Vec::new();
+
         let record = RecordToWrite {
             topic: "t",
             partition: 0,

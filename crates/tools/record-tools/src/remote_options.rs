@@ -93,6 +93,7 @@ fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
         "storage.",
         "upload.",
     ];
+
     let prefix = properties
         .get(PREFIX_PROPERTY)
         .map_or("rsm.config.", |prefix| prefix.trim())

@@ -63,6 +63,7 @@ pub(crate) fn parse(template: &str) -> Result<Vec<Part>, String> {
         unescape(&rest[..at], &mut text)?;
         let token = rest[at + 1..].chars().next();
         rest = &rest[at + 1 + token.map_or(0, char::len_utf8)..];
+
         match token {
             Some('%') => text.push(b'%'),
             token => match FIELDS.iter().find(|(letter, _)| Some(*letter) == token) {
@@ -76,10 +77,12 @@ pub(crate) fn parse(template: &str) -> Result<Vec<Part>, String> {
             },
         }
     }
+
     unescape(rest, &mut text)?;
     if !text.is_empty() {
         parts.push(Part::Text(text));
     }
+
     Ok(parts)
 }
 
@@ -111,12 +114,14 @@ pub(crate) fn unescape(text: &str, out: &mut Vec<u8>) -> Result<(), String> {
             out.push(b'\\');
             return Ok(());
         };
+
         let digits = |text: &str, radix: u32, most: usize| {
             text.chars()
                 .take(most)
                 .take_while(|digit| digit.is_digit(radix))
                 .count()
         };
+
         let (start, radix, length) = match letter {
             'x' => (1, 16, digits(&rest[1..], 16, 2)),
             '0' => (0, 8, digits(rest, 8, 4)),
@@ -132,12 +137,14 @@ pub(crate) fn unescape(text: &str, out: &mut Vec<u8>) -> Result<(), String> {
                 continue;
             }
         };
+
         let (number, after) = rest[start..].split_at(length);
         let byte = u8::from_str_radix(number, radix)
             .map_err(|_| format!("\\{}{number} is not a character", &rest[..start]))?;
         out.push(byte);
         rest = after;
     }
+
     out.extend_from_slice(rest.as_bytes());
     Ok(())
 }

@@ -29,6 +29,7 @@ impl TextSearch {
                 .case_insensitive(!text.contains(char::is_uppercase))
                 .build()
         };
+
         let mut with_gaps = String::new();
         for piece in text.split_inclusive(PUNCTUATION) {
             let (padded, sign) = piece.split_at(piece.trim_end_matches(PUNCTUATION).len());
@@ -40,6 +41,7 @@ impl TextSearch {
                 regex::escape(sign)
             );
         }
+
         Ok(TextSearch {
             pattern: build(&regex::escape(text))?,
             with_gaps: text

@@ -9,11 +9,13 @@ fn a_client_authenticates_with_common_config_files() {
     realm.write("cache", realm.kdc.ticket_cache("bob", 3600));
     realm.write("old", realm.kdc.ticket_cache("alice", -3600));
     realm.write("default.keytab", realm.kdc.keytab(&["bob", "alice"]));
+
     let file = format!(
         "\u{feff}KafkaClient {{\r\n{MODULE}\r\nuseKeyTab=true keyTab=\"${{who}}.keytab\" \
          serviceName=kafka client=true;\r\n}};"
     );
     realm.write("client.jaas", file);
+
     let ibm = "sasl.jaas.config=com.ibm.security.auth.module.Krb5LoginModule required";
     for (properties, java_options, user) in [
         (
@@ -80,6 +82,7 @@ fn a_client_authenticates_with_common_config_files() {
         );
         assert_eq!(last_user(&node), user, "{properties}");
     }
+
     assert!(
         node.metric(r#"kafka_server_socketservermetrics_successful_authentication_total{listener="SASL_PLAINTEXT",mechanism="GSSAPI"}"#)
             >= 13.0
@@ -97,6 +100,7 @@ fn java_system_properties_configure_the_realm_and_the_kdc() {
         .expect("the KDC's address");
     realm.write("other.conf", &conf);
     realm.write("krb5.conf", "[libdefaults]\ndns_lookup_kdc = false\n");
+
     for options in [
         "-Djava.security.krb5.conf=other.conf",
         &format!("-Djava.security.krb5.realm={REALM} -Djava.security.krb5.kdc={kdc}:{kdc}"),
@@ -107,6 +111,7 @@ fn java_system_properties_configure_the_realm_and_the_kdc() {
             "{options}"
         );
     }
+
     for (options, words) in [
         (
             "-Djava.security.krb5.conf=missing.conf",
@@ -134,6 +139,7 @@ fn each_client_misconfiguration_gives_a_one_line_error() {
     realm.write("old", realm.kdc.ticket_cache("alice", -3600));
     realm.write("both.keytab", realm.kdc.keytab(&["alice", "bob"]));
     realm.kdc.add("bob", "another password");
+
     let alice = jaas(KEYTAB_OPTIONS);
     for (properties, words) in [
         (

@@ -81,6 +81,7 @@ fn a_dynamic_setting_that_would_break_a_restart_is_rejected() {
         "configs --bootstrap-server {} --alter --broker 1 --add-config sasl.kerberos.",
         node.address("PLAINTEXT")
     );
+
     for (setting, refusal) in [
         (
             "principal.to.local.rules=junk",
@@ -118,6 +119,7 @@ fn a_new_key_applies_without_a_restart() {
         node.logged("the login by GSSAPI failed")
             .contains("broker.keytab")
     );
+
     realm.write("next.keytab", realm.kdc.keytab(&[BROKER]));
     std::fs::rename(
         realm.dir.path().join("next.keytab"),

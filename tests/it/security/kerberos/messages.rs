@@ -118,6 +118,7 @@ async fn a_session_is_renewed_only_by_the_same_user() {
         BROKER_OPTIONS,
         "listener.name.sasl_plaintext.gssapi.connections.max.reauth.ms=600000",
     );
+
     for (user, is_accepted) in [("alice", true), ("bob", false)] {
         let mut connection = Connection::open(node.address("SASL_PLAINTEXT"));
         assert_eq!(

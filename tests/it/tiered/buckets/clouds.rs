@@ -24,6 +24,7 @@ async fn a_missing_bucket_or_another_server_is_not_a_missing_object() {
             bucket.list("").await.err(),
             bucket.check().await.err(),
         ];
+
         for error in reads
             .into_iter()
             .chain([bucket.delete("a").await.err()])
@@ -35,6 +36,7 @@ async fn a_missing_bucket_or_another_server_is_not_a_missing_object() {
             );
         }
     }
+
     let mock = Mock::start(|request| {
         if request.contains("list-type") {
             response(200, EMPTY_LIST)
@@ -67,6 +69,7 @@ async fn a_listing_is_complete_or_fails() {
             &format!("<ListBucketResult>{more}{object}</ListBucketResult>"),
         )
     };
+
     let next = "<IsTruncated>true</IsTruncated><NextContinuationToken>two</NextContinuationToken>";
     let mock = Mock::start(move |request| {
         if request.contains("token=two") {
@@ -76,6 +79,7 @@ async fn a_listing_is_complete_or_fails() {
         }
     });
     assert_eq!(mock.bucket(S3).list("").await.unwrap().len(), 2);
+
     for answer in [
         response(200, "<html></html>"),
         page("a", "<IsTruncated>true</IsTruncated>"),
@@ -159,6 +163,7 @@ async fn an_error_names_the_object_and_the_next_step_but_no_secret() {
         );
         assert!(!format!("{error:?}").contains("s3cret"));
     }
+
     let mock = Mock::start(|_| response(400, "<Error><Region>eu-north-1</Region></Error>"));
     let error = mock
         .bucket(&format!("{S3} s3.region=us-east-1"))
@@ -221,6 +226,7 @@ async fn an_upload_that_fails_or_is_dropped_is_aborted() {
             "<Result><UploadId>7</UploadId><Key>SlowDown</Key><ETag>1</ETag></Result>",
         ),
     });
+
     let bucket = mock.bucket(&format!(
         "{S3} s3.multipart.upload.part.size=5242880 s3.storage.class=STANDARD_IA"
     ));
@@ -235,6 +241,7 @@ async fn an_upload_that_fails_or_is_dropped_is_aborted() {
             "{key}"
         );
     }
+
     bucket.upload("dropped").write(data).await.unwrap();
     wait_until("the upload is aborted", || {
         mock.count(&["DELETE /b/dropped?uploadId=7"]) == 1
@@ -260,6 +267,7 @@ async fn requests_go_through_a_socks_proxy_with_the_bucket_in_the_host() {
         .unwrap()
         .parse::<u16>()
         .unwrap();
+
     let proxy = std::thread::spawn(move || {
         let mut socket = listener.accept().unwrap().0;
         let target = [
@@ -272,21 +280,25 @@ async fn requests_go_through_a_socks_proxy_with_the_bucket_in_the_host() {
             (b"\x01\x03ann\x02pw", &[1, 0]),
             (&target, &[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]),
         ];
+
         for (expected, answer) in steps {
             let mut found = vec![0; expected.len()];
             socket.read_exact(&mut found).unwrap();
             assert_eq!(found, expected);
             socket.write_all(answer).unwrap();
         }
+
         assert!(
             read_request(&socket)
                 .unwrap()
                 .starts_with("GET /?list-type=2")
         );
+
         socket
             .write_all(response(200, EMPTY_LIST).as_bytes())
             .unwrap();
     });
+
     let store =
         format!("{S3} s3.endpoint.url=http://localhost:{port} s3.path.style.access.enabled=false");
     direct

@@ -56,6 +56,7 @@ fn start_mock_cloud() -> Mock {
                 TOKEN,
             ),
         ];
+
         let route = routes
             .iter()
             .find(|(line, proof, _)| request.starts_with(line) && request.contains(proof));
@@ -73,6 +74,7 @@ fn startup_error(mock: &Mock, url: &str, variables: &str) -> String {
     let issuer = format!("{}/google", mock.url);
     let account = json!({"type": "service_account", "client_email": "a", "private_key": key, "token_uri": issuer});
     let user = json!({"type": "authorized_user", "client_id": "a", "client_secret": "b", "refresh_token": "proof", "token_uri": issuer});
+
     for (name, text) in [
         ("token", "proof\n".to_owned()),
         ("account", account.to_string()),
@@ -80,10 +82,12 @@ fn startup_error(mock: &Mock, url: &str, variables: &str) -> String {
     ] {
         std::fs::write(dir.path().join(name), text).unwrap();
     }
+
     let usual = "AWS_EC2_METADATA_DISABLED=true AWS_EC2_METADATA_SERVICE_ENDPOINT={} \
                  AWS_ENDPOINT_URL={} GCE_METADATA_HOST={} AZURE_POD_IDENTITY_AUTHORITY_HOST={} \
                  AZURE_AUTHORITY_HOST={} AZURE_TENANT_ID=tenant AZURE_CLIENT_ID=client";
     let variables = format!("{usual} {variables}").replace("{}", &mock.url);
+
     let url = format!("{url}&endpoint={}", mock.url);
     let mut node = command(&[
         "--ephemeral",
@@ -93,6 +97,7 @@ fn startup_error(mock: &Mock, url: &str, variables: &str) -> String {
         "--remote",
         &url,
     ]);
+
     node.current_dir(&dir)
         .env_clear()
         .env("HOME", dir.path())
@@ -101,6 +106,7 @@ fn startup_error(mock: &Mock, url: &str, variables: &str) -> String {
                 .split_whitespace()
                 .filter_map(|it| it.split_once('=')),
         );
+
     let output = node.output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     String::from_utf8(output.stderr).unwrap()
@@ -138,6 +144,7 @@ fn a_role_is_used_only_if_the_user_asks_for_it() {
             "{url} {variables}: {said}"
         );
     }
+
     let mock = start_mock_cloud();
     assert!(
         startup_error(&mock, "s3://b?credentials=role", "").contains("AWS_EC2_METADATA_DISABLED")

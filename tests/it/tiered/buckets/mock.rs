@@ -29,6 +29,7 @@ impl Mock {
             requests: Arc::default(),
         };
         let requests = Arc::clone(&mock.requests);
+
         std::thread::spawn(move || {
             let mut hanging = Vec::new();
             for mut socket in listener.incoming().map_while(Result::ok) {
@@ -41,6 +42,7 @@ impl Mock {
                 hanging.extend(response.is_empty().then_some(socket));
             }
         });
+
         mock
     }
 

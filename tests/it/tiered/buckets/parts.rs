@@ -48,6 +48,7 @@ fn bucket(url: &str, tls: Option<ClientTls>) -> Bucket {
         session_token: None,
         expires_at_ms: None,
     };
+
     let connection = ConnectionSettings {
         way: ProxyMode::Direct,
         tls: tls.map(Arc::new),
@@ -58,6 +59,7 @@ fn bucket(url: &str, tls: Option<ClientTls>) -> Bucket {
         first_pause: Duration::from_millis(100),
         on_retry: Box::new(drop),
     };
+
     let options = S3Options {
         bucket: "b".into(),
         region: "us-east-1".into(),
@@ -86,11 +88,13 @@ async fn tls_bucket(mock: &Mock) -> Bucket {
             issued.certificate.as_str(),
         ),
     ];
+
     let server =
         Arc::new(ServerTls::new(&Settings::from_iter(keys), SecurityProtocol::Ssl).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let behind = mock.url.replace("http://", "");
     let url = format!("https://{}", listener.local_addr().unwrap());
+
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
             let server = Arc::clone(&server);
@@ -106,6 +110,7 @@ async fn tls_bucket(mock: &Mock) -> Bucket {
             });
         }
     });
+
     bucket(
         &url,
         Some(
@@ -144,6 +149,7 @@ async fn uploads_share_four_part_slots_and_each_is_guaranteed_one() {
             mock.count(&[&format!("PUT /b/{key}?")]) >= parts
         });
     }
+
     assert_eq!(
         (taken.load(Ordering::Relaxed), mock.count(&["PUT"])),
         (5, 5)
@@ -205,11 +211,13 @@ async fn a_part_whose_crc_is_not_confirmed_is_sent_again_with_its_sha_256() {
                 response(200, "")
             }
         });
+
         let bucket = tls_bucket(&mock).await;
         for key in ["first", "later"] {
             upload_two_parts(&bucket, key).await.unwrap();
             assert_eq!(mock.count(&[key, SHA256]), 2);
         }
+
         assert_eq!(
             (
                 mock.count(&["first", CRC]).min(1),

@@ -20,6 +20,7 @@ fn server_with(quirks: &'static str) -> Mock {
         let tagged = |body: &str, etag: &str| {
             response(200, body).replace("etag: \"1\"", &format!("{etag}\"{body}\""))
         };
+
         if !request.starts_with("PUT") {
             return match versions
                 .iter()
@@ -31,6 +32,7 @@ fn server_with(quirks: &'static str) -> Mock {
                 None => error_response(404, "NoSuchKey"),
             };
         }
+
         let current = versions.last();
         let if_absent = request.contains("if-none-match");
         let if_match = request
@@ -40,6 +42,7 @@ fn server_with(quirks: &'static str) -> Mock {
             current.is_none_or(|it| it.0 != etag.trim_matches('"'))
         });
         was_busy = !was_busy;
+
         let rejections = [
             (
                 429,
@@ -59,6 +62,7 @@ fn server_with(quirks: &'static str) -> Mock {
         if let Some((status, _)) = rejections.into_iter().find(|it| it.1) {
             return error_response(status, "");
         }
+
         let body = request.split_once("\r\n\r\n").unwrap().1;
         versions.push((body.to_owned(), Instant::now()));
         tagged(body, "etag: ")
@@ -77,6 +81,7 @@ async fn a_conditional_put_writes_only_if_its_condition_holds_on_every_store() {
         "lag",
         "unquoted busy lag",
     ];
+
     for quirks in atomic.into_iter().chain(["400", "412", "501", "501 lag"]) {
         checks.spawn(async move {
             let bucket = server_with(quirks).bucket(S3);
@@ -84,6 +89,7 @@ async fn a_conditional_put_writes_only_if_its_condition_holds_on_every_store() {
                 .try_put("k", "a".into(), Condition::Absent)
                 .await
                 .expect(quirks);
+
             let first = Condition::Unchanged(bucket.get_versioned("k", 1).await.expect(quirks).1);
             for (data, condition) in [("b", first.clone()), ("c", first), ("d", Condition::Absent)]
             {
@@ -93,6 +99,7 @@ async fn a_conditional_put_writes_only_if_its_condition_holds_on_every_store() {
                     .expect(quirks);
                 assert_eq!(bucket.get("k", 1).await.expect(quirks), "b", "{quirks}");
             }
+
             assert_eq!(
                 bucket.honours_conditions().await,
                 Ok(atomic.contains(&quirks)),
@@ -100,6 +107,7 @@ async fn a_conditional_put_writes_only_if_its_condition_holds_on_every_store() {
             );
         });
     }
+
     checks.join_all().await;
 }
 
@@ -122,6 +130,7 @@ async fn an_object_without_an_etag_can_be_replaced() {
 async fn a_transfer_that_progresses_may_take_longer_than_the_timeout() {
     const STEPS: usize = 60;
     const STEP_BYTES: usize = 32 << 10;
+
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = S3.replace(
         "{}",
@@ -130,6 +139,7 @@ async fn a_transfer_that_progresses_may_take_longer_than_the_timeout() {
             listener.local_addr().unwrap()
         ),
     );
+
     std::thread::spawn(move || {
         let mut socket = BufReader::new(listener.accept().unwrap().0);
         let answer = response(200, &" ".repeat(STEPS));
@@ -142,6 +152,7 @@ async fn a_transfer_that_progresses_may_take_longer_than_the_timeout() {
             .unwrap();
         steps().for_each(|_| socket.get_mut().write_all(b" ").unwrap());
     });
+
     open(&settings)
         .unwrap()
         .0

@@ -17,6 +17,7 @@ fn a_url_names_a_folder() {
     ] {
         assert_eq!(Bucket::from_url(url).unwrap().url_of("k"), object);
     }
+
     for wrong in [
         "",
         "s3:/b",

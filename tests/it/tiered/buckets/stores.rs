@@ -106,6 +106,7 @@ async fn a_directory_that_is_gone_or_not_mounted_is_not_empty() {
         upload.finish().await.unwrap_err().kind(),
         ErrorKind::Unavailable
     );
+
     for state in ["does not exist", "is empty"] {
         let reads = [
             bucket.get("t/a", 1).await.err(),
@@ -117,6 +118,7 @@ async fn a_directory_that_is_gone_or_not_mounted_is_not_empty() {
             bucket.put("t/a", "1".into()).await.err(),
             bucket.delete("t/a").await.err(),
         ];
+
         for error in reads.into_iter().chain(others).map(Option::unwrap) {
             assert!(
                 error.kind() == ErrorKind::Unavailable && error.to_string().contains(state),

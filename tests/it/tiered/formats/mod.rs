@@ -61,6 +61,7 @@ impl Partition {
             ..Partition::default()
         };
         let mut open = BTreeMap::<i64, i64>::new();
+
         for (epoch, events) in (0_i32..).zip(events.split('/')) {
             log.epochs.push((epoch, log.batches.len() as i64));
             for event in events.bytes() {
@@ -70,6 +71,7 @@ impl Partition {
                 let mut batch = BatchBuilder::new(Compression::None)
                     .base_offset(offset)
                     .partition_leader_epoch(epoch);
+
                 if event.is_ascii_alphanumeric() {
                     batch = batch
                         .producer(producer_id, 0, 0)
@@ -77,6 +79,7 @@ impl Partition {
                         .control(is_marker);
                     open.entry(producer_id).or_insert(offset);
                 }
+
                 if is_marker {
                     batch
                         .append_control(
@@ -84,6 +87,7 @@ impl Partition {
                             &ControlRecord::end_transaction(event.is_ascii_digit(), 0),
                         )
                         .expect("a marker");
+
                     let first_offset = open.remove(&producer_id).expect("open");
                     let last_stable_offset = open.values().copied().min().unwrap_or(offset + 1);
                     let txn = AbortedTxn {
@@ -105,6 +109,7 @@ impl Partition {
                         )
                         .expect("a record");
                 }
+
                 log.batches.push(if event == b'_' {
                     Bytes::new()
                 } else {
@@ -113,6 +118,7 @@ impl Partition {
                 log.open.push(open.clone());
             }
         }
+
         log
     }
 
@@ -123,6 +129,7 @@ impl Partition {
     /// Returns these offsets as a segment with a new id. The upload builds its two indexes.
     fn segment(&self, offsets: Range<i64>) -> (SegmentMetadata, SegmentData) {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1000);
+
         let bytes = self.bytes(offsets.clone());
         let mut file = tempfile::tempfile().expect("a file");
         file.write_all(&bytes).expect("written");
@@ -134,6 +141,7 @@ impl Partition {
             .collect();
         let own_epochs =
             &epochs[epochs.partition_point(|(_, start)| *start <= offsets.start) - 1..];
+
         let mut txn_index = Vec::<u8>::new();
         for txn in self
             .aborted
@@ -152,6 +160,7 @@ impl Partition {
                 .concat(),
             );
         }
+
         let segment = SegmentMetadata {
             topic: "t".to_owned(),
             topic_id: self.topic_id,
@@ -168,6 +177,7 @@ impl Partition {
             txn_index_empty: txn_index.is_empty(),
             ..SegmentMetadata::default()
         };
+
         let data = SegmentData {
             log: FileSlice {
                 file: Arc::new(file),
@@ -182,6 +192,7 @@ impl Partition {
             leader_epochs: Bytes::from(epochs_text(&epochs)),
             aborted: self.aborted.clone(),
         };
+
         (segment, data)
     }
 
@@ -229,6 +240,7 @@ async fn convert_to_aiven_manifests(storage: &RemoteStorage) {
                 .to_vec(),
         )
         .expect("text");
+
         if let Some((theirs, _)) = text.split_once(",\"ottla\":") {
             bucket
                 .put(&object.key, Bytes::from(format!("{theirs}}}}}")))

@@ -57,6 +57,7 @@ async fn every_format_returns_what_was_uploaded() {
         encryption_settings(),
         format!("{compressed};{}", encryption_settings()),
     ];
+
     for (layout, text) in aivens
         .into_iter()
         .map(|text| (Layout::Aiven, text))
@@ -68,6 +69,7 @@ async fn every_format_returns_what_was_uploaded() {
         let segment = log.upload(&storage, 3..201).await;
         let is_readable = memory.objects()[&key(&memory, ".log")] == log.bytes(3..201);
         assert_eq!(is_readable, !text.contains("enabled"));
+
         for offset in 3..201 {
             let first = (offset..201)
                 .find(|offset| !log.batches[*offset as usize].is_empty())
@@ -82,6 +84,7 @@ async fn every_format_returns_what_was_uploaded() {
                 log.batches[first as usize]
             );
         }
+
         assert!(
             read_from(&storage, &segment, 0, 5000).await.unwrap() == log.bytes(3..201),
             "{text}"
@@ -104,6 +107,7 @@ async fn every_format_returns_what_was_uploaded() {
                 .records
                 .is_empty()
         );
+
         for (time, from, found) in [
             (0, 0, Some(4_i64)),
             (100, 0, Some(100)),
@@ -120,11 +124,13 @@ async fn every_format_returns_what_was_uploaded() {
                 found
             );
         }
+
         assert_eq!(
             storage.txn_index(&segment).await.unwrap().to_vec(),
             log.aborted
         );
         assert_eq!(storage.leader_epochs(&segment).await.unwrap(), log.epochs);
+
         storage.verify(&segment).await.unwrap();
         let listed = storage.list_partition("t", log.topic_id, 0).await.unwrap();
         assert_eq!(
@@ -135,6 +141,7 @@ async fn every_format_returns_what_was_uploaded() {
             },
             segment
         );
+
         storage.delete(&segment).await.unwrap();
         assert!(memory.objects().is_empty());
         let emptied = log.upload(&storage, 160..162).await;
@@ -178,11 +185,13 @@ async fn custom_metadata_finds_a_segment_after_the_prefix_has_changed() {
             0..3,
         )
         .await;
+
     let storage = open(&memory, "key.prefix=new/;key.prefix.mask=true");
     assert_eq!(
         read_from(&storage, &segment, 0, 100).await.unwrap(),
         log.bytes(0..3)
     );
+
     let error = storage
         .confirm(&SegmentMetadata {
             custom_metadata: None,
@@ -194,6 +203,7 @@ async fn custom_metadata_finds_a_segment_after_the_prefix_has_changed() {
         matches!(&error, RemoteError::Missing { object } if object.contains("<prefix>/t-") && !object.contains("new/")),
         "{error}"
     );
+
     storage.delete(&segment).await.unwrap();
     assert!(memory.objects().is_empty());
 }
@@ -272,6 +282,7 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
         .collect();
     storage.upload(&segment, data).await.unwrap();
     convert_to_aiven_manifests(&storage).await;
+
     // Skip bytes 12 to 15 of each batch, because no checksum covers the leader epoch.
     let in_log = (0..4 * size)
         .filter(|byte| !(12..16).contains(&(byte % size)))
@@ -279,6 +290,7 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
     for (suffix, byte) in in_log.chain((0..16).map(|byte| (".indexes", byte))) {
         let key = key(&memory, suffix);
         let sound = memory.objects()[&key].clone();
+
         // The CRC covers everything from byte 21, so flipping one bit per byte is enough there.
         for bit in 0..if byte % size < 21 { 8 } else { 1 } {
             let storage = open(&memory, "");
@@ -287,6 +299,7 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
             memory.insert(&key, Bytes::from(flipped));
             let read = storage.read(&segment, 5, 7, 1, true).await;
             memory.insert(&key, sound.clone());
+
             let read = if read.is_ok() {
                 read
             } else {
@@ -331,6 +344,7 @@ async fn a_lost_transaction_index_is_not_taken_for_an_empty_one() {
     };
     memory.remove(&key(&memory, ".txnindex"));
     assert!(storage.txn_index(&aborted).await.is_err());
+
     let listed = storage.list(None).await.unwrap();
     assert!(
         storage
@@ -364,6 +378,7 @@ async fn damage_on_the_disk_does_not_reach_the_bucket() {
     ];
     cases.extend([log.segment(0..4), log.segment(0..4)]);
     cases[3].1.txn_index = None;
+
     cases[4].1.producer_snapshot.truncate(8);
     for (segment, data) in cases {
         let result = open(&memory, "chunk.size=1024")
@@ -375,6 +390,7 @@ async fn damage_on_the_disk_does_not_reach_the_bucket() {
         );
         assert!(memory.objects().is_empty());
     }
+
     // An inconsistent index is rebuilt instead of failing the upload.
     let storage = open(&memory, "");
     let (segment, mut data) = log.segment(0..4);
@@ -414,6 +430,7 @@ async fn an_upload_fails_unless_the_store_has_all_of_it() {
                         .iter()
                         .all(|listed| !listed.is_whole)
             );
+
             storage.delete(&segment).await.unwrap();
             assert!(memory.objects().is_empty());
         }
@@ -453,18 +470,21 @@ async fn readers_share_each_download() {
         3,
         "the manifest, the index and a chunk"
     );
+
     fail(
         &memory,
         Operation::Get,
         "log",
         Fault::Delay(Duration::from_millis(20)),
     );
+
     // A cancelled read must leave its download running for other readers.
     let _ = tokio::time::timeout(
         Duration::from_millis(1),
         storage.read(&segment, 5, 10, 1, true),
     )
     .await;
+
     let mut readers = tokio::task::JoinSet::new();
     for _ in 0..50 {
         let storage = storage.clone();
@@ -478,6 +498,7 @@ async fn readers_share_each_download() {
                 .next_offset
         });
     }
+
     assert_eq!(readers.join_all().await, [6_i64; 50]);
     assert_eq!(memory.requests(Operation::Get) - before, 4);
     storage.read(&segment, 2, 10, 1, true).await.unwrap();
@@ -500,6 +521,7 @@ async fn a_read_requests_its_chunks_concurrently() {
         "log",
         Fault::Delay(Duration::from_secs(3600)),
     );
+
     // The index points to the end of the first chunk, so the 1 MB read ends in the third chunk.
     tokio::select! {
         _ = storage.read(&segment, 4, 20, 1 << 20, true) => panic!("the store hangs"),
@@ -566,6 +588,7 @@ async fn an_uncached_read_notices_damage_that_the_cache_hides() {
             .records
             == log.bytes(0..4)
     );
+
     read_from(&storage, &segment, 0, 1 << 20).await.unwrap();
     let key = key(&memory, ".log");
     memory.insert(&key, Bytes::from(vec![0; memory.objects()[&key].len()]));
@@ -594,11 +617,13 @@ async fn a_manifest_cannot_ask_for_gigabytes() {
             .to_string()
             .contains("has a part of")
     );
+
     let segment = SegmentMetadata {
         size_bytes: i32::MAX as u64,
         ..segment
     };
     manifest["chunkIndex"]["originalFileSize"] = i32::MAX.into();
+
     for (chunk_size, reason) in [(1, "impossible"), (i32::MAX, "has a part of")] {
         manifest["chunkIndex"]["originalChunkSize"] = chunk_size.into();
         memory.insert(&key, Bytes::from(manifest.to_string()));
@@ -640,12 +665,14 @@ fn an_ignored_setting_is_reported() {
         let error = RemoteStorage::from_url("unused", &settings(text)).unwrap_err();
         assert!(error.to_string().contains(named), "{error}");
     }
+
     assert!(
         RemoteStorage::from_config("com.example.Store", &settings(""))
             .unwrap_err()
             .to_string()
             .contains("com.example.Store")
     );
+
     let ignored = "encryption.enable=true;metrics.num.samples=3;fetch.chunk.cache.class=DiskChunkCache;fetch.chunk.cache.size=99999999999";
     let storage = open(
         &Memory::new(),

@@ -88,6 +88,7 @@ fn the_plug_ins_own_objects_are_read_and_checked() {
         format!("node.id=1;{}", encryption_settings()).replace(';', "\nrsm.config."),
     )
     .unwrap();
+
     let all = (0..20)
         .map(|n| format!("record {n}\n"))
         .collect::<Vec<_>>()
@@ -101,6 +102,7 @@ fn the_plug_ins_own_objects_are_read_and_checked() {
              nothing is wrong\n",
         );
     }
+
     ottla(format!("{GOLDEN}/encrypted"), "consume orders")
         .fails("is encrypted with the key 'k1'")
         .says("--remote-config");
@@ -128,6 +130,7 @@ async fn the_usual_options_work_on_overlapping_segments_of_both_layouts() {
         }
         .upload(&storage, 7..9)
         .await;
+
         consume(&dir, "--tail 3")
             .prints("8.8+9.")
             .says("no segment of t-1");
@@ -157,6 +160,7 @@ async fn no_aborted_record_is_printed_although_its_marker_is_not_uploaded() {
     consume(&dir, "")
         .prints("0a1b2.4.6b7a8.")
         .says("t-0 has records from aborted transactions");
+
     for options in [
         COMMITTED,
         "--isolation-level read_uncommitted",
@@ -165,6 +169,7 @@ async fn no_aborted_record_is_printed_although_its_marker_is_not_uploaded() {
         let call = consume(&dir, options);
         assert!(call.is_success && !call.err.contains("aborted"), "{call:?}");
     }
+
     consume(&dir, COMMITTED).prints("1b2.4.6b8.");
     convert_to_aiven_manifests(&storage).await;
     consume(&dir, COMMITTED)
@@ -221,6 +226,7 @@ async fn an_offset_gap_fails_the_command_after_printing_the_rest() {
             .out,
         "0.5.6.7."
     );
+
     consume(&dir, &format!("--from {}", TIME + 4)).fails("are missing");
     consume(&dir, "--tail 4").fails("are missing");
     consume(&dir, "--tail 3").prints("5.6.7.");
@@ -281,6 +287,7 @@ async fn each_damaged_object_is_named() {
     let mut bytes = std::fs::read(dir.path().join(logs[1])).unwrap();
     bytes[14] ^= 1;
     std::fs::write(dir.path().join(logs[1]), &bytes).unwrap();
+
     std::fs::write(dir.path().join(logs[2]), &bytes[..9]).unwrap();
     std::fs::remove_file(dir.path().join(logs[3])).unwrap();
     assert_eq!(consume(&dir, "").fails(logs[1]).out, "0.");
@@ -289,6 +296,7 @@ async fn each_damaged_object_is_named() {
         .says(logs[1])
         .says(logs[2])
         .says(logs[3]);
+
     let report: serde_json::Value =
         serde_json::from_str(&ottla(&dir, "check --topic t --output json").out).unwrap();
     assert_eq!(

@@ -44,6 +44,7 @@ fn a_backup_ages_while_a_transaction_holds_it_back() {
             .and_then(|rest| rest.split(' ').next()?.parse::<u64>().ok())
     };
     tiered.create("state", "1", &COMPACTED);
+
     let clients = Clients::new(tiered.bootstrap());
     let producer = clients.producer("slow");
     wait_until("the backup is current", || age_s() == Some(0));
@@ -124,6 +125,7 @@ fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
     tiered.produce("t", 0..55);
     tiered.await_offset("t", LATEST_TIERED, 49);
     tiered.take(1).terminate();
+
     // Delete the first and third segments, and the fourth segment's `.log` object.
     for (first_offset, suffix) in [(0, ""), (20, ""), (30, ".log")] {
         let is_lost =
@@ -134,11 +136,13 @@ fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
             .filter(|path| is_lost(&path.to_string_lossy()))
             .for_each(|path| std::fs::remove_file(path).expect("removed"));
     }
+
     let report = restore(&tiered, "--dry-run");
     assert_eq!(
         (reported_range(&report, "t"), reported_loss(&report, "t")),
         (10..20, (45, false))
     );
+
     for offsets in ["0 to 9", "20 to 39"] {
         assert!(
             report["warnings"]
@@ -147,6 +151,7 @@ fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
             "{report}"
         );
     }
+
     let warnings = report["warnings"].to_string();
     let advice = warnings
         .split('\'')

@@ -59,6 +59,7 @@ fn small_changes_of_compacted_partitions_get_no_objects_of_their_own() {
     let store = Store::new(storage(&node));
     let runtime = Clients::new(String::new()).runtime;
     broker.create_topic_with("state", PARTITIONS, &[("cleanup.policy", "compact")]);
+
     let objects = [1, 2, 3].map(|end| {
         (0..PARTITIONS).for_each(|partition| {
             assert_eq!(
@@ -68,6 +69,7 @@ fn small_changes_of_compacted_partitions_get_no_objects_of_their_own() {
                 0
             )
         });
+
         wait_until("all are backed up", || {
             let found = runtime
                 .block_on(topic::find_compacted(&store, &|name, _| name == "state"))
@@ -81,6 +83,7 @@ fn small_changes_of_compacted_partitions_get_no_objects_of_their_own() {
                 .filter(|key| key.contains("backup/logs/")),
         )
     });
+
     assert_eq!(objects[0], objects[2]);
 }
 
@@ -91,6 +94,7 @@ fn the_partitions_of_a_delete_records_request_share_an_object() {
     let clients = Clients::new(node.broker.address().to_owned());
     let storage = storage(&node);
     let requests = count_requests(&node, "log-start");
+
     for offset in 1..=5 {
         let offsets = (0..PARTITIONS)
             .map(|partition| (TopicPartition::new("t", partition), offset))
@@ -103,16 +107,19 @@ fn the_partitions_of_a_delete_records_request_share_an_object() {
                 .all(Result::is_ok)
         );
     }
+
     // Separate objects would take two requests each. A concurrent tiering round can store a few.
     assert!(
         requests.load(Ordering::Relaxed) < 5 * PARTITIONS as usize,
         "{requests:?}"
     );
+
     let histories = async {
         storage
             .without_deleted_records(storage.histories(&storage.list(None).await?).await?)
             .await
     };
+
     let starts = Vec::from_iter(
         clients
             .runtime
@@ -128,19 +135,24 @@ fn the_partitions_of_a_delete_records_request_share_an_object() {
 fn a_tail_outlasts_its_replica_and_can_be_consumed_from_the_bucket() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("state", "1", &COMPACTED);
+
     for (numbers, end) in [(0..2, 3), (2..4, 6)] {
         Clients::new(tiered.bootstrap()).write("state", numbers, true);
         await_backup(&tiered, "", |it| reported_range(it, "state").end == end);
     }
+
     tiered.take(1).kill();
     std::fs::remove_dir_all(tiered.data(1).join("state-0")).expect("removed");
     tiered.start_node(1);
+
     // Replace both versions of the checkpoint.
     tiered.create("local", "1", &COMPACTED[..2]);
+
     for end in 1..=3 {
         tiered.produce("local", 0..1);
         await_backup(&tiered, "", |it| reported_range(it, "local").end == end);
     }
+
     for (options, numbers) in [
         ("state", 0..4),
         ("state --tail 1", 3..4),
@@ -173,12 +185,14 @@ fn a_restored_registry_skips_ids_unless_the_cluster_stopped_cleanly() {
             .error_code,
         0
     );
+
     await_backup(&tiered, "", |it| reported_range(it, "registry").end == 1);
     tiered.take(1).terminate();
     assert_eq!(
         await_backup(&tiered, "", |_| true)["warnings"],
         serde_json::json!([])
     );
+
     tiered.start_node(1);
     lose_disks(&mut tiered, &[1]);
     assert!(
@@ -186,6 +200,7 @@ fn a_restored_registry_skips_ids_unless_the_cluster_stopped_cleanly() {
             .to_string()
             .contains("with the id 100008")
     );
+
     let printed = tiered.tool(
         "kafka-console-consumer --topic registry --partition 0 --offset 1 --max-messages 1 \
          --property print.key=true",

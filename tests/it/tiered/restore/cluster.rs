@@ -31,12 +31,14 @@ async fn run_transactional_load(
     for round in 0..2_000 {
         producer.begin_transaction()?;
         let commits = round % 3 != 0;
+
         let mut written = Vec::new();
         for at in 0..8 {
             let topic = LOAD_TOPICS[at as usize % 3];
             let number = first + round * 8 + at;
             written.push((topic, send(&producer, topic, number).await?, number));
         }
+
         for (topic, offset, number) in written.into_iter().filter(|_| commits) {
             committed
                 .lock()
@@ -47,6 +49,7 @@ async fn run_transactional_load(
         }
         end(&producer, commits).await?;
     }
+
     Ok(())
 }
 
@@ -166,6 +169,7 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
         clients.write(topic, 0..15, commits);
         tiered.await_offset(topic, LATEST_TIERED, 9);
     }
+
     let report = await_backup(&tiered, "", |it| {
         reported_range(it, "committed").end == 10
             && it["tornTransactions"][0]["transactionalId"] == "writer-0"
@@ -174,6 +178,7 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
         report["tornTransactions"][0]["cut"],
         json!([{"partition": "committed-0", "firstOffset": 0}])
     );
+
     lose_disks(&mut tiered, &[1]);
 
     let cluster_id = new_id();
@@ -184,6 +189,7 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
     let servers = controllers
         .map(|(_, address)| address.to_string())
         .join(",");
+
     let starting = controllers.map(|(id, address)| {
         let file = tiered.properties(id);
         let data = tiered.data(id);
@@ -203,8 +209,10 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
                  {voters}"
             ),
         );
+
         std::thread::spawn(move || Broker::start_command(&mut command(&["--config", &file])))
     });
+
     let nodes = starting.map(|node| node.join().expect("started"));
     let clients = Clients::new(nodes[0].address.to_string());
     assert_eq!(clients.read("aborted", None), BTreeMap::new());
@@ -221,12 +229,14 @@ fn a_read_only_copy_leaves_the_bucket_alone() {
     tiered.produce("t", 0..125);
     await_backup(&tiered, "", |it| reported_range(it, "t").end == 120);
     tiered.take(1).kill();
+
     let before = content(&tiered.store());
     let data = tiered.data(9).display().to_string();
     expect_success(try_restore(
         &tiered,
         &format!("--data {data} --read-only --keep-expired"),
     ));
+
     let node = serve(&tiered, &["--data", &data]);
     assert_eq!(
         Clients::new(node.address.to_string()).read("t", None),
@@ -239,6 +249,7 @@ fn a_read_only_copy_leaves_the_bucket_alone() {
         )))
         .contains(" retention.ms=-1")
     );
+
     node.terminate();
     assert!(content(&tiered.store()) == before);
 }
@@ -250,6 +261,7 @@ fn a_share_group_resumes_at_the_end_of_a_restored_log() {
     tiered.produce("t", 0..25);
     tiered
         .tool("kafka-configs --alter --group queue --add-config share.auto.offset.reset=earliest");
+
     let consume = |count: usize| {
         format!(
             "kafka-console-share-consumer --topic t --group queue --timeout-ms 60000 \
@@ -276,6 +288,7 @@ fn the_first_format_is_readable_and_a_corrupt_backup_falls_back_to_the_previous(
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-v1"),
         &tiered.store(),
     );
+
     let warnings = restore(&tiered, "--dry-run")["warnings"].take();
     let are_of_retention = warnings
         .as_array()
@@ -289,6 +302,7 @@ fn the_first_format_is_readable_and_a_corrupt_backup_falls_back_to_the_previous(
                 .contains("lacks the retention settings"),
         "{warnings}"
     );
+
     let newest = files(&tiered.store())
         .into_iter()
         .rfind(|path| path.to_string_lossy().contains("/metadata/"))
@@ -299,6 +313,7 @@ fn the_first_format_is_readable_and_a_corrupt_backup_falls_back_to_the_previous(
             .to_string()
             .contains("an older version is used")
     );
+
     tiered.assert_has("state", 0..5);
     assert_eq!(
         Clients::new(tiered.bootstrap()).read("t", Some("readers")),

@@ -54,6 +54,7 @@ fn a_segment_that_arrives_after_a_restore_never_continues_the_partition() {
 fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_states() {
     let mut tiered = TieredCluster::start(2, &BACKUP);
     let topics = ["t", "state"];
+
     // Only the leader rolls early, so the next leader's segment overlaps the small ones.
     tiered.create(
         "t",
@@ -64,6 +65,7 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
             "local.retention.bytes=-2",
         ],
     );
+
     tiered.create("state", "1:2", &COMPACTED);
     let mut written = [BTreeMap::new(), BTreeMap::new()];
     let mut ends = [0, 0];
@@ -72,12 +74,14 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
         if round == 3 {
             tiered.take(1).terminate();
         }
+
         let clients = Clients::new(tiered.bootstrap());
         for (at, count) in counts.into_iter().enumerate() {
             let records = clients.write(topics[at], round * 100..round * 100 + count, round != 2);
             written[at].extend(records.into_iter().filter(|_| round != 2));
             ends[at] += count + 1;
         }
+
         await_backup(&tiered, "", |it| {
             topics.map(|topic| reported_range(it, topic).end) == ends
         });
@@ -85,13 +89,16 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
             settled = files(&tiered.store());
         }
     }
+
     lose_disks(&mut tiered, &[0, 2]);
     let original = tiered.data(8);
     let mut shortened = [false, false];
     copy_dir(&tiered.store(), &original);
+
     for seed in 0..10 {
         std::fs::remove_dir_all(tiered.store()).expect("removed");
         copy_dir(&original, &tiered.store());
+
         let mut random = Random::new(seed);
         let objects = files(&tiered.store());
         let first_metadata = objects
@@ -109,12 +116,14 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
                     .expect("set");
             }
         }
+
         let data = tiered.data(10 + seed as usize).display().to_string();
         let [dry, report] =
             ["--dry-run", ""].map(|flag| restore(&tiered, &format!("--data {data} {flag}")));
         for key in ["partitions", "groups", "tornTransactions", "warnings"] {
             assert_eq!(dry[key], report[key], "seed {seed}");
         }
+
         let node = serve(
             &tiered,
             &[
@@ -124,6 +133,7 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
                 "remote.log.manager.task.interval.ms=200",
             ],
         );
+
         let clients = Clients::new(node.address.to_string());
         for (at, topic) in topics.into_iter().enumerate() {
             let range = reported_range(&report, topic);
@@ -138,5 +148,6 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
         }
         node.kill();
     }
+
     assert_eq!(shortened, [true, true]);
 }

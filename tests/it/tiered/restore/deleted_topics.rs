@@ -21,6 +21,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     tiered.create("t", "1:2,2:1", &[]);
     tiered.create("state", "2:1", &COMPACTED);
     tiered.produce("t", 0..35);
+
     let state = clients.write("state", 0..5, true);
     clients.commit("readers", "t", 28);
     await_backup(&tiered, "", |it| {
@@ -29,12 +30,14 @@ fn deleted_topics_come_back_into_the_running_cluster() {
             && it["groups"][0].is_object()
     });
     clients.delete_records("t", 12);
+
     let of_topic = |topic: &str| format!("--topic {topic} --bootstrap-server {}", clients.servers);
     assert_refused(&try_restore(&tiered, &of_topic("t")), "exists");
     assert_refused(
         &try_restore(&tiered, &of_topic("typo")),
         "no deleted topic typo",
     );
+
     let configs = tiered.tool("kafka-configs --describe --topic t");
     for (topic, offsets) in [("t", 12..35), ("state", 0..6)] {
         tiered.tool(&format!("kafka-topics --delete --topic {topic}"));
@@ -56,6 +59,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
                 known().iter().all(|it| it.name.as_deref() != Some(topic))
             });
         }
+
         assert_eq!(
             reported_range(&await_backup(&tiered, &of_topic(topic), |_| true), topic),
             offsets
@@ -68,12 +72,14 @@ fn deleted_topics_come_back_into_the_running_cluster() {
             reported_range(&restore(&tiered, &of_topic(topic)), topic),
             offsets
         );
+
         wait_until("both are in sync", || {
             tiered
                 .partition(topic)
                 .is_some_and(|it| it.isr_nodes.len() == 2)
         });
     }
+
     assert_eq!(tiered.tool("kafka-configs --describe --topic t"), configs);
     let group = tiered.tool("kafka-consumer-groups --describe --group readers");
     assert!(
@@ -83,8 +89,10 @@ fn deleted_topics_come_back_into_the_running_cluster() {
             .eq(["readers", "t", "0", "28", "35"])),
         "{group}"
     );
+
     tiered.produce("t", 35..46);
     tiered.await_offset("t", LATEST_TIERED, 44);
+
     for id in [1, 2] {
         tiered.take(id).terminate();
         tiered.start_node(id);
@@ -103,6 +111,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
         .to_owned();
     let folder = tiered.store().join("ottla/backup/logs").join(id);
     assert!(!files(&folder).is_empty());
+
     tiered.tool(
         "kafka-configs --alter --broker-defaults --add-config \
          remote.log.deleted.topic.retention.ms=500",
@@ -120,6 +129,7 @@ fn a_deletion_uploads_the_last_records_unless_the_store_is_down() {
     );
     let clients = Clients::new(tiered.bootstrap());
     tiered.fill("lost", "1");
+
     // Whichever broker gets the request, the other one leads two of the topics.
     let topics = [
         ("t1", "1", &[][..]),
@@ -127,6 +137,7 @@ fn a_deletion_uploads_the_last_records_unless_the_store_is_down() {
         ("t3", "1", &COMPACTED),
         ("t4", "2", &COMPACTED),
     ];
+
     for (topic, leader, configs) in topics {
         tiered.create(topic, leader, configs);
         clients.write(topic, 0..5, true);
@@ -134,6 +145,7 @@ fn a_deletion_uploads_the_last_records_unless_the_store_is_down() {
             tiered.offset(topic, -1) == 6
         });
     }
+
     tiered.tool("kafka-topics --delete --topic t[1-4] --yes");
     for (topic, ..) in topics {
         let report = await_backup(
@@ -143,6 +155,7 @@ fn a_deletion_uploads_the_last_records_unless_the_store_is_down() {
         );
         assert_eq!(reported_range(&report, topic), 0..6);
     }
+
     break_store(&tiered);
     tiered.tool("kafka-topics --delete --topic lost");
     tiered.await_log(1, "without their last records in the bucket");
@@ -160,11 +173,13 @@ fn restoring_a_topic_needs_alter_on_the_cluster() {
     );
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
+
     let id =
         await_backup(&tiered, "", |it| reported_range(it, "t").end == 10)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
     tiered.tool("kafka-topics --delete --topic t");
     let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
     await_backup(&tiered, &of_topic, |_| true);
+
     let configs = BTreeMap::from([("ottla.restore".to_owned(), format!("{id} 1000000 1:-5"))]);
     let topics = [NewTopic {
         name: "t".to_owned(),
@@ -172,6 +187,7 @@ fn restoring_a_topic_needs_alter_on_the_cluster() {
         ..Default::default()
     }];
     let clients = Clients::new(tiered.bootstrap());
+
     let create = || {
         format!(
             "{:?}",
@@ -181,6 +197,7 @@ fn restoring_a_topic_needs_alter_on_the_cluster() {
         )
     };
     assert!(create().contains("has stopped since it built its logs"));
+
     tiered.tool(
         "kafka-acls --add --allow-principal User:* --cluster --operation Create --operation \
          Describe --operation ClusterAction",

@@ -242,6 +242,7 @@ impl Clients {
         properties.extend(group.map_or(vec![("auto.offset.reset", "earliest")], |id| {
             vec![("group.id", id), ("auto.offset.reset", "none")]
         }));
+
         let consumer = self
             .runtime
             .block_on(Consumer::new(
@@ -249,10 +250,12 @@ impl Clients {
             ))
             .expect("connects");
         let _inside = self.runtime.enter();
+
         match group {
             Some(_) => consumer.subscribe([topic]).expect("a group"),
             None => consumer.assign([name.clone()]),
         }
+
         wait_until(format!("{topic} is read up to {end}"), || {
             for record in &self
                 .runtime
@@ -266,10 +269,12 @@ impl Clients {
                         .expect("a number"),
                 );
             }
+
             self.runtime
                 .block_on(consumer.position(&name))
                 .is_ok_and(|position| position >= end)
         });
+
         numbers
     }
 
@@ -367,6 +372,7 @@ pub(super) fn rewrite_backup(tiered: &TieredCluster, number: i64) -> BTreeMap<i6
         .filter(|path| path.to_string_lossy().contains("-piece-"))
         .collect();
     assert!(!pieces.is_empty());
+
     pieces
         .iter()
         .for_each(|path| std::fs::remove_file(path).expect("removed"));

@@ -21,6 +21,7 @@ fn lost_cluster(tiered: &mut TieredCluster) -> (Uuid, BTreeMap<i64, i64>) {
         "1:2",
         &[&COMPACTED[..], &["unclean.leader.election.enable=true"]].concat(),
     );
+
     let clients = Clients::new(tiered.bootstrap());
     let state = clients.write("state", 0..70, true);
     clients.commit("readers", "state", 60);
@@ -30,6 +31,7 @@ fn lost_cluster(tiered: &mut TieredCluster) -> (Uuid, BTreeMap<i64, i64>) {
             && it["groups"][0].is_object()
     });
     lose_disks(tiered, &[0, 1, 2]);
+
     let id = new_id();
     restore_node(tiered, 0, id);
     tiered.start_node(0);
@@ -61,11 +63,13 @@ fn a_formatted_broker_waits_until_it_can_follow() {
     expect_success(ottla(&format!(
         "storage format --config {file} --cluster-id {id}"
     )));
+
     let starting =
         std::thread::spawn(move || Broker::start_command(&mut command(&["--config", &file])));
     tiered.await_log(0, "The cluster was restored and this broker was not");
     restore_node(&tiered, 2, id);
     tiered.start_node(2);
+
     let _follower = starting.join().expect("started");
     await_both_in_sync(&tiered);
     tiered.assert_has("t", 0..20);
@@ -91,6 +95,7 @@ fn a_formatted_broker_that_would_lead_is_refused_until_it_is_restored() {
         "storage format --config {} --cluster-id {id}",
         tiered.properties(1)
     )));
+
     let impatient = format!(
         "serve --config {} --override initial.broker.registration.timeout.ms=1000",
         tiered.properties(1)
@@ -99,6 +104,7 @@ fn a_formatted_broker_that_would_lead_is_refused_until_it_is_restored() {
         &ottla(&impatient),
         "empty its directories and run 'ottla restore'",
     );
+
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     restore_node(&tiered, 1, id);
     tiered.start_node(1);
@@ -148,6 +154,7 @@ fn backed_up_records_survive_an_empty_broker_becoming_leader() {
         reported_range(it, "t").end == 30 && reported_range(it, "state").end == 6
     });
     lose_disks(&mut tiered, &[0, 1, 2]);
+
     let id = new_id();
     for node in [0, 2] {
         restore(
@@ -155,11 +162,13 @@ fn backed_up_records_survive_an_empty_broker_becoming_leader() {
             &format!("--config {} --cluster-id {id}", tiered.properties(node)),
         );
     }
+
     expect_success(ottla(&format!(
         "storage format --config {} --cluster-id {id}",
         tiered.properties(1)
     )));
     tiered.start_node(0);
+
     // The controller no longer expects a restored broker.
     expect_success(ottla(&format!(
         "cluster unregister --id 1 --yes --bootstrap-controller {}",
@@ -167,6 +176,7 @@ fn backed_up_records_survive_an_empty_broker_becoming_leader() {
     )));
     (1..=2).for_each(|node| tiered.start_node(node));
     assert_eq!(tiered.offset("t", -1), 30);
+
     tiered.assert_has("t", 0..30);
 
     Clients::new(tiered.bootstrap()).write("state", 9..10, true);
@@ -175,6 +185,7 @@ fn backed_up_records_survive_an_empty_broker_becoming_leader() {
             .contains("its log has begun again")
     });
     lose_disks(&mut tiered, &[0, 1, 2]);
+
     let data = tiered.data(9).display().to_string();
     restore(
         &tiered,
@@ -183,6 +194,7 @@ fn backed_up_records_survive_an_empty_broker_becoming_leader() {
             old["oldClusterId"].as_str().expect("an id")
         ),
     );
+
     let node = serve(&tiered, &["--data", &data]);
     assert_eq!(
         Clients::new(node.address.to_string()).read("state", None),

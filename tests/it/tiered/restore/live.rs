@@ -33,6 +33,7 @@ fn two_buckets() -> [Objects; 2] {
             .map(|(path, bytes)| (key(path), bytes))
             .collect::<Objects>()
     };
+
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..25);
     tiered.create("state", "1", &COMPACTED);
@@ -40,11 +41,13 @@ fn two_buckets() -> [Objects; 2] {
     await_backup(&tiered, "", |it| {
         reported_range(it, "t").end == 20 && reported_range(it, "state").end == 71
     });
+
     let first = objects(&mut tiered);
     tiered.start_node(1);
     tiered.delete_records("t", 10);
     tiered.await_remote_segments("t", &[10]);
     rewrite_backup(&tiered, 70);
+
     let mut second = objects(&mut tiered);
     second.retain(|key, _| {
         !first.contains_key(key) || !(key.contains("/metadata/") || key.contains("/positions/"))
@@ -107,6 +110,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
         RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new())
             .expect("a store"),
     );
+
     Runtime::new().expect("a runtime").block_on(async {
         // Switch the bucket's contents before the nth request of a dry run, for every n.
         for at in 0.. {
@@ -120,6 +124,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
                 }
                 None
             });
+
             let fresh = Store::new(
                 RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new())
                     .expect("a store"),
@@ -135,11 +140,14 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
                 "request {at}: {:?}",
                 plan.warnings
             );
+
             if memory.objects().keys().eq(first.keys()) {
                 break;
             }
         }
+
         memory.clear_faults();
+
         // The bucket changes between plan and download, as it can during the confirmation prompt.
         for is_copy in [true, false] {
             put(&memory, &first);
@@ -147,6 +155,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
                 .await
                 .expect("a plan");
             put(&memory, &second);
+
             if !is_copy {
                 plan = plan
                     .save(&store)
@@ -171,6 +180,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
                     10
                 );
             }
+
             assert_eq!(install(&store, plan, is_copy).await, 142);
         }
     });

@@ -12,12 +12,14 @@ use crate::tiered::ownership::take_over;
 #[test]
 fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     let mut tiered = TieredCluster::formatted(1, &BACKUP);
+
     // The node must generate a cluster id that `--cluster-id` accepts.
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     tiered.start_node(1);
     tiered.create("state", "1", &COMPACTED);
     let mut written = Clients::new(tiered.bootstrap()).write("state", 0..70, true);
     await_backup(&tiered, "", |it| reported_range(it, "state").end == 71);
+
     // This record is stored in the checkpoint, so only the download reads the data object.
     written.extend(Clients::new(tiered.bootstrap()).write("state", 70..71, true));
     let report = await_backup(&tiered, "", |it| reported_range(it, "state").end == 73);
@@ -27,6 +29,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     let node = format!("--config {}", tiered.properties(1));
     let old_id = report["oldClusterId"].as_str().expect("an id");
     let elsewhere = tiered.data(7).display().to_string();
+
     for (options, reason) in [
         (format!("--yes {node} --cluster-id {id}"), "is not empty"),
         (
@@ -50,6 +53,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     ] {
         assert_refused(&try_restore(&tiered, &options), reason);
     }
+
     restore(&tiered, &format!("--dry-run --data {elsewhere}"));
     assert!(content(tiered.dir.path()) == before);
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
@@ -73,6 +77,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     pieces
         .iter()
         .for_each(|(path, bytes)| std::fs::write(path, &bytes[1..]).expect("written"));
+
     let whole = format!("{node} --cluster-id {id}");
     for options in ["--dry-run", "--yes", "--dry-run"] {
         assert_refused(
@@ -80,6 +85,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
             "is damaged",
         );
     }
+
     assert_refused(&ottla(&format!("serve {node}")), "has not finished");
     pieces
         .iter()
@@ -88,6 +94,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
         &try_restore(&tiered, &format!("--yes {node} --cluster-id {}", new_id())),
         &format!("--cluster-id {id}"),
     );
+
     restore(&tiered, &whole);
     tiered.start_node(1);
     assert_eq!(
@@ -161,6 +168,7 @@ fn a_node_formatted_with_the_restored_id_does_not_touch_the_backup() {
     tiered.produce("t", 0..15);
     let report = await_backup(&tiered, "", |it| reported_range(it, "t").end == 10);
     lose_disks(&mut tiered, &[1]);
+
     let id = new_id();
     restore(
         &tiered,
@@ -176,6 +184,7 @@ fn a_node_formatted_with_the_restored_id_does_not_touch_the_backup() {
             .contains("but not its past")
     });
     tiered.take(1).kill();
+
     for cluster in [
         id.to_string().as_str(),
         report["oldClusterId"].as_str().expect("an id"),

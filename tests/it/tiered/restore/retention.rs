@@ -213,6 +213,7 @@ fn a_cluster_with_the_default_retention_gets_no_config_and_no_warning() {
         reported_range(it, "t") == (0..30) && it["warnings"] == json!([])
     });
     lose_disks(&mut tiered, &[1]);
+
     let output = try_restore(
         &tiered,
         &format!("--yes --data {}", tiered.data(9).display()),
@@ -227,6 +228,7 @@ fn a_cluster_with_the_default_retention_gets_no_config_and_no_warning() {
         )
     );
     assert_eq!(warnings(output), json!([]));
+
     let node = start(&options);
     assert!(!tool(&node, "configs --describe --broker-defaults").contains("log."));
     tool(

@@ -43,6 +43,7 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
         ]
         .map(|line| tiered.tool(line))
     };
+
     tiered
         .tool("kafka-acls --add --allow-principal User:bernadette --operation Read --topic local");
     tiered.tool("kafka-configs --alter --client app --add-config producer_byte_rate=12345");
@@ -57,6 +58,7 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
     Clients::new(tiered.bootstrap()).write("connect-configs", 777..778, true);
     tiered.create("local", "1", &COMPACTED[..2]);
     tiered.produce("local", 0..3);
+
     let before = described(tiered);
     let has_all = |it: &Value| {
         reported_range(it, "local").end == 3
@@ -68,6 +70,7 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
         &format!("--config {}", tiered.properties(1)),
         has_all,
     );
+
     let health = tiered.try_tool("ottla health --output json").stdout;
     let warns = String::from_utf8_lossy(&health).contains("usersNotBackedUp");
     tiered.take(1).kill();
@@ -76,10 +79,12 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
             .iter()
             .all(|secret| any_file_contains(&tiered.data(1), secret))
     );
+
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     assert_no_secrets(tiered);
     let is_plain = any_file_contains(&tiered.store(), "bernadette");
     assert_eq!(warns, is_plain, "health warns if the backup lacks alice");
+
     let report = restore_and_start(tiered, &[1]);
     assert_eq!(described(tiered), before);
     assert_eq!(
@@ -89,6 +94,7 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
         ),
         (&json!(["local"]), 3)
     );
+
     (report, is_plain)
 }
 
@@ -116,6 +122,7 @@ fn start_encrypted() -> TieredCluster {
             env!("CARGO_MANIFEST_DIR")
         )
     };
+
     let keys = [
         "enabled=true",
         "key.pair.id=k",
@@ -124,6 +131,7 @@ fn start_encrypted() -> TieredCluster {
         &file("private"),
     ]
     .map(|it| format!("rsm.config.encryption.{it}"));
+
     TieredCluster::start(
         1,
         &keys
@@ -211,6 +219,7 @@ fn connect_passwords_are_not_backed_up_for_any_worker_group() {
         ("sensor-offsets", "a", "1"),
         ("sensor-configs", "a", "1"),
     ];
+
     let clients = Clients::new(tiered.bootstrap());
     let producer = clients
         .runtime
@@ -218,6 +227,7 @@ fn connect_passwords_are_not_backed_up_for_any_worker_group() {
             &clients.config(ClientKind::Producer, &[]),
         ))
         .expect("connects");
+
     for (topic, key, value) in records {
         tiered.create(topic, "1", &COMPACTED);
         let record = ProducerRecord {
@@ -226,6 +236,7 @@ fn connect_passwords_are_not_backed_up_for_any_worker_group() {
             value: Some(value.as_bytes()),
             ..Default::default()
         };
+
         clients.runtime.block_on(async {
             producer
                 .send(record)
@@ -236,6 +247,7 @@ fn connect_passwords_are_not_backed_up_for_any_worker_group() {
                 .expect("written")
         });
     }
+
     let report = await_backup(&tiered, "", |it| {
         ["etl-offsets", "sensor-offsets", "sensor-configs"]
             .iter()
@@ -245,6 +257,7 @@ fn connect_passwords_are_not_backed_up_for_any_worker_group() {
         report["notInBucket"]["secrets"],
         json!(["the records of etl-configs"])
     );
+
     tiered.take(1).kill();
     assert_no_secrets(&tiered);
 }

@@ -17,6 +17,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
         .for_each(|topic| tiered.create(topic, "1", &COMPACTED));
     tiered.create("torn", "1", &[]);
     tiered.create("whole", "1", &["remote.upload.interval.ms=3600000"]);
+
     let clients = Clients::new(tiered.bootstrap());
     let producer = clients
         .runtime
@@ -24,6 +25,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
             &clients.config(ClientKind::Producer, &[]),
         ))
         .expect("connects");
+
     let write = |topic: &str, minute: i64, key: &str, value: Option<&str>| {
         let key = Some(key.as_bytes());
         let value = value.map(str::as_bytes);
@@ -35,6 +37,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
             timestamp,
             ..Default::default()
         };
+
         clients.runtime.block_on(async {
             producer
                 .send(record)
@@ -45,12 +48,14 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
                 .expect("written")
         });
     };
+
     // The topic `torn` is backed up only through minute 9.
     for minute in 0..15 {
         ["torn", "whole"]
             .iter()
             .for_each(|topic| write(topic, minute, "", Some(&value(minute))));
     }
+
     for (connector, topic) in [
         ("ahead", "torn"),
         ("fresh", "torn"),
@@ -65,6 +70,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
             Some("{}"),
         );
     }
+
     ["torn", "whole"].iter().for_each(|topic| {
         write(
             "etl-status",
@@ -73,6 +79,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
             Some("{}"),
         )
     });
+
     let key = |connector: &str| format!(r#"["{connector}",{{"table":"a"}}]"#);
     let of_mirror =
         |topic: &str| format!(r#"["mirror",{{"cluster":"A","partition":0,"topic":"{topic}"}}]"#);
@@ -86,6 +93,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
         (of_mirror("torn"), vec![5, 14], Some(5)),
         (of_mirror("whole"), vec![5, 14], Some(14)),
     ];
+
     for (key, minutes, _) in &histories {
         for &minute in minutes {
             // A negative minute writes a tombstone.
@@ -99,6 +107,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
             );
         }
     }
+
     write("lookalike", 14, &key("nobody"), Some("{}"));
     tiered.await_offset("torn", LATEST_TIERED, 9);
     tiered.take(1).terminate();
@@ -110,6 +119,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
         Vec::from_iter(connectors.iter().map(|it| it["connector"].clone())),
         ["ahead", "fresh", "mirror", "reset", "untracked"]
     );
+
     let offsets =
         json!([{"partition": {"table": "a"}, "lastOffset": {"n": 12}, "restoredOffset": {"n": 8}}]);
     assert_eq!(
@@ -122,6 +132,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
             .contains("PATCH /connectors/fresh/offsets"),
         "{report}"
     );
+
     let end = tiered.offset("etl-positions", -1);
     let lines = tiered.tool(&format!(
         "kafka-console-consumer --topic etl-positions --partition 0 --offset 0 --max-messages \
@@ -131,6 +142,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
         .lines()
         .filter_map(|line| line.split_once('\t'))
         .collect();
+
     for (key, _, expected) in &histories {
         let offset: Value = serde_json::from_str(stored[key.as_str()]).expect("JSON");
         match expected {

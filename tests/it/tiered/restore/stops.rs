@@ -99,6 +99,7 @@ fn the_last_of_several_brokers_backs_up_what_it_has_taken_over() {
         reported_loss(&restore(&tiered, "--dry-run"), "state").1,
         "a broker still runs"
     );
+
     tiered.take(2).terminate();
     let report = restore(&tiered, "--dry-run");
     assert_eq!(

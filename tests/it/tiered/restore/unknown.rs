@@ -74,7 +74,9 @@ fn late_partitions_are_restored_and_late_topics_reported_until_added() {
         .iter()
         .for_each(|topic| tiered.produce(topic, 0..15));
     tiered.create("state", "1", &COMPACTED);
+
     let state = Clients::new(tiered.bootstrap()).write("state", 0..5, true);
+
     // A new coordinator topic can be backed up one round before the metadata that lists it.
     let has_all = |it: &Value| {
         ["late", "plain", "state"].map(|topic| reported_range(it, topic).end) == [10, 10, 6]
@@ -93,6 +95,7 @@ fn late_partitions_are_restored_and_late_topics_reported_until_added() {
     });
     let report = restore(&tiered, "--dry-run");
     assert_eq!(partition_row(&report, "t", 1)["endOffset"], 10);
+
     for (name, id, source) in [
         (Some("late"), &late, "tiered"),
         (Some("plain"), &plain, "tiered"),
@@ -107,6 +110,7 @@ fn late_partitions_are_restored_and_late_topics_reported_until_added() {
             "{report}"
         );
     }
+
     for (added, reason) in [
         (table.clone(), "=NAME"),
         (format!("{late}=other"), "must keep its name"),
@@ -117,6 +121,7 @@ fn late_partitions_are_restored_and_late_topics_reported_until_added() {
             reason,
         );
     }
+
     let added = format!("--add-topic {late} --add-topic {plain} --add-topic {table}=state");
     restore(
         &tiered,
@@ -126,6 +131,7 @@ fn late_partitions_are_restored_and_late_topics_reported_until_added() {
             new_id()
         ),
     );
+
     tiered.start_node(1);
     assert_has_grown(&tiered);
     ["late", "plain"]

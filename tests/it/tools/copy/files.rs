@@ -21,14 +21,17 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     connection.create_topic("other", 1);
     write(&mut connection, ("t", 0), 0..10, 100, Compression::None);
     run_ok(copy("t --to-file f")).await;
+
     let first = fs::read(&path).unwrap();
     run_ok(copy("--from-file f restored")).await;
     write(&mut connection, ("t", 0), 10..20, 100, Compression::None);
     let all = read(&mut connection, "t", 0, 0);
+
     // The file keeps the records that the topic has deleted since.
     trim(dir.path(), &broker, "t", 10).await;
     assert_eq!(json(copy("t --to-file f")).await["copied"]["records"], 10);
     let second = fs::read(&path).unwrap();
+
     // A copy can be interrupted at any byte, even while it is copying the existing file.
     for length in [0, 7, 500, first.len() + 10, second.len() - 1, second.len()] {
         fs::write(&path, &first)
@@ -40,6 +43,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
             "after {length} bytes"
         );
     }
+
     assert_eq!(
         json(copy("--from-file f restored")).await["copied"]["records"],
         10
@@ -51,6 +55,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
         "f is a copy of topic 't'; choose another name, or add --overwrite",
     )
     .await;
+
     fs::write(dir.path().join("notes"), "mine")
         .and_then(|()| fs::write(dir.path().join("g.partial"), "mine"))
         .unwrap();
@@ -59,6 +64,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
         "exists and was not written by ottla copy",
     )
     .await;
+
     for words in ["t --to-file g", "t --to-file g --overwrite"] {
         assert_fails(
             copy(words),
@@ -66,6 +72,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
         )
         .await;
     }
+
     // The result inherits neither the mode nor the links of an empty partial file.
     let open = dir.path().join("open");
     fs::write(&open, "")
@@ -82,12 +89,14 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
         0o600
     );
     assert!(fs::read(&open).unwrap().is_empty());
+
     for words in [
         "t --to-file missing/f --dry-run",
         "t --to-file missing/ --dry-run",
     ] {
         assert_fails(copy(words), "cannot write into missing").await;
     }
+
     assert_fails(
         copy("t --to-file /dev/null --overwrite"),
         "is not a regular file",
@@ -97,10 +106,12 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
         fs::read(&path).unwrap() == second
             && fs::read(dir.path().join("notes")).unwrap() == b"mine"
     );
+
     run_ok(copy("t --to-file notes --overwrite")).await;
 
     let mut flipped = second.clone();
     flipped[first.len() + 100] ^= 1;
+
     for (bytes, cause) in [
         (&second[..second.len() - 1], "is truncated"),
         (&flipped[..], "is damaged"),
@@ -109,6 +120,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
         fs::write(&path, bytes).unwrap();
         assert_fails(copy("--from-file f new"), cause).await;
     }
+
     fs::write(&path, first).unwrap();
     assert_fails(
         copy("--from-file f restored"),

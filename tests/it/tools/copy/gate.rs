@@ -50,6 +50,7 @@ impl Gate {
             "advertised.listeners=PLAINTEXT://{}",
             listener.local_addr().expect("bound")
         );
+
         let mut broker = Broker::start_command(
             command(&[
                 "--ephemeral",
@@ -61,6 +62,7 @@ impl Gate {
             .args(options),
         );
         broker.address = own;
+
         let passing = Arc::new(AtomicI64::new(-1));
         let (holds, held) = channel();
         let counter = Arc::clone(&passing);
@@ -74,6 +76,7 @@ impl Gate {
                 });
             }
         });
+
         Gate {
             broker,
             passing,
@@ -103,12 +106,14 @@ fn forward(
     let mut responses = upstream.try_clone()?;
     let mut to_client = client.try_clone()?;
     std::thread::spawn(move || io::copy(&mut responses, &mut to_client));
+
     loop {
         let mut size = [0; 4];
         client.read_exact(&mut size)?;
         let mut frame = size.to_vec();
         frame.resize(4 + u32::from_be_bytes(size) as usize, 0);
         client.read_exact(&mut frame[4..])?;
+
         let is_produce = frame[4..6] == [0, 0];
         if is_produce && passing.fetch_sub(1, Ordering::SeqCst) == 0 {
             let (goes_on, verdict) = channel();

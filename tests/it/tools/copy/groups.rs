@@ -18,12 +18,14 @@ async fn offsets_are_copied_from_one_group_to_another() {
     ]);
     let dir = tempfile::tempdir().unwrap();
     let copy = |words: &str| copy(dir.path(), &broker, words);
+
     let mut connection = broker.connect();
     for (topic, offset) in [("t", 3), ("u", 4)] {
         connection.create_topic_with(topic, 1, &[UNLIMITED_RETENTION]);
         write(&mut connection, (topic, 0), 0..10, 10, Compression::None);
         commit(&broker, "billing", topic, offset).await;
     }
+
     let offsets = async |group: &str| {
         (
             committed(&broker, group, "t").await,
@@ -32,6 +34,7 @@ async fn offsets_are_copied_from_one_group_to_another() {
     };
     run_ok(copy("--from-group billing --to-group new --dry-run")).await;
     assert_eq!(offsets("new").await, (None, None));
+
     run_ok(copy("t --from-group billing --to-group new")).await;
     assert_eq!(offsets("new").await, (Some(3), None));
     commit(&broker, "new", "t", 9).await;
@@ -45,11 +48,13 @@ async fn offsets_are_copied_from_one_group_to_another() {
         "did you mean 'billing'?",
     )
     .await;
+
     run_ok(copy(
         "--from-group billing --to-group new --overwrite-offsets",
     ))
     .await;
     assert_eq!(offsets("new").await, (Some(3), Some(4)));
+
     run_ok(call_at(&broker, "kafka-consumer-groups|--reset-offsets|--group=reset|--topic=u|--from-group=billing|--execute")).await;
     assert_eq!(offsets("reset").await, (None, Some(4)));
 
@@ -63,6 +68,7 @@ async fn offsets_are_copied_from_one_group_to_another() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
+
     let began = Instant::now();
     while !run_ok(call_at(
         &broker,
@@ -76,12 +82,14 @@ async fn offsets_are_copied_from_one_group_to_another() {
             "the member does not join"
         );
     }
+
     assert_fails(
         copy("--from-group new --to-group billing"),
         "it is active in the target; stop its member first",
     )
     .await;
     assert_fails(copy("t v --group billing"), "it is active in the target").await;
+
     run_ok(copy("t v --all-groups")).await;
     assert_eq!(
         (
@@ -104,11 +112,13 @@ async fn a_group_skips_the_records_of_others_only_on_request() {
             &format!("{words} --to-bootstrap-server {}", target.address),
         )
     };
+
     let mut connection = source.connect();
     connection.create_topic_with("t", 1, &[UNLIMITED_RETENTION]);
     write(&mut connection, ("t", 0), 0..10, 10, Compression::None);
     commit(&source, "g", "t", 3).await;
     run_ok(copy("t")).await;
+
     // The producers move to the target before the last records are copied.
     write(&mut connection, ("t", 0), 10..12, 10, Compression::None);
     write(
@@ -118,6 +128,7 @@ async fn a_group_skips_the_records_of_others_only_on_request() {
         10,
         Compression::None,
     );
+
     commit(&source, "g", "t", 12).await;
     for words in ["t --append", "t"] {
         let result = json(copy(words)).await;
@@ -130,6 +141,7 @@ async fn a_group_skips_the_records_of_others_only_on_request() {
         );
         assert_eq!(committed(&target, "g", "t").await, Some(3));
     }
+
     let result = json(copy("t --group g")).await;
     assert!(
         result["warnings"][0]

@@ -57,6 +57,7 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
     let dir = tempfile::tempdir().unwrap();
     fill(&gate, "source", 3, 80);
     commit(&gate.broker, "g", "source", 123).await;
+
     for seed in 0..3 {
         let mut random = Random::new(seed);
         let target = format!("target-{seed}");
@@ -67,6 +68,7 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
                 &format!("source {target} --group g"),
             )
         };
+
         let mut late: Vec<HeldRequest> = Vec::new();
         for _ in 0..7 {
             let (mut child, held) = run_until_held(
@@ -74,6 +76,7 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
                 copy(),
                 if random.one_in(2) { 0 } else { random.below(8) },
             );
+
             // Deliver the killed runs' requests after this run has inspected the target.
             random.shuffle(&mut late);
             late.drain(..random.below(late.len() as u64 + 1) as usize)
@@ -81,23 +84,28 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
             if random.one_in(3) {
                 held.deliver_without_reply();
             }
+
             child.kill().await.unwrap();
             late.push(held);
         }
+
         // The last run loses its connection and a response, and must recover by itself.
         let (child, held) = run_until_held(&gate, copy(), 0);
         late.iter().for_each(HeldRequest::deliver_without_reply);
         gate.hold_after(2);
         held.pass();
         gate.held().deliver_without_reply();
+
         let output = child.wait_with_output().await.unwrap();
         assert!(output.status.success(), "seed {seed}: {output:?}");
         late.iter().for_each(HeldRequest::deliver_without_reply);
+
         let mut connection = gate.broker.connect();
         for partition in 0..3 {
             let expected = read(&mut connection, "source", partition, 0);
             assert_has(&mut connection, &target, partition, &expected);
         }
+
         assert_eq!(
             committed(&gate.broker, "g", &target).await,
             Some(123),
@@ -115,6 +123,7 @@ async fn a_copy_goes_on_after_the_broker_has_forgotten_its_producer() {
         run_until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 1);
     held.deliver_without_reply();
     child.kill().await.unwrap();
+
     let began = Instant::now();
     while run_ok(call_at(
         &gate.broker,
@@ -130,10 +139,12 @@ async fn a_copy_goes_on_after_the_broker_has_forgotten_its_producer() {
             "the producer does not expire"
         );
     }
+
     assert_eq!(
         json(copy(dir.path(), &gate.broker, "source target")).await["copied"]["records"],
         80
     );
+
     let mut connection = gate.broker.connect();
     let expected = read(&mut connection, "source", 0, 0);
     assert_has(&mut connection, "target", 0, &expected);
@@ -151,6 +162,7 @@ async fn a_concurrent_run_waits_and_ctrl_c_preserves_timestamps() {
             "source target --config message.timestamp.type=LogAppendTime",
         )
     };
+
     let (child, held) = run_until_held(&gate, copy(), 3);
     assert_fails(copy(), "another process is making the same copy").await;
     kill_process(
@@ -158,6 +170,7 @@ async fn a_concurrent_run_waits_and_ctrl_c_preserves_timestamps() {
         Signal::INT,
     )
     .unwrap();
+
     let output = child.wait_with_output().await.unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(
@@ -165,6 +178,7 @@ async fn a_concurrent_run_waits_and_ctrl_c_preserves_timestamps() {
             && said.contains("its original message.timestamp.type restored"),
         "{output:?}"
     );
+
     held.deliver_without_reply();
     assert_eq!(json(copy()).await["copied"]["records"], 60);
     let mut connection = gate.broker.connect();
@@ -187,6 +201,7 @@ async fn a_late_request_cannot_take_the_place_of_other_records() {
     let (mut child, late) =
         run_until_held(&gate, copy(dir.path(), &gate.broker, "source target"), 2);
     child.kill().await.unwrap();
+
     // The in-doubt records are deleted, and later ones must not reuse their sequence numbers.
     trim(dir.path(), &gate.broker, "source", 40).await;
     assert_fails(
@@ -194,6 +209,7 @@ async fn a_late_request_cannot_take_the_place_of_other_records() {
         "no longer has offsets 20 to 39 of partition 0",
     )
     .await;
+
     let (child, held) = run_until_held(
         &gate,
         copy(dir.path(), &gate.broker, "source target --allow-gaps"),

@@ -53,6 +53,7 @@ fn write(
         }];
         let key = format!("key {}", number % 7);
         let value = format!("{number:<size$}");
+
         builder
             .append(
                 OLD_TIMESTAMP_MS + number,
@@ -62,6 +63,7 @@ fn write(
             )
             .unwrap();
     }
+
     assert_eq!(
         connection
             .produce(topic, partition, builder.finish().unwrap(), -1)
@@ -80,12 +82,14 @@ fn read(connection: &mut Connection, topic: &str, partition: i32, from: i64) -> 
         if next >= data.high_watermark {
             return records;
         }
+
         let bytes: Bytes = data
             .records
             .as_ref()
             .and_then(Records::as_bytes)
             .cloned()
             .unwrap_or_default();
+
         for batch in Batches::new(&bytes)
             .take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. })))
             .map(Result::unwrap)

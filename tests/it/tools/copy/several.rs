@@ -202,6 +202,7 @@ async fn a_time_range_ignores_transaction_markers() {
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[UNLIMITED_RETENTION]);
     let mut producer = Producer::new(&mut connection, "p", true);
+
     // Each transaction waits for the previous marker, so only the last marker can be delayed.
     for number in 0..6 {
         producer.send_built("t", 0, &|mut builder| {
@@ -217,9 +218,11 @@ async fn a_time_range_ignores_transaction_markers() {
         });
         producer.finish(true);
     }
+
     let from = format!("--from {}", OLD_TIMESTAMP_MS + 2);
     let to = format!("--to {}", OLD_TIMESTAMP_MS + 4);
     run_ok(copy(dir.path(), &broker, &format!("t part {from} {to}"))).await;
+
     for words in [
         "part --from-beginning --exit-at-end".to_owned(),
         format!("t {from} {to}"),

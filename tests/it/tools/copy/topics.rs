@@ -22,6 +22,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
     let dir = tempfile::tempdir().unwrap();
     let mut connection = source.connect();
     let mut transactions = source.connect();
+
     connection.create_topic_with(
         "t",
         2,
@@ -31,12 +32,14 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
             ("segment.ms", "777000"),
         ],
     );
+
     write(&mut connection, ("t", 0), 0..10, 10, Compression::Gzip);
     let mut producer = Producer::new(&mut transactions, "p", true);
     for (value, commits) in [("aborted", false), ("committed", true), ("aborted", false)] {
         producer.send("t", 0, value);
         producer.finish(commits);
     }
+
     producer.send("t", 0, "open");
     for (at, compression) in (0..).zip([
         Compression::None,
@@ -52,6 +55,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
             compression,
         );
     }
+
     // The source has 10 records, then a record and a marker per transaction. Its log start offset
     // is inside the first batch.
     let groups = [
@@ -61,9 +65,11 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
         ("at-marker", 13, 7),
         ("beyond", 17, 7),
     ];
+
     for (group, offset, _) in groups {
         commit(&source, group, "t", offset).await;
     }
+
     trim(dir.path(), &source, "t", 4).await;
     let other = format!("--to-bootstrap-server {}", target.address);
     let run = |words: &str| copy(dir.path(), &source, words);
@@ -96,7 +102,9 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
         json(run(&format!("t {other}"))).await["copied"]["records"],
         407
     );
+
     run_ok(run("t --to-file t.ottla")).await;
+
     // A size limit below the source's batch size forces the copy to split batches.
     run_ok(copy(
         dir.path(),
@@ -104,12 +112,14 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
         "--from-file t.ottla restored --config max.message.bytes=20000",
     ))
     .await;
+
     let wanted = |connection: &mut _| -> Vec<Record> {
         read(connection, "t", 0, 4)
             .into_iter()
             .filter(|record| record.value.as_deref() != Some(&b"aborted"[..]))
             .collect()
     };
+
     for name in ["t", "restored"] {
         assert_has(
             &mut target.connect(),
@@ -123,11 +133,13 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
             1,
             &read(&mut connection, "t", 1, 0),
         );
+
         let configs = configs(&target, name).await;
         assert!(
             configs.contains("segment.ms=777000") && !configs.contains("throttled"),
             "{configs}"
         );
+
         for (group, _, translated) in groups {
             assert_eq!(
                 committed(&target, group, name).await,
@@ -143,6 +155,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
     write(&mut connection, ("t", 0), 10..15, 10, Compression::None);
     commit(&source, "inside", "t", 20).await;
     commit(&target, "gone", "t", 3).await;
+
     let result = json(run(&format!("t {other}"))).await;
     assert_eq!(result["copied"]["records"], 6);
     assert!(
@@ -153,6 +166,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
         "{result}"
     );
     assert_has(&mut target.connect(), "t", 0, &wanted(&mut connection));
+
     for (group, offset) in [
         ("inside", 10),
         ("at-aborted", 6),
@@ -165,6 +179,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
             "{group}"
         );
     }
+
     assert_fails(
         run(&format!("t {other} --group gone")),
         "--overwrite-offsets replaces them",
@@ -181,6 +196,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
 async fn compaction_gaps_are_closed_and_append_times_preserved() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "log.cleaner.backoff.ms=20"]);
     let dir = tempfile::tempdir().unwrap();
+
     let mut connection = broker.connect();
     let eager = [("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     connection.create_topic_with(
@@ -193,8 +209,10 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
             eager[1],
         ],
     );
+
     write(&mut connection, ("t", 0), 0..22, 10, Compression::Lz4);
     commit(&broker, "g", "t", 3).await;
+
     let began = Instant::now();
     while read(&mut connection, "t", 0, 0)[0].offset == 0 {
         assert!(
@@ -204,6 +222,7 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
         write(&mut connection, ("t", 0), 3..4, 10, Compression::None);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     // Copy to a file first, to get a source that the log cleaner cannot change.
     run_ok(copy(dir.path(), &broker, "t --to-file t.ottla")).await;
     let words = "--from-file t.ottla u --all-groups --config min.compaction.lag.ms=1d";
@@ -211,6 +230,7 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
         json(copy(dir.path(), &broker, words)).await["temporaryConfigs"],
         json!({"message.timestamp.type": "CreateTime"})
     );
+
     let (kept, copied) = (
         read(&mut connection, "t", 0, 0),
         read(&mut connection, "u", 0, 0),
@@ -235,6 +255,7 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
             }
         ]
     );
+
     assert!(
         copied
             .iter()
@@ -254,6 +275,7 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
 async fn a_target_that_would_harm_records_is_refused() {
     let broker = Broker::start();
     let dir = tempfile::tempdir().unwrap();
+
     let mut connection = broker.connect();
     for (topic, partitions, config) in [
         ("t", 1, UNLIMITED_RETENTION),
@@ -263,6 +285,7 @@ async fn a_target_that_would_harm_records_is_refused() {
     ] {
         connection.create_topic_with(topic, partitions, &[config]);
     }
+
     connection.create_topic_with(
         "stamping",
         1,
@@ -271,11 +294,14 @@ async fn a_target_that_would_harm_records_is_refused() {
             ("message.timestamp.type", "LogAppendTime"),
         ],
     );
+
     for topic in ["t", "used", "stamping"] {
         write(&mut connection, (topic, 0), 0..5, 2000, Compression::None);
     }
+
     commit(&broker, "g", "t", 2).await;
     let topics = run_ok(call_at(&broker, "kafka-topics|--list|--exclude-internal")).await;
+
     let copy = |words: &str| copy(dir.path(), &broker, words);
     for (words, cause) in [
         (
@@ -317,6 +343,7 @@ async fn a_target_that_would_harm_records_is_refused() {
     ] {
         assert_fails(copy(words), cause).await;
     }
+
     for words in [
         "",
         "t",
@@ -337,6 +364,7 @@ async fn a_target_that_would_harm_records_is_refused() {
             "{words}"
         );
     }
+
     let profiles = |call: test_support::call::Call| {
         call.variable("KAFKA_CONFIG_DIR", &dir.path().display().to_string())
     };
@@ -345,6 +373,7 @@ async fn a_target_that_would_harm_records_is_refused() {
     for words in ["t new --to-profile safe", "t new"] {
         assert_fails(profiles(copy(words)), "profile 'safe' is read-only").await;
     }
+
     run_ok(profiles(
         call("ottla copy t --profile safe --to-file t.ottla").within(dir.path()),
     ))
@@ -359,6 +388,7 @@ async fn a_target_that_would_harm_records_is_refused() {
         "the record at offset 0 of partition 0 needs",
     )
     .await;
+
     // Within a cluster, group offsets are copied only on request, shifted past existing records.
     run_ok(copy("t used --append")).await;
     assert_eq!(committed(&broker, "g", "used").await, None);
@@ -379,14 +409,17 @@ async fn the_target_gets_no_login_of_the_source() {
     broker
         .connect()
         .create_topic_with("t", 1, &[UNLIMITED_RETENTION]);
+
     let stored = json!({"profiles": {"login": {"properties": {"security.protocol": "SSL"}}}});
     std::fs::write(dir.path().join("profiles.json"), stored.to_string()).unwrap();
+
     // The source's own file overrides the profile. The target would fail with TLS.
     std::fs::write(
         dir.path().join("plain.properties"),
         "security.protocol=PLAINTEXT\n",
     )
     .unwrap();
+
     let run = |words: &str| {
         copy(
             dir.path(),
@@ -396,6 +429,7 @@ async fn the_target_gets_no_login_of_the_source() {
         .variable("KAFKA_CONFIG_DIR", &dir.path().display().to_string())
         .variable("KAFKA_PROFILE", "login")
     };
+
     let plan = run_ok(run(&format!("--to-bootstrap-server {}", broker.address))).await;
     assert!(
         plan.contains(&format!("topic 'u' at {}", broker.address)),

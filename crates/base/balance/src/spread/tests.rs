@@ -162,6 +162,7 @@ fn the_error_names_the_broker_that_lacks_room() {
             ..Broker::default()
         },
     );
+
     let sizes = Sizes::from([(0, 10), (1, 10)]);
     let error = plan(
         &partitions(&[&[1, 3], &[1, 3]]),
@@ -179,6 +180,7 @@ fn the_error_names_the_broker_that_lacks_room() {
         ),
         (1, 2, 1, Some("broker 2 is too full"))
     );
+
     brokers.insert(
         2,
         Broker {
@@ -186,6 +188,7 @@ fn the_error_names_the_broker_that_lacks_room() {
             ..Broker::default()
         },
     );
+
     let error = plan(
         &partitions(&[&[1, 3]]),
         &sizes,
@@ -211,6 +214,7 @@ fn random_plans_keep_placement_invariants() {
             .map(|_| [Some("a"), Some("b"), Some("c")][random.below(3) as usize])
             .collect();
         let mut brokers = brokers(&racks);
+
         for broker in brokers.values_mut() {
             match random.below(12) {
                 0 => broker.state = State::Cordoned,
@@ -221,8 +225,10 @@ fn random_plans_keep_placement_invariants() {
                 _ => {}
             }
         }
+
         let factor = 1 + random.below(count.min(4) as u64) as usize;
         let number = random.below(30) as usize;
+
         // Drain one broker in half of the cases.
         let leaving = random.below(2) as i32;
         let (old, sizes) = random_assignment(&mut random, number, count + leaving, factor);
@@ -231,6 +237,7 @@ fn random_plans_keep_placement_invariants() {
             is_even: random.one_in(2),
         };
         let is_free = |broker: &&Broker| broker.state == State::Open && broker.room.is_none();
+
         let Ok(new) = plan(&old, &sizes, &brokers, wish) else {
             assert!(
                 brokers.values().filter(is_free).count() < factor,
@@ -238,6 +245,7 @@ fn random_plans_keep_placement_invariants() {
             );
             continue;
         };
+
         planned += 1;
         for (name, replicas) in &new {
             assert_eq!(
@@ -249,6 +257,7 @@ fn random_plans_keep_placement_invariants() {
                 replicas.iter().all(|id| brokers.contains_key(id)),
                 "seed {seed}: {replicas:?}"
             );
+
             let racks = |ids: &[i32]| {
                 ids.iter()
                     .filter_map(|id| brokers.get(id))
@@ -260,6 +269,7 @@ fn random_plans_keep_placement_invariants() {
                 racks(replicas) >= racks(&old[name]),
                 "seed {seed}: {name} has lost a rack"
             );
+
             let free_racks = brokers
                 .values()
                 .filter(is_free)
@@ -275,6 +285,7 @@ fn random_plans_keep_placement_invariants() {
                 "seed {seed}: the leader of {name}"
             );
         }
+
         for (id, broker) in &brokers {
             let copied = sizes_copied_to(&old, &new, &sizes, *id);
             assert!(
@@ -288,6 +299,7 @@ fn random_plans_keep_placement_invariants() {
             );
         }
     }
+
     assert!(planned > 300, "{planned}");
 }
 
@@ -304,6 +316,7 @@ fn a_new_broker_gets_its_share_of_bytes_and_leaders_and_nothing_else_moves() {
             .rev()
             .skip(1)
             .for_each(|broker| broker.state = State::Settled);
+
         let new = plan(&old, &sizes, &brokers, EVEN).unwrap();
         let share = sizes.values().sum::<u64>() * factor as u64 / count as u64;
         let copied: u64 = (1..=count)
@@ -313,6 +326,7 @@ fn a_new_broker_gets_its_share_of_bytes_and_leaders_and_nothing_else_moves() {
             copied.abs_diff(share) <= share / 10,
             "seed {seed}: {copied} bytes for a share of {share}"
         );
+
         for id in 1..=count {
             let leaders = new.values().filter(|replicas| replicas[0] == id).count();
             assert!(
@@ -320,6 +334,7 @@ fn a_new_broker_gets_its_share_of_bytes_and_leaders_and_nothing_else_moves() {
                 "seed {seed}: broker {id} leads {leaders}"
             );
         }
+
         assert_eq!(
             plan(&new, &sizes, &brokers, EVEN).unwrap(),
             new,
@@ -373,6 +388,7 @@ fn a_new_broker_gets_only_its_share_of_a_small_topic() {
     let mut old = BTreeMap::new();
     let mut sizes = BTreeMap::new();
     let mut brokers = brokers(&[None; 4]);
+
     for (topic, count, factor, size) in [
         ("big", 6, 2, 3_000_000),
         ("e", 12, 3, 0),
@@ -387,6 +403,7 @@ fn a_new_broker_gets_only_its_share_of_a_small_topic() {
         }));
         sizes.extend((0..count).map(|at| ((topic, at), size)));
     }
+
     brokers
         .values_mut()
         .take(3)

@@ -69,17 +69,20 @@ fn dead_brokers_replicas_are_replaced_only_after_the_delay() {
         balancer.next_timer(world.now),
         Some(world.now + 15 * MINUTE)
     );
+
     let round = world.round(&mut balancer, 15 * MINUTE - SECOND);
     assert!(
         round.begin.is_empty() && round.events.is_empty(),
         "it is said once: {round:?}"
     );
+
     let round = world.round(&mut balancer, SECOND);
     assert_eq!(
         round.begin.iter().map(|it| it.reason).collect::<Vec<_>>(),
         [Reason::BrokerDown(4); 2]
     );
     assert_eq!(world.mib()[3], 200);
+
     world.finish(&mut balancer);
     assert_eq!(world.mib()[3], 0);
 }
@@ -97,6 +100,7 @@ fn repair_timer_resets_on_flapping_restart_or_lost_connection() {
         |_, balancer| *balancer = continuous_balancer(),
         |_, balancer| balancer.reset_timers(),
     ];
+
     world.stop(4);
     for interrupt in interruptions {
         assert_eq!(
@@ -105,6 +109,7 @@ fn repair_timer_resets_on_flapping_restart_or_lost_connection() {
         );
         interrupt(&mut world, &mut balancer);
     }
+
     assert_eq!(
         run_round_after(&mut world, &mut balancer, 14 * MINUTE).begin,
         []
@@ -130,6 +135,7 @@ fn a_broker_that_is_stopped_to_repair_its_disk_gets_a_timer_of_its_own() {
         run_round_after(&mut world, &mut balancer, 20 * MINUTE).begin,
         []
     );
+
     world.stop(1);
     assert_eq!(
         run_round_after(&mut world, &mut balancer, 14 * MINUTE).begin,
@@ -195,6 +201,7 @@ fn balancing_starts_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
         run_round_after(&mut world, &mut balancer, 9 * MINUTE).begin,
         []
     );
+
     world.stop(1);
     assert_eq!(
         run_round_after(&mut world, &mut balancer, 5 * MINUTE).begin,
@@ -204,12 +211,14 @@ fn balancing_starts_after_ten_minutes_of_skew_and_pauses_for_a_restart() {
         problems(&Balancer::with_one_off_plan(world.now, &world.view(), true, false).1),
         [(Paused, Cause::Down(1))]
     );
+
     world.start(1);
     assert_eq!(
         run_round_after(&mut world, &mut balancer, 9 * MINUTE).begin,
         []
     );
     assert_ne!(world.round(&mut balancer, MINUTE).begin, []);
+
     world.finish(&mut balancer);
     assert!(
         world.mib().iter().all(|mib| mib.abs_diff(2000) <= 100),
@@ -250,6 +259,7 @@ fn converged_balancer_replans_when_load_changes_or_a_blocker_clears() {
         run_round_after(&mut world, &mut balancer, 60 * MINUTE).begin,
         []
     );
+
     world.logs[..100]
         .iter_mut()
         .for_each(|it| (it.state.size, it.state.min_isr) = (20 * MIB, 2));
@@ -262,6 +272,7 @@ fn converged_balancer_replans_when_load_changes_or_a_blocker_clears() {
             .events
             .is_empty()
     );
+
     world.logs.iter_mut().for_each(|it| it.state.min_isr = 1);
     assert_ne!(
         run_round_after(&mut world, &mut balancer, 10 * MINUTE).begin,
@@ -322,10 +333,12 @@ fn new_balancer_adopts_running_moves_and_plans_from_their_targets() {
             .count(),
         5
     );
+
     let bytes = |moves: &[Move]| moves.iter().map(Move::bytes).sum::<u64>();
     assert_eq!(bytes(&rest.moves), bytes(&whole.moves));
     world.stop(3);
     assert_eq!(world.round(&mut second, SECOND).cancel, []);
+
     let mut third = one_off_balancer(&world);
     assert_eq!(
         world.round(&mut third, SECOND).cancel.len(),
@@ -357,6 +370,7 @@ fn delayed_file_deletion_does_not_cause_extra_moves() {
         .with("t", 90, &[1], 10)
         .with("u", 60, &[2], 10);
     world.machine(1).disks[0].total = 1000 * MIB;
+
     let mut balancer = continuous_balancer();
     for _ in 0..12 {
         world.round(&mut balancer, 5 * SECOND);
@@ -364,11 +378,13 @@ fn delayed_file_deletion_does_not_cause_extra_moves() {
         let left = 900 - world.mib()[0];
         world.machine(1).disks[0].other = left * MIB;
     }
+
     assert!(
         world.mib() == [750, 750] && balancer.awaits_deletion(),
         "{:?}",
         world.mib()
     );
+
     world.machine(1).disks[0].other = 0;
     assert!(world.round(&mut balancer, SECOND).begin.is_empty() && !balancer.awaits_deletion());
     world.machine(1).disks[0].other = 100 * MIB;
@@ -410,6 +426,7 @@ fn manually_changed_or_cancelled_move_ends_the_plan() {
             .into_iter()
             .find(|it| !it.copies.is_empty())
             .expect("a copy");
+
         if is_cancelled {
             world.cancel(&one.name);
             assert_eq!(
@@ -420,6 +437,7 @@ fn manually_changed_or_cancelled_move_ends_the_plan() {
         } else {
             world.reassign(one.name.partition as usize, &[one.to[1], one.to[0]]);
         }
+
         assert_eq!(
             abandoned_move_causes(&world.round(&mut balancer, MINUTE))[..2],
             [Cause::Changed, Cause::Stopped]
@@ -499,6 +517,7 @@ fn a_topic_may_be_deleted_while_it_moves() {
 fn stalled_move_is_reported_once_with_the_required_rate() {
     let mut world = World::from_racks("--").with("t", 4, &[1], 100);
     world.logs.iter_mut().for_each(|it| it.state.rate = 3 * MIB);
+
     let mut balancer = one_off_balancer(&world);
     let mut stalled = |copied, time| {
         world.logs.iter_mut().for_each(|it| it.copied = copied);
@@ -514,6 +533,7 @@ fn stalled_move_is_reported_once_with_the_required_rate() {
             })
             .collect()
     };
+
     let said: [Vec<u64>; 6] = [(0, 0), (0, 0), (1, 11), (1, 9), (1, 1), (1, 20)]
         .map(|(copied, minutes)| stalled(copied, minutes * MINUTE));
     assert_eq!(said, [vec![], vec![], vec![], vec![], vec![6, 6], vec![]]);
@@ -522,6 +542,7 @@ fn stalled_move_is_reported_once_with_the_required_rate() {
 #[test]
 fn a_partition_stays_if_its_move_would_refuse_writes_or_could_not_be_throttled() {
     type Change = fn(&mut Partition);
+
     let changes: [(Change, Cause); 3] = [
         (|it| it.min_isr = 3, Cause::MinIsr),
         (
@@ -530,6 +551,7 @@ fn a_partition_stays_if_its_move_would_refuse_writes_or_could_not_be_throttled()
         ),
         (|it| it.isr.truncate(1), Cause::OutOfSync),
     ];
+
     for (change, cause) in changes {
         let mut world = skewed_cluster();
         let mut earlier = one_off_balancer(&world);
@@ -640,6 +662,7 @@ fn moves_survive_restarts_of_brokers_and_of_the_balancer() {
             ..Disk::default()
         })
         .into();
+
     for (mut world, is_replaced) in [
         (skewed_cluster(), false),
         (skewed_cluster(), true),
@@ -649,10 +672,12 @@ fn moves_survive_restarts_of_brokers_and_of_the_balancer() {
         for time in [SECOND, 10 * MINUTE, SECOND, SECOND] {
             world.round(&mut balancer, time);
         }
+
         for ids in [&[1][..], &[2], &[3], &[1, 2, 3], &[3]] {
             if is_replaced {
                 balancer = continuous_balancer();
             }
+
             for (is_down, time) in [(true, SECOND), (true, 14 * MINUTE), (false, SECOND)] {
                 ids.iter()
                     .for_each(|id| world.machine(*id).is_down = is_down);
@@ -663,6 +688,7 @@ fn moves_survive_restarts_of_brokers_and_of_the_balancer() {
                     "{ids:?}: {round:?}"
                 );
             }
+
             assert!(
                 balancer.running().count() >= 5
                     && balancer
@@ -670,6 +696,7 @@ fn moves_survive_restarts_of_brokers_and_of_the_balancer() {
                         .all(|(it, _)| !it.reason.is_replica_repair())
             );
         }
+
         assert_eq!(world.finish(&mut balancer), []);
     }
 }
@@ -685,6 +712,7 @@ fn neither_a_restart_nor_a_missing_report_lets_a_repair_exceed_the_disk_limit() 
         blocking_causes(&run_round_after(&mut world, &mut balancer, 15 * MINUTE))[0],
         Cause::DiskLimit
     );
+
     world.machine(4).is_silent = true;
     assert_eq!(run_round_after(&mut world, &mut balancer, MINUTE).begin, []);
     world.machine(4).is_silent = false;

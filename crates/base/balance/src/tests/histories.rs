@@ -46,6 +46,7 @@ fn random_world(random: &mut Random) -> World {
             char::from(b'a' + (at % racks) as u8)
         }
     };
+
     let mut world = World::from_racks(&(0..count).map(rack).collect::<String>());
     for topic in ["a", "b", "c", "d", "e"]
         .into_iter()
@@ -65,6 +66,7 @@ fn random_world(random: &mut Random) -> World {
             state.min_isr = min_isr;
         }
     }
+
     for (id, held) in (1..).zip(world.mib()) {
         let disks = &mut world.machine(id).disks;
         disks[0].total = (1000 + held + random.below(3 * held + 4000)) * MIB;
@@ -78,9 +80,11 @@ fn random_world(random: &mut Random) -> World {
             _ => {}
         }
     }
+
     if random.one_in(4) {
         world.stop(1 + random.below(count) as i32);
     }
+
     world
 }
 
@@ -103,6 +107,7 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
             Balancer::with_one_off_plan(world.now, &world.view(), false, false);
         let given_up = world.finish(&mut balancer);
         check(given_up.is_empty(), || format!("gave up: {given_up:?}"))?;
+
         let names = |reason| {
             plan.problems
                 .iter()
@@ -116,6 +121,7 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
             80.0
         };
         let was = before.fullness();
+
         for ((id, disk), percent) in world
             .fullness()
             .into_iter()
@@ -128,6 +134,7 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
                 format!("broker {id} was filled to {percent} %")
             })?;
         }
+
         for (old, new) in before
             .logs
             .iter()
@@ -143,6 +150,7 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
                 || format!("{new:?} has lost a rack"),
             )?;
         }
+
         let second = world.plan().moves;
         check(second.is_empty(), || {
             format!("a second plan has {} moves: {:?}", second.len(), second[0])
@@ -156,8 +164,10 @@ fn balancer_converges_under_fluctuating_load() {
     check_each_seed(200, &[], |random| {
         let mut world = random_world(random);
         let mut balancer = Balancer::continuous(ActionDelays::default(), false);
+
         // A down broker pauses balancing until its repair timer expires.
         world.round(&mut balancer, SECOND);
+
         // Converged means no move for seven hours, which exceeds every timer.
         let mut is_quiet = || {
             world.round(&mut balancer, 420 * MINUTE);
@@ -169,9 +179,11 @@ fn balancer_converges_under_fluctuating_load() {
             }
             is_quiet
         };
+
         check((0..8).any(|_| is_quiet()), || {
             "it does not come to rest".to_owned()
         })?;
+
         let steady = world.logs.clone();
         for _ in 0..24 {
             for (log, steady) in world.logs.iter_mut().zip(&steady) {
@@ -179,6 +191,7 @@ fn balancer_converges_under_fluctuating_load() {
                 log.state.size = waver(steady.state.size);
                 log.state.rate = waver(steady.state.rate);
             }
+
             match world.round(&mut balancer, 30 * SECOND).begin.first() {
                 // Moving replicas off a volume that has become too full is expected.
                 Some(Move {
@@ -189,6 +202,7 @@ fn balancer_converges_under_fluctuating_load() {
                 None => {}
             }
         }
+
         Ok(())
     });
 }
@@ -203,10 +217,12 @@ fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -
             .take(brokers as usize)
             .collect::<String>(),
     );
+
     world
         .machines
         .values_mut()
         .for_each(|it| it.disks[0].total = 1 << 44);
+
     for topic in (0..partitions.div_ceil(50)).map(|number| format!("{number:06}")) {
         for _ in 0..50 {
             let mut in_rack = |rack: u64| {
@@ -220,6 +236,7 @@ fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -
             world = world.with(&topic, 1, &ids, 20 + random.below(81));
         }
     }
+
     world
 }
 
@@ -232,6 +249,7 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
         let loads = world.mib();
         let plan = world.plan();
         let mean = loads.iter().sum::<u64>() as f64 / brokers as f64;
+
         // Each partition has a replica in every rack, so bytes can move only within a rack.
         let of_rack = |rack| {
             let beyond = |by: &dyn Fn(f64) -> f64| {
@@ -244,11 +262,13 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
             };
             beyond(&|mib| mib - 1.05 * mean).max(beyond(&|mib| 0.95 * mean - mib))
         };
+
         let least = (0..3).map(of_rack).sum::<f64>();
         let copied = plan.moves.iter().map(Move::bytes).sum::<u64>() / MIB;
         check(copied as f64 <= 1.1 * least, || {
             format!("{copied} MiB are copied, and {least} would do")
         })?;
+
         for one in &plan.moves {
             let log = world
                 .logs
@@ -258,6 +278,7 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
             log.state.replicas = one.to.clone();
             log.state.leader = Some(one.to[0]);
         }
+
         check(
             world
                 .mib()
@@ -265,6 +286,7 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
                 .all(|mib| (*mib as f64 - mean).abs() <= 0.05 * mean),
             || format!("{:?}", world.mib()),
         )?;
+
         check(
             world
                 .leaders()
@@ -287,6 +309,7 @@ fn planning_cost_is_linear_in_partitions() {
             it.state.rate = random.below(MIB) * if it.state.replicas[0] < 10 { 3 } else { 1 }
         });
         world.stop(50);
+
         let cluster = world.view();
         drop(world);
         PARTITION_VISITS.set(0);
@@ -299,8 +322,10 @@ fn planning_cost_is_linear_in_partitions() {
             PARTITION_VISITS.get()
         );
         assert!(plan.skewed(LoadMetric::Bytes).1.len() >= 10);
+
         PARTITION_VISITS.get() / count
     };
+
     let count = env_number("OTTLA_PARTITIONS", 12_000);
     let few = looks(3_000);
     let many = looks(count);

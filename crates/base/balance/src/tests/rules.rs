@@ -22,6 +22,7 @@ fn rules_with_mode(mode: Mode) -> Rules {
 fn each_mode_plans_and_starts_only_its_kinds_of_moves() {
     let mut broken = balanced_cluster();
     broken.stop(4);
+
     let paused = Rules {
         is_paused: true,
         ..Rules::default()
@@ -125,6 +126,7 @@ fn excluded_topic_is_repaired_but_not_balanced() {
         "{:?}",
         balancer.problems()
     );
+
     world.stop(2);
     run_round_after(&mut world, &mut balancer, 20 * MINUTE);
     world.finish(&mut balancer);
@@ -143,6 +145,7 @@ fn disk_and_move_limits_are_configurable() {
             .filter(|it| it.reason == Reason::VolumeFull(1))
             .count()
     };
+
     let lower = Rules {
         disk_limit: DiskLimit(57),
         ..rules_with_mode(Mode::Heal)
@@ -207,6 +210,7 @@ fn unresponsive_broker_stays_cordoned_and_unknown_sizes_count_as_large() {
             .collect::<Vec<_>>(),
         [&[1, 4]]
     );
+
     world.round(&mut balancer, SECOND);
     world.round(&mut balancer, 20 * MINUTE);
     assert!(
@@ -226,6 +230,7 @@ fn balancing_moves_never_delay_repairs() {
     let copies: Vec<_> = evening.iter().filter(|it| !it.copies.is_empty()).collect();
     world.cancel(&copies[0].name);
     run_round_after(&mut world, &mut balancer, 40 * SECOND);
+
     balancer.configure(
         ActionDelays {
             heal_after: SECOND,
@@ -236,8 +241,10 @@ fn balancing_moves_never_delay_repairs() {
             ..Rules::default()
         },
     );
+
     world.stop(2);
     (0..5).for_each(|_| drop(world.round(&mut balancer, SECOND)));
+
     for state in world.logs.iter().map(|it| &it.state) {
         assert!(
             state.target.as_ref().is_some_and(|to| !to.contains(&2)),

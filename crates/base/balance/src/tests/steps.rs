@@ -79,11 +79,13 @@ fn repair_needs_no_sizes_and_exceeds_the_disk_limit_only_below_min_isr() {
         (world.plan().moves, problems(&world.plan())[0]),
         (vec![], (Unfixed(Reason::BrokerDown(1)), Cause::DiskLimit))
     );
+
     world.logs[0].state.min_isr = 2;
     assert_eq!(world.clone().rebalance().moves.len(), 1);
     assert_eq!(reasons(&world.plan()), [Reason::BrokerDown(1)]);
     world.machine(3).disks[0].other = 15_560 * MIB;
     assert!(problems(&world.plan()).contains(&(Unfixed(Reason::BrokerDown(1)), Cause::NoRoom)));
+
     world
         .machines
         .values_mut()
@@ -122,6 +124,7 @@ fn full_volume_is_freed_minimally_and_within_its_broker_first() {
     world.machine(1).disks[0].total = 1100 * MIB;
     add_second_disk(&mut world, 1, 2000);
     world.machine(1).disks[1].other = 1350 * MIB;
+
     let plan = world.rebalance();
     let copies: Vec<_> = plan
         .moves
@@ -350,6 +353,7 @@ fn skew_is_shown_only_where_a_move_would_help() {
         [0; 2],
         "racks leave no choice"
     );
+
     assert_eq!(
         skewed(World::from_racks("---").with("t", 12, &[1, 2, 3], 50)),
         [3, 0, 0]
@@ -378,11 +382,13 @@ fn an_added_broker_gets_the_same_replicas_as_in_a_rebalance() {
             .map(|it| (it.state.name.clone(), it.state.replicas.clone()))
             .collect()
     };
+
     let sizes = world
         .logs
         .iter()
         .map(|it| (it.state.name.clone(), it.state.size))
         .collect();
+
     let broker = |id| {
         (
             id,
@@ -392,6 +398,7 @@ fn an_added_broker_gets_the_same_replicas_as_in_a_rebalance() {
             },
         )
     };
+
     let goal = PlacementGoal {
         replication_factor: None,
         is_even: true,
@@ -404,7 +411,9 @@ fn an_added_broker_gets_the_same_replicas_as_in_a_rebalance() {
         goal,
         Clone::clone,
     );
+
     world.rebalance();
+
     // A rebalance also moves replicas between the old brokers.
     let on_new = |all: spread::Assignment<_>| {
         all.into_values()

@@ -72,6 +72,7 @@ impl World {
                 .last()
                 .map(|it| &it.state.name)
                 .filter(|it| *it.topic == *topic);
+
             let name = last.map_or(
                 PartitionName {
                     topic: topic.into(),
@@ -82,12 +83,14 @@ impl World {
                     ..it.clone()
                 },
             );
+
             let (replicas, isr, leader) = (
                 replicas.to_vec(),
                 replicas.to_vec(),
                 replicas.first().copied(),
             );
             let disks = replicas.iter().map(|id| (*id, 0)).collect();
+
             let state = Partition {
                 name,
                 replicas,
@@ -97,12 +100,14 @@ impl World {
                 size: mib * MIB,
                 ..Partition::default()
             };
+
             self.logs.push(Log {
                 state,
                 disks,
                 ..Log::default()
             });
         }
+
         self
     }
 
@@ -159,6 +164,7 @@ impl World {
                 });
             }
         }
+
         stored
     }
 
@@ -204,6 +210,7 @@ impl World {
                     replicas,
                 }
             };
+
             let directories = (!machine.is_down && !machine.is_silent)
                 .then(|| machine.disks.iter().enumerate().map(directory).collect());
             let is_cordoned = machine.disks.iter().all(|it| it.is_cordoned);
@@ -217,6 +224,7 @@ impl World {
                 },
             );
         }
+
         cluster
     }
 
@@ -260,6 +268,7 @@ impl World {
             one.from.len(),
             "the replication factor of {one:?}"
         );
+
         for copy in &one.copies {
             let disks = &machines[&copy.broker].disks;
             let open = disks
@@ -276,6 +285,7 @@ impl World {
                     && !disks[disk].is_cordoned,
                 "{one:?}"
             );
+
             if one.from.contains(&copy.broker) {
                 &mut log.future_replicas
             } else {
@@ -283,10 +293,12 @@ impl World {
             }
             .insert(copy.broker, disk);
         }
+
         assert!(
             one.to.iter().all(|id| log.disks.contains_key(id)),
             "{one:?}"
         );
+
         if one.to.iter().all(|id| one.from.contains(id)) {
             state.replicas.clone_from(&one.to);
         } else {
@@ -296,6 +308,7 @@ impl World {
             );
             state.target = Some(one.to.clone());
         }
+
         state.is_marked = true;
         log.copied = 0;
     }
@@ -311,6 +324,7 @@ impl World {
             );
             self.cancel(name);
         }
+
         for (name, id, path) in &round.take_back {
             let log = self.log(name);
             assert!(
@@ -321,6 +335,7 @@ impl World {
                 .remove(id)
                 .expect("a move between directories");
         }
+
         round.begin.iter().for_each(|one| self.begin(one));
         for name in &round.elect {
             let state = &mut self.log(name).state;
@@ -330,6 +345,7 @@ impl World {
             );
             state.leader = Some(state.replicas[0]);
         }
+
         round
     }
 

@@ -52,6 +52,7 @@ pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Opti
     if repeats_enctype {
         bytes.u16()?;
     }
+
     let key = TypedData {
         kind: i64::from(bytes.u16()? as i16),
         bytes: bytes.read_u32_prefixed()?.to_vec(),
@@ -67,6 +68,7 @@ pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Opti
         renew_till,
     };
     let _is_user_to_user = bytes.u8()?;
+
     let flags = bytes.u32()?;
     for _addresses_then_authorization in 0..2 {
         for _ in 0..bytes.u32()? {
@@ -74,8 +76,10 @@ pub(crate) fn read_ticket(bytes: &mut Cursor<'_>, repeats_enctype: bool) -> Opti
             bytes.read_u32_prefixed()?;
         }
     }
+
     let ticket = bytes.read_u32_prefixed()?.to_vec();
     let _second_ticket = bytes.read_u32_prefixed()?;
+
     Some(CachedTicket {
         client,
         service,

@@ -36,6 +36,7 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
     let owner = call(&mut daemon, GET_PRINCIPAL, &name)?
         .and_then(|reply| format::read_principal(&mut Cursor(&reply)))
         .ok_or_else(missing)?;
+
     let mut tickets = Vec::new();
     for id in call(&mut daemon, GET_CRED_UUID_LIST, &name)?
         .ok_or_else(missing)?
@@ -49,6 +50,7 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
                 .filter(|ticket| ticket.service.granted_realm().is_some()),
         );
     }
+
     Ok(Contents { owner, tickets })
 }
 
@@ -58,6 +60,7 @@ fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<
     daemon.write_all(&with_u32_length(
         &[&[2, 0, 0, operation], arguments].concat(),
     ))?;
+
     let mut number = || {
         let mut bytes = [0; 4];
         daemon
@@ -72,6 +75,7 @@ fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<
             status as i32
         )));
     }
+
     let mut reply = vec![0; len as usize];
     daemon.read_exact(&mut reply)?;
     Ok(reply.strip_prefix(&[0; 4]).map(<[u8]>::to_vec))

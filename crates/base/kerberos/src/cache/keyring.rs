@@ -97,15 +97,18 @@ fn find(
             .find(|member| member.name == collection)?
             .id,
     )?;
+
     let primary = caches.swap_remove(
         caches
             .iter()
             .position(|member| member.name == "krb_ccache:primary")?,
     );
+
     // The primary cache's name comes after a 4-byte version number.
     let name = named
         .map(str::as_bytes)
         .or_else(|| Cursor(primary.content.get(4..)?).read_u32_prefixed())?;
+
     let contents = |cache: &Member| {
         let members = members(keys, cache.id)?;
         let owner = format::read_principal(&mut Cursor(
@@ -122,6 +125,7 @@ fn find(
                 .collect(),
         })
     };
+
     let chosen = caches
         .iter()
         .find(|cache| cache.name.as_bytes() == name)
@@ -131,6 +135,7 @@ fn find(
     if named.is_some() || wanted.is_none() || chosen.as_ref().is_some_and(is_wanted) {
         return chosen;
     }
+
     caches
         .iter()
         .filter_map(contents)
@@ -157,6 +162,7 @@ mod tests {
                 .flat_map(|id| id.to_ne_bytes())
                 .collect::<Vec<u8>>()
         };
+
         let keys = [
             ("_persistent.0", ring(&[1])),
             ("_krb", ring(&[2, 3, 4])),
@@ -170,6 +176,7 @@ mod tests {
                 encode_cache_ticket(&realm.issue(&service, &realm.new_ticket(&bob))),
             ),
         ];
+
         let keys = |id| {
             keys.get(id as usize)
                 .map(|(name, content)| ((*name).to_owned(), content.clone()))

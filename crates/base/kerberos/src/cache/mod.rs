@@ -32,6 +32,7 @@ pub(crate) fn read(
         || "run kinit".to_owned(),
         |wanted| format!("run kinit {wanted}"),
     );
+
     let contents = match name
         .split_once(':')
         .filter(|(kind, _)| !kind.contains('/'))
@@ -52,6 +53,7 @@ pub(crate) fn read(
             )));
         }
     };
+
     let Contents { owner, tickets } = contents.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {
             Error::new(format!("there is no Kerberos ticket in {name}; {kinit}"))
@@ -60,11 +62,13 @@ pub(crate) fn read(
             "cannot read the ticket cache {name}: {error}; {kinit}"
         )),
     })?;
+
     if wanted.is_some_and(|wanted| !wanted.eq_ignore_case(&owner)) {
         return Err(Error::new(format!(
             "the ticket cache {name} belongs to {owner}; {kinit}"
         )));
     }
+
     let service = Principal::ticket_granting(&owner.realm, &owner.realm);
     let granting = tickets
         .into_iter()
@@ -77,6 +81,7 @@ pub(crate) fn read(
             "the ticket cache {name} has no ticket-granting ticket of {owner}; {kinit}"
         )));
     };
+
     let subject = format!("the Kerberos ticket of {owner} in {name}");
     if best.times.end <= now {
         return Err(Error::new(format!(
@@ -84,6 +89,7 @@ pub(crate) fn read(
             date(best.times.end)
         )));
     }
+
     let key = best.key.to_key(&subject)?;
     Ok(Credential {
         client: owner,
@@ -113,11 +119,13 @@ fn read_cache_directory(folder: &Path, wanted: Option<&Principal>) -> io::Result
                 .unwrap_or("tkt"),
         ),
     );
+
     let is_wanted =
         |contents: &Contents| wanted.is_none_or(|wanted| wanted.eq_ignore_case(&contents.owner));
     if wanted.is_none() || primary.as_ref().is_ok_and(is_wanted) {
         return primary;
     }
+
     let others = folder
         .read_dir()?
         .flatten()

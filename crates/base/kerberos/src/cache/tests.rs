@@ -35,6 +35,7 @@ fn longest_lived_ticket_wins_ignoring_config_entries_and_torn_tail() {
         issue_tgt(&kdc, "bob", 800),
         issue_tgt(&kdc, "ann", 700),
     ];
+
     let header = [
         &[5, 4, 0, 12, 0, 1, 0, 8][..],
         &[0; 8],
@@ -85,6 +86,7 @@ fn collection_selects_the_principals_cache_or_the_primary() {
         read(None).unwrap_err(),
         "there is no Kerberos ticket in DIR:",
     );
+
     for (file, bytes) in [
         ("tktA", kdc.ticket_cache("ann", 60)),
         ("tktB", kdc.ticket_cache("bob", 60)),
@@ -92,6 +94,7 @@ fn collection_selects_the_principals_cache_or_the_primary() {
     ] {
         std::fs::write(folder.path().join(file), bytes).unwrap();
     }
+
     let ann = kdc.principal("ann");
     assert_eq!(
         (read(None).unwrap().client, read(Some(&ann)).unwrap().client),
@@ -115,6 +118,7 @@ fn a_kcm_daemon_is_only_asked_to_read() {
         read(&config, Some("KCM:"), None, 0).unwrap_err(),
         "no KCM daemon at",
     );
+
     let script = [
         (b"\x14".to_vec(), b"7\0".to_vec()),
         (b"\x087\0".to_vec(), encode_cache_principal(&ticket.client)),
@@ -124,6 +128,7 @@ fn a_kcm_daemon_is_only_asked_to_read() {
             encode_cache_ticket(&ticket),
         ),
     ];
+
     let listener = UnixListener::bind(socket).unwrap();
     let daemon = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
@@ -139,6 +144,7 @@ fn a_kcm_daemon_is_only_asked_to_read() {
                 .unwrap();
         }
     });
+
     assert_eq!(
         read(&config, Some("KCM:"), None, 0).unwrap().ticket,
         ticket.ticket
@@ -168,5 +174,6 @@ fn mit_keytab_decrypts_tickets_in_mit_cache() {
         );
         enctypes.push(key.enctype());
     }
+
     assert_eq!(enctypes, Enctype::ALL);
 }

@@ -81,6 +81,7 @@ impl Config {
                 "a number",
             )
         };
+
         let limit = number("udp_preference_limit")?;
         let retries = number("max_retries")?;
         let timeout_ms = config.setting(
@@ -96,6 +97,7 @@ impl Config {
         config.ticket_lifetime_secs = lifetime
             .filter(|secs| *secs > 0)
             .unwrap_or(config.ticket_lifetime_secs);
+
         config.udp_preference_limit =
             limit.map_or(config.udp_preference_limit, |limit| limit as usize);
         config.max_retries =
@@ -219,6 +221,7 @@ impl Config {
         let Some((name, list)) = found else {
             return Ok(Enctype::ALL.to_vec());
         };
+
         let mut enctypes = Vec::new();
         for word in words(&list.to_ascii_lowercase()) {
             for enctype in Enctype::ALL.into_iter().filter(|enctype| {
@@ -233,6 +236,7 @@ impl Config {
                 }
             }
         }
+
         if enctypes.is_empty() {
             let origin = self.origin();
             return Err(Error::new(format!(
@@ -240,6 +244,7 @@ impl Config {
                  aes256-cts-hmac-sha1-96"
             )));
         }
+
         Ok(enctypes)
     }
 }

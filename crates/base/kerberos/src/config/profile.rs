@@ -56,17 +56,20 @@ impl Profile {
                 path.display()
             ))
         };
+
         if depth > MAX_DEPTH || self.files.len() >= MAX_FILES {
             return Err(Error::new(format!(
                 "too many includes in krb5.conf at {}; check for an include cycle",
                 path.display()
             )));
         }
+
         self.files.push(path.to_owned());
         if !path.is_dir() {
             let bytes = read_file(path, MAX_FILE_BYTES).map_err(unreadable)?;
             return self.parse(&text::decode(&bytes), &path.display().to_string(), depth);
         }
+
         let entries = path.read_dir().map_err(unreadable)?.flatten();
         let mut files: Vec<PathBuf> = entries
             .filter(|entry| is_included(&entry.file_name().to_string_lossy()))
@@ -81,6 +84,7 @@ impl Profile {
 
     pub(super) fn parse(&mut self, content: &str, origin: &str, depth: usize) -> Result<(), Error> {
         let mut path: Vec<String> = Vec::new();
+
         // The name of a group whose opening brace may be on the next line.
         let mut unopened: Option<String> = None;
         for (number, line) in (1..).zip(text::lines(content)) {
@@ -89,6 +93,7 @@ impl Profile {
             if line.is_empty() || line.starts_with(['#', ';']) {
                 continue;
             }
+
             let (word, argument) = line
                 .split_once([' ', '\t'])
                 .map_or((line, ""), |(word, rest)| (word, rest.trim_start()));
@@ -136,12 +141,14 @@ impl Profile {
                         .push(([&path[..], &[name]].concat(), unquoted(value))),
                 }
             }
+
             if path.len() > MAX_DEPTH || path.last().is_some_and(|name| name.len() > MAX_NAME_BYTES)
             {
                 return Err(malformed(
                     "this group is nested too deeply, or its name is too long",
                 ));
             }
+
             if self.relations.len() > MAX_RELATIONS {
                 return Err(malformed(&format!(
                     "there are more than {MAX_RELATIONS} settings; set KRB5_CONFIG to a shorter \
@@ -149,6 +156,7 @@ impl Profile {
                 )));
             }
         }
+
         Ok(())
     }
 }
@@ -172,6 +180,7 @@ fn unquoted(value: &str) -> String {
             .map_or(value, |(at, _)| value[..at].trim_end())
             .to_owned();
     };
+
     let mut text = String::new();
     let mut characters = quoted.chars();
     while let Some(character) = characters.next().filter(|character| *character != '"') {
@@ -184,5 +193,6 @@ fn unquoted(value: &str) -> String {
             },
         );
     }
+
     text
 }

@@ -63,6 +63,7 @@ fn parsing_is_independent_of_file_encoding() {
             (config.kdcs("A.COM"), config.kdcs("B.COM")),
             (vec!["one:750", "two", "three"], vec!["four"])
         );
+
         let realms =
             ["h.b.com", "x.b.com", "y.x.b.com", "b.com"].map(|host| config.realm_of_host(host));
         assert_eq!(realms, [Some("B.COM"), Some("A.COM"), Some("A.COM"), None]);
@@ -82,6 +83,7 @@ fn includes_are_ordered_and_cycles_are_rejected() {
     let main = folder.path().join("krb5.conf");
     let parts = folder.path().join("parts");
     std::fs::create_dir(&parts).unwrap();
+
     for name in ["b.conf", "a", "a.conf.rpmsave", ".hidden.conf"] {
         std::fs::write(
             parts.join(name),
@@ -89,6 +91,7 @@ fn includes_are_ordered_and_cycles_are_rejected() {
         )
         .unwrap();
     }
+
     std::fs::write(
         &main,
         format!(
@@ -97,6 +100,7 @@ fn includes_are_ordered_and_cycles_are_rejected() {
         ),
     )
     .unwrap();
+
     let list = std::env::join_paths([folder.path().join("missing"), main.clone()]).unwrap();
     assert_eq!(
         Config::read(&config_files(None, Some(list)))
@@ -108,6 +112,7 @@ fn includes_are_ordered_and_cycles_are_rejected() {
         Config::read(&config_files(None, Some(parts.join("missing").into()))).unwrap_err(),
         "cannot read",
     );
+
     std::fs::write(parts.join("c"), format!("include {}", main.display())).unwrap();
     assert_contains(Config::load(Some(&main)).unwrap_err(), "too many includes");
 }

@@ -107,6 +107,7 @@ fn encryption_and_checksums_give_the_vectors_of_rfc_8009() {
         bytes: hex("6d404d37faf79f9df0d33568d320669800eb4836472ea8a026d16b7182460c52"),
     };
     let counting: Vec<u8> = (0..21).collect();
+
     for (key, len, confounder, cipher) in [
         (
             &short,
@@ -139,6 +140,7 @@ fn encryption_and_checksums_give_the_vectors_of_rfc_8009() {
             &counting[..len]
         );
     }
+
     assert_eq!(
         short.checksum(Usage::Ticket, &counting),
         hex("d78367186643d67b411cba9139fc1dee")

@@ -153,6 +153,7 @@ impl Acceptor {
     fn decrypt_ticket(&self, request: &ApRequest) -> Result<(Principal, EncTicketPart), Error> {
         let named = &request.service;
         let version = request.ticket.key_version;
+
         if let Some(own) = self
             .principal
             .as_ref()
@@ -163,6 +164,7 @@ impl Acceptor {
                  principal"
             )));
         }
+
         let subject = format!("the ticket for {named}");
         let enctype = self.check_enctype_permitted(
             Enctype::require(request.ticket.enctype, &subject)?,
@@ -172,8 +174,10 @@ impl Acceptor {
             .keytab
             .keys(Some(self.principal.as_ref().unwrap_or(named)))?;
         keys.retain(|entry| entry.key.enctype() == enctype);
+
         // Like Java, try other key versions too, because ktpass often writes a wrong one.
         keys.shared_sort_by_key(|entry| Some(entry.version) != version);
+
         for entry in keys.iter().take(MAX_KEYS_TRIED) {
             if let Some(plain) = request.ticket.open(&entry.key, Usage::Ticket) {
                 let unreadable = || {
@@ -188,6 +192,7 @@ impl Acceptor {
                 ));
             }
         }
+
         let keytab = self.keytab.name();
         let enctype = enctype.name();
         let versions = format_first_items(
@@ -196,6 +201,7 @@ impl Acceptor {
                 .map(|entry| entry.version.to_string())
                 .collect::<Vec<_>>(),
         );
+
         Err(Error::new(match (keys.first(), version) {
             (None, _) => format!(
                 "{subject} needs a key of the type {enctype}, which {keytab} lacks; export the \
@@ -228,6 +234,7 @@ impl Acceptor {
     ) -> Result<(), Error> {
         let client = &ticket.client;
         let skew = self.config.clock_skew_secs;
+
         let refused = |cause: &str| Err(Error::new(format!("the ticket of {client} {cause}")));
         if authenticator.client != *client {
             return refused(&format!(
@@ -235,15 +242,18 @@ impl Acceptor {
                 authenticator.client
             ));
         }
+
         if (authenticator.time.secs - now).abs() > skew {
             return Err(clock_skew(
                 &client.to_string(),
                 authenticator.time.secs - now,
             ));
         }
+
         if ticket.flags & INVALID != 0 {
             return refused("is postdated and not validated; the client must run kinit -v");
         }
+
         if ticket.times.start - now > skew {
             let start = date(ticket.times.start);
             let text = format!(
@@ -252,15 +262,18 @@ impl Acceptor {
             );
             return Err(Error::with_kind(Kind::Transient, &text));
         }
+
         if now - ticket.times.end > skew {
             return refused(&format!(
                 "expired at {}; the client must run kinit",
                 date(ticket.times.end)
             ));
         }
+
         if client.components == ["WELLKNOWN", "ANONYMOUS"] {
             return refused("is anonymous; the client must run kinit with its name");
         }
+
         if ticket.flags & TRANSITED_POLICY_CHECKED == 0
             && !self.trusts_transited_realms(&ticket.transited.bytes, client, service)
         {
@@ -270,6 +283,7 @@ impl Acceptor {
                  in [capaths]"
             ));
         }
+
         match ticket
             .authorization
             .iter()

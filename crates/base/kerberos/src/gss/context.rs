@@ -60,10 +60,12 @@ impl Context {
         else {
             return Err(refused("is not a wrap token of RFC 4121"));
         };
+
         let (expected, usage) = self.direction(!self.is_acceptor);
         if flags & (SENT_BY_ACCEPTOR | ACCEPTOR_SUBKEY) != expected {
             return Err(refused("names the wrong sender or key"));
         }
+
         let message = self
             .open(header, body, usage)
             .ok_or_else(|| refused("was changed in transit, or made with another key"))?;
@@ -73,6 +75,7 @@ impl Context {
         if sequence != self.next_received && !(self.may_receive_zero && sequence == 0) {
             return Err(refused("is repeated or out of order"));
         }
+
         self.next_received = sequence.wrapping_add(1);
         self.may_receive_zero = false;
         Ok(message)

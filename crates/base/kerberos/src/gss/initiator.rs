@@ -31,6 +31,7 @@ impl Initiator {
         } else {
             (0, 0)
         };
+
         let authenticator = Authenticator {
             client: ticket.client.clone(),
             checksum: Some(token::checksum(
@@ -41,11 +42,13 @@ impl Initiator {
             sequence: Some(sequence),
             authorization: Vec::new(),
         };
+
         let request = ApRequest::write(
             options,
             &ticket.ticket,
             &EncryptedData::new(&ticket.key, Usage::Authenticator, &authenticator.write())?,
         );
+
         let context = Context {
             client: authenticator.client,
             service: ticket.service.clone(),
@@ -56,6 +59,7 @@ impl Initiator {
             next_received: sequence.into(),
             may_receive_zero: !mutual,
         };
+
         Ok((
             Initiator {
                 context,
@@ -76,6 +80,7 @@ impl Initiator {
             mutual,
         } = self;
         let service = &context.service;
+
         if let Some(error) =
             reply.and_then(|reply| KrbError::read(token::unframe(token::ERROR, reply)?))
         {
@@ -86,9 +91,11 @@ impl Initiator {
                 )),
             });
         }
+
         if !mutual && reply.is_none() {
             return Ok(context);
         }
+
         let reply = reply
             .and_then(|reply| ApReply::open(token::unframe(token::REPLY, reply)?, &session_key));
         let Some(reply) = reply.filter(|reply| reply.time == time) else {
@@ -96,10 +103,12 @@ impl Initiator {
                 "the server did not prove that it is {service}; check its address and its keytab"
             )));
         };
+
         if let Some(subkey) = reply.subkey {
             context.key = subkey.to_key(&format!("the session with {service}"))?;
             context.has_acceptor_subkey = true;
         }
+
         context.next_received = reply.sequence.unwrap_or(0).into();
         Ok(context)
     }

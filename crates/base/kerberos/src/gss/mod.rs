@@ -22,6 +22,7 @@ pub(crate) fn fuzz(bytes: &[u8]) {
     ) else {
         return;
     };
+
     let mut context = context::Context {
         client: name.clone(),
         service: name,

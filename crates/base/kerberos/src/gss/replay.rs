@@ -71,6 +71,7 @@ impl ReplayCache {
         if now.abs_diff(self.swept_at) >= SWEEP_INTERVAL_SECS {
             self.sweep(now);
         }
+
         if self.clients.len() >= self.max_entries && !self.clients.contains_key(client) {
             let text = format!(
                 "{client} is refused, because {} principals fill the replay cache; connect again",
@@ -78,6 +79,7 @@ impl ReplayCache {
             );
             return Err(Error::with_kind(Kind::Transient, &text));
         }
+
         let micros = time.secs * 1_000_000 + i64::from(time.micros);
         let hash = digest(&SHA256, cipher);
         let seen = self.clients.entry(client.clone()).or_default();
@@ -91,16 +93,19 @@ impl ReplayCache {
                 &format!("the request of {client} is a replay, or too old to tell; connect again"),
             ));
         }
+
         let share = if self.len < self.max_entries {
             self.max_per_client
         } else {
             1
         };
+
         if seen.authenticators.len() <= share {
             self.len += 1;
         } else if let Some((oldest, _)) = seen.authenticators.pop_first() {
             seen.floor = oldest;
         }
+
         Ok(())
     }
 

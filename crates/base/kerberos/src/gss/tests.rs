@@ -63,6 +63,7 @@ impl Service {
             authorization: Vec::new(),
         };
         change(&mut authenticator);
+
         let sealed =
             EncryptedData::new(&ticket.key, Usage::Authenticator, &authenticator.write()).unwrap();
         let token = token::frame(
@@ -231,6 +232,7 @@ fn invalid_authenticators_are_rejected() {
         ),
         "does not have its key",
     );
+
     let sealed = EncryptedData::new(&ticket.key, Usage::Authenticator, b"").unwrap();
     let user_to_user = token::frame(
         token::REQUEST,
@@ -278,6 +280,7 @@ fn a_name_in_latin_1_is_refused_with_its_cause() {
     let mut plain = sealed.open(&key, Usage::Ticket).unwrap();
     let name = find(&plain, b"\x1b\x03ann");
     plain[name + 2] = 0xe4;
+
     let mut changed = token.clone();
     let cipher = find(&token, &sealed.cipher);
     changed[cipher..][..sealed.cipher.len()]
@@ -316,6 +319,7 @@ fn rotated_key_is_used_as_soon_as_the_keytab_has_it() {
         service.accept_result(&new, |_| {}),
         "needs key version 2, but the keytab",
     );
+
     std::fs::write(&service.keytab, [&old_keytab, &new_keytab[2..]].concat()).unwrap();
     assert_eq!(
         [
@@ -324,6 +328,7 @@ fn rotated_key_is_used_as_soon_as_the_keytab_has_it() {
         ],
         ["accepted"; 2]
     );
+
     std::fs::write(&service.keytab, new_keytab).unwrap();
     assert_contains(
         service.accept_result(&old, |_| {}),
@@ -374,6 +379,7 @@ fn the_client_takes_only_the_reply_to_its_own_request() {
     }
     .seal(&Key::random(Enctype::Aes256Sha1).unwrap())
     .unwrap();
+
     for reply in [
         None,
         Some(Vec::new()),
@@ -385,6 +391,7 @@ fn the_client_takes_only_the_reply_to_its_own_request() {
             "did not prove that it is kafka/b1@A",
         );
     }
+
     assert_contains(
         start(&ticket)
             .0
@@ -429,10 +436,12 @@ fn windows_wrap_tokens_are_accepted() {
             &[&b"text"[..], &[0xff; 16], &header].concat(),
         )
         .unwrap();
+
     header[7] = 200;
     let len = body.len();
     body.rotate_right(200 % len);
     let token = [&header[..], &body].concat();
+
     // Skip bytes 6 and 7, the rotation count, which has no integrity protection.
     for at in (0..6).chain(8..token.len()) {
         let mut changed = token.clone();
@@ -442,6 +451,7 @@ fn windows_wrap_tokens_are_accepted() {
             "byte {at}"
         );
     }
+
     assert_eq!(client.unwrap(&token).unwrap(), b"text");
     assert_contains(client.unwrap(&token).unwrap_err(), "repeated");
 }
@@ -451,6 +461,7 @@ fn login_flood_is_bounded_and_does_not_lock_out_others() {
     let mut cache = ReplayCache::default();
     cache.max_per_client = 2;
     cache.max_entries = 4;
+
     let mut check_and_insert = |name: &str, secs: i64, now: i64| {
         cache.check_and_insert(
             &Principal::parse(name, Some("A")).unwrap(),
@@ -462,8 +473,10 @@ fn login_flood_is_bounded_and_does_not_lock_out_others() {
     };
     (1200..1210).for_each(|secs| check_and_insert("flood", secs, 1000).unwrap());
     assert_contains(check_and_insert("flood", 1200, 1000).unwrap_err(), "replay");
+
     check_and_insert("ann", 1000, 1000).unwrap();
     check_and_insert("bob", 1000, 1000).unwrap();
+
     // A full cache still accepts the login, evicting only that client's older entries.
     check_and_insert("ann", 1001, 1000).unwrap();
     assert_contains(check_and_insert("ann", 1000, 1000).unwrap_err(), "replay");
@@ -472,6 +485,7 @@ fn login_flood_is_bounded_and_does_not_lock_out_others() {
         check_and_insert("eve", 1000, 1000).unwrap_err(),
         "4 principals fill the replay cache",
     );
+
     check_and_insert("joe", 1001, 1000).unwrap();
     check_and_insert("eve", 1400, 1400).unwrap();
     assert_contains(check_and_insert("ann", 1000, 1000).unwrap_err(), "replay");

@@ -55,6 +55,7 @@ pub(super) async fn lookup_srv(
                 Some(answer)
             }
         };
+
         let answer = tokio::time::timeout(TIMEOUT, ask).await.ok().flatten();
         if let Some(found) = answer
             .filter(|answer| answer.starts_with(&query[..2]))
@@ -63,6 +64,7 @@ pub(super) async fn lookup_srv(
             return Some(found);
         }
     }
+
     None
 }
 
@@ -88,20 +90,24 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
     let questions = rest.u16()?;
     let answers = rest.u16()?;
     let _other_counts = rest.u32()?;
+
     // Only NOERROR and NXDOMAIN are definitive responses.
     if !matches!(flags & 0x800f, 0x8000 | 0x8003) {
         return None;
     }
+
     for _ in 0..questions {
         read_name(&mut rest, message)?;
         rest.u32()?;
     }
+
     let mut found = Vec::new();
     for _ in 0..answers {
         read_name(&mut rest, message)?;
         let kind = rest.u16()?;
         let _class = rest.u16()?;
         let _lifetime = rest.u32()?;
+
         let mut data = Cursor(rest.read_u16_prefixed()?);
         if kind == SRV {
             let priority = data.u16()?;
@@ -114,6 +120,7 @@ pub(crate) fn parse(message: &[u8]) -> Option<Vec<(String, u16)>> {
             ));
         }
     }
+
     found.shared_sort_by_key(|(rank, ..)| *rank);
     Some(
         found

@@ -70,12 +70,14 @@ impl KdcClient {
             nonce: random_number()?,
             enctypes,
         };
+
         let mut answer = self
             .transport
             .send(&client.realm, &request.write(AS_REQ, &[]))
             .await?;
         let mut hints = Vec::new();
         let mut proven = None;
+
         if let Some(demand) = KrbError::read(&answer).filter(|error| error.code == PREAUTH_REQUIRED)
         {
             hints = EtypeInfo::find_all(&demand.padata);
@@ -86,6 +88,7 @@ impl KdcClient {
             if let (None, Some(hint)) = (shared, hints.first()) {
                 Enctype::require(hint.enctype, &format!("the account {client}"))?;
             }
+
             let key = secret
                 .keys(client, shared.unwrap_or(enctypes[0]), &hints)
                 .await?
@@ -104,6 +107,7 @@ impl KdcClient {
                 kind: PA_ENC_TIMESTAMP,
                 bytes: timestamp.write(),
             });
+
             request.nonce = random_number()?;
             proven = Some(key);
             answer = self
@@ -111,6 +115,7 @@ impl KdcClient {
                 .send(&client.realm, &request.write(AS_REQ, &padata))
                 .await?;
         }
+
         if KrbError::read(&answer)
             .is_some_and(|error| [PREAUTH_FAILED, BAD_INTEGRITY].contains(&error.code))
         {
@@ -125,6 +130,7 @@ impl KdcClient {
                 secret.wrong_secret_error(client)
             });
         }
+
         let reply = self.reply(&answer, AS_REQ, client, service)?;
         let mut plain = proven.and_then(|key| reply.encrypted.open(&key, Usage::AsReply));
         if plain.is_none() {
@@ -140,6 +146,7 @@ impl KdcClient {
                 .iter()
                 .find_map(|key| reply.encrypted.open(key, Usage::AsReply));
         }
+
         let ticket = credential_from_reply(
             reply,
             &plain.ok_or_else(|| secret.wrong_secret_error(client))?,
@@ -147,6 +154,7 @@ impl KdcClient {
             client,
         )?;
         let ahead = ticket.times.start - self.now();
+
         if !ticket.service.eq_ignore_case(service) {
             Err(reply_mismatch_error(service, "service"))
         } else if ahead.abs() > self.config.clock_skew_secs {
@@ -226,6 +234,7 @@ impl KdcClient {
                 Err(error) if error.kind == Kind::Other => error,
                 Err(error) => return Err(error),
             };
+
             // Some KDCs reject CANONICALIZE, return the account's own name, or refer to themselves.
             // Retry without it, as MIT and Java do.
             let ticket = self
@@ -237,6 +246,7 @@ impl KdcClient {
                 Err(error)
             };
         }
+
         Err(too_many_hops(&service))
     }
 
@@ -248,6 +258,7 @@ impl KdcClient {
     ) -> Result<Credential, Error> {
         let mut path = self.config.realms_between(&home.client.realm, target);
         path.push(target);
+
         let mut granting = home.clone();
         let mut ahead = &path[..];
         for _ in 0..MAX_HOPS {
@@ -259,6 +270,7 @@ impl KdcClient {
                 .iter()
                 .rposition(|realm| realm.eq_ignore_ascii_case(here))
                 .map_or(0, |at| at + 1)..];
+
             let Some(next) = ahead.first() else {
                 return Ok(granting);
             };
@@ -271,6 +283,7 @@ impl KdcClient {
                 )
                 .await?;
         }
+
         Err(too_many_hops(&Principal::ticket_granting(
             target,
             &home.client.realm,
@@ -287,6 +300,7 @@ impl KdcClient {
     ) -> Result<Credential, Error> {
         let client = &granting.client;
         let key = &granting.key;
+
         let enctypes = &self.config.enctypes("default_tgs_enctypes")?;
         let request = KdcRequest {
             options,
@@ -296,6 +310,7 @@ impl KdcClient {
             nonce: random_number()?,
             enctypes,
         };
+
         let proof = TypedData {
             kind: PA_TGS_REQ,
             bytes: self.proof(granting, &request)?,
@@ -369,6 +384,7 @@ fn credential_from_reply(
     if !reply.client.eq_ignore_case(client) {
         return Err(reply_mismatch_error(request.service, "client"));
     }
+
     if !part
         .service
         .realm
@@ -376,12 +392,14 @@ fn credential_from_reply(
     {
         return Err(reply_mismatch_error(request.service, "realm"));
     }
+
     let key = part
         .key
         .to_key(&format!("the session with {}", part.service))?;
     if !request.enctypes.contains(&key.enctype()) {
         return Err(reply_mismatch_error(request.service, "encryption type"));
     }
+
     Ok(Credential {
         client: reply.client,
         service: part.service,

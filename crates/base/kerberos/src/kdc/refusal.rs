@@ -126,5 +126,6 @@ pub(super) fn to_user_error(
             )
         }
     };
+
     Error::with_kind(kind, &text)
 }

@@ -86,6 +86,7 @@ async fn a_refusal_names_its_cause() {
         log_in(&kdcs, "ann@B").await.unwrap_err(),
         "no KDC is known for the realm B",
     );
+
     let granting = log_in(&kdcs, "ann").await.unwrap();
     assert_contains(
         kdcs.service_ticket(&granting, "kafka", "b1")
@@ -93,6 +94,7 @@ async fn a_refusal_names_its_cause() {
             .unwrap_err(),
         "does not know the service kafka/b1@A",
     );
+
     kdc.realm().clock = Arc::new(ManualClock::new(1_000_000));
     assert_contains(
         log_in(&kdcs, "ann").await.unwrap_err(),
@@ -185,6 +187,7 @@ async fn a_reply_for_another_service_or_client_is_refused() {
     let kdc = kdc_with_user();
     kdc.add("kafka/b2", "q");
     let granting = log_in(&client("", &[&kdc]), "ann").await.unwrap();
+
     let renamer = serve_udp(move |request| {
         let (mut request, body) = (
             request.to_vec(),
@@ -197,6 +200,7 @@ async fn a_reply_for_another_service_or_client_is_refused() {
                 .encoded
                 .len(),
         );
+
         let body_at = request.len() - body;
         let at = request[body_at..]
             .windows(4)
@@ -205,6 +209,7 @@ async fn a_reply_for_another_service_or_client_is_refused() {
         request[body_at + at + 3] = b'2';
         kdc.realm().answer(&request)
     });
+
     let kdcs = client(&udp_first_config(&[renamer.await]), &[]);
     assert_contains(
         kdcs.service_ticket(&granting, "kafka", "b1")
@@ -212,6 +217,7 @@ async fn a_reply_for_another_service_or_client_is_refused() {
             .unwrap_err(),
         "has the wrong service",
     );
+
     let of_bob = Credential {
         client: Principal::parse("bob@A", None).unwrap(),
         ..granting
@@ -230,6 +236,7 @@ async fn request_is_retried_without_canonicalize() {
         let kdc = kdc_with_user();
         let service = kdc.add("kafka/b1", "q");
         let granting = log_in(&client("", &[&kdc]), "ann").await.unwrap();
+
         let own = service.clone();
         let old_kdc = serve_udp(move |request| {
             let body = Value::read(request)
@@ -240,10 +247,12 @@ async fn request_is_retried_without_canonicalize() {
                 .unwrap()
                 .fields()
                 .unwrap();
+
             let mut realm = kdc.realm();
             if body.get(0).unwrap().flags().unwrap() & CANONICALIZE == 0 {
                 return realm.answer(request);
             }
+
             let account = realm.accounts.remove(&own).unwrap();
             realm.refers_to = Some("A".to_owned());
             let answer = if refuses {
@@ -254,6 +263,7 @@ async fn request_is_retried_without_canonicalize() {
             realm.accounts.insert(own.clone(), account);
             answer
         });
+
         let kdcs = client(&udp_first_config(&[old_kdc.await]), &[]);
         assert_eq!(
             kdcs.service_ticket(&granting, "kafka", "b1")
@@ -277,6 +287,7 @@ async fn cross_realm_follows_capaths_and_referrals_and_rejects_loops() {
     ]
     .into_iter()
     .for_each(|(from, to, name)| trust(from, to, name));
+
     let service = c.add("kafka/h.c", "q");
     let mapped = client(
         "[domain_realm]\n.c = C\n[capaths]\nA = {\nC = B\n}",
@@ -325,6 +336,7 @@ fn srv_answer(query: &[u8], records: &[(u8, &[u8], u16)]) -> Vec<u8> {
     let mut answer = query.to_vec();
     answer[2] = 0x81;
     answer[7] = records.len() as u8;
+
     for (priority, target, port) in records {
         let head = [
             0xc0,
@@ -346,6 +358,7 @@ fn srv_answer(query: &[u8], records: &[(u8, &[u8], u16)]) -> Vec<u8> {
         ];
         answer.extend([&head[..], &port.to_be_bytes(), target].concat());
     }
+
     answer
 }
 

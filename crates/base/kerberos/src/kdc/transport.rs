@@ -79,11 +79,13 @@ impl Transport {
             Some(LastResult::AnsweredBy(step)) => Some(step),
             _ => None,
         };
+
         let protocols = if is_short {
             [Protocol::Udp, Protocol::Tcp]
         } else {
             [Protocol::Tcp, Protocol::Udp]
         };
+
         let result = match self.locate(realm, protocols).await {
             Ok(steps) => {
                 self.race(
@@ -95,6 +97,7 @@ impl Transport {
             }
             Err(error) => Err(error),
         };
+
         let last = result.as_ref().map_or_else(
             |error| LastResult::Failed(Instant::now(), error.clone()),
             |(step, _)| LastResult::AnsweredBy(step.clone()),
@@ -110,6 +113,7 @@ impl Transport {
     ) -> Result<Vec<KdcAttempt>, Error> {
         let entries = self.config.kdcs(realm);
         let origin = self.config.origin();
+
         let mut steps = interleave_attempts(
             entries
                 .iter()
@@ -121,6 +125,7 @@ impl Transport {
                 })
                 .collect(),
         );
+
         let mut cause = (Kind::Other, "dns_lookup_kdc is off".to_owned());
         if let Some(entry) = entries.first() {
             cause.1 =
@@ -128,6 +133,7 @@ impl Transport {
         } else if self.config.dns_lookup_kdc {
             let name_servers = (self.name_servers)();
             cause.1 = format!("DNS has no SRV record _kerberos._tcp.{realm}");
+
             for (service, offered) in [("_tcp", &protocols[..]), ("_udp", &[Protocol::Udp])] {
                 let Some(found) =
                     dns::lookup_srv(&name_servers, &format!("_kerberos.{service}.{realm}")).await
@@ -135,6 +141,7 @@ impl Transport {
                     cause = (Kind::Transient, "no name server answers".to_owned());
                     break;
                 };
+
                 let ways = |(host, port): &(String, u16)| {
                     offered
                         .iter()
@@ -147,6 +154,7 @@ impl Transport {
                 }
             }
         }
+
         if steps.is_empty() {
             let advice = format!(
                 "add {realm} = {{ kdc = HOST }} to [realms] in {origin}, or set KRB5_CONFIG"
@@ -159,6 +167,7 @@ impl Transport {
                 ),
             ));
         }
+
         Ok(steps)
     }
 
@@ -173,6 +182,7 @@ impl Transport {
         let mut running = JoinSet::new();
         let mut tried = Vec::new();
         let mut failures = Vec::new();
+
         loop {
             steps.retain(|step| !tried.contains(step) && began.elapsed() < ATTEMPT_CUTOFF);
             if let Some(step) = steps.pop_front() {
@@ -189,6 +199,7 @@ impl Transport {
                     )
                 });
             }
+
             match timeout(NEXT_ATTEMPT_DELAY, running.join_next()).await {
                 Ok(Some(Ok((step, Ok(AttemptOutcome::Answer(answer)))))) => {
                     return Ok((step, answer));
@@ -210,6 +221,7 @@ impl Transport {
                 Ok(None) => break,
             }
         }
+
         failures.dedup();
         let failures = format_first_items(&failures);
         let origin = self.config.origin();
@@ -285,6 +297,7 @@ async fn run_attempt(
             }
         }
     };
+
     let is_reply = || {
         Value::read(&answer)
             .and_then(|reply| {
@@ -294,6 +307,7 @@ async fn run_attempt(
             })
             .is_some()
     };
+
     match code(&answer) {
         Some(SERVICE_UNAVAILABLE) => Err(io::Error::other("the KDC is out of service")),
         None if !is_reply() => Err(io::Error::other("the response is not Kerberos")),

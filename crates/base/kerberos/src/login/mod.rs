@@ -227,6 +227,7 @@ impl Login {
                 TicketKind::Granting => self.log_in(old.as_deref(), None).await,
                 TicketKind::Service { service, host } => self.fetch(service, host).await,
             };
+
             match (
                 result,
                 old.filter(|old| self.0.clock.now_ms() < old.times.end * 1000),
@@ -251,6 +252,7 @@ impl Login {
             ..
         } = self.0.refresh;
         let chance = random::<1>().map_or(0.0, |[byte]| f64::from(byte) / 255.0);
+
         // Reserve the last 5% of the lifetime for the request and for clock skew.
         let part = (window_factor + jitter * chance).clamp(0.0, 0.95);
         let due_ms = ticket.times.start * 1000
@@ -261,22 +263,26 @@ impl Login {
         };
         let now = self.0.clock.now_ms() / 1000;
         let mut state = self.state();
+
         // If the cache now belongs to another principal, drop the previous one's tickets.
         state.tickets.retain(|_, other| {
             other.ticket.client == ticket.client && now < other.ticket.times.end
         });
         state.tickets.insert(purpose.clone(), held);
+
         let renews = self
             .0
             .sources
             .iter()
             .any(|source| matches!(source, Source::Cache { .. }));
         while state.renewer.try_join_next().is_some() {}
+
         if renews && ticket.is_renewable() && state.renewer.is_empty() {
             state
                 .renewer
                 .spawn(run_renewal_loop(Arc::downgrade(&self.0)));
         }
+
         ticket
     }
 
@@ -293,6 +299,7 @@ impl Login {
             );
             result = self.0.kdcs.service_ticket(&granting, service, host).await;
         }
+
         if result
             .as_ref()
             .is_err_and(|error| error.kind == Kind::UnknownService)
@@ -301,6 +308,7 @@ impl Login {
         {
             return self.0.kdcs.service_ticket(&granting, service, &host).await;
         }
+
         result
     }
 
@@ -319,6 +327,7 @@ impl Login {
                 .get(&index)
                 .filter(|(_, until)| self.0.clock.monotonic_ms() < *until)
                 .cloned();
+
             let result = match (source, &refused) {
                 (_, Some((error, _))) => Err(error.clone()),
                 (Source::Cache { name, principal }, _) => {
@@ -347,6 +356,7 @@ impl Login {
                     Err(error) => Err(error),
                 },
             };
+
             let error = match (result, stale) {
                 (Ok(ticket), Some((stale, reason))) if ticket.ticket == stale.ticket => {
                     reason.clone()
@@ -354,6 +364,7 @@ impl Login {
                 (Ok(ticket), _) => return Ok(ticket),
                 (Err(error), _) => error,
             };
+
             if error.kind == Kind::WrongSecret && refused.is_none() {
                 self.state().refused.insert(
                     index,
@@ -363,12 +374,14 @@ impl Login {
                     ),
                 );
             }
+
             failure = if index == 0 {
                 error
             } else {
                 Error::with_kind(error.kind, &format!("{error} (tried before: {failure})"))
             };
         }
+
         Err(failure)
     }
 
@@ -383,6 +396,7 @@ impl Login {
         let name = name.map(str::to_owned);
         let client = client.cloned();
         let now = self.0.clock.now_ms() / 1000;
+
         // Use a blocking thread, since a KCM daemon can take seconds to respond.
         let cached = tokio::task::spawn_blocking(move || {
             cache::read(&config, name.as_deref(), client.as_ref(), now)
@@ -390,6 +404,7 @@ impl Login {
         .await;
         let cached = cached.map_err(|_| Error::new("the program is shutting down"))?;
         let Some(old) = old else { return cached };
+
         match cached {
             Ok(cached) if cached.client != old.client || cached.times.end > old.times.end => {
                 Ok(cached)

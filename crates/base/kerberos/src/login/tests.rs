@@ -172,6 +172,7 @@ async fn expired_cache_needs_kinit_and_tickets_do_not_leak_between_users() {
         ticket(&login).await.unwrap_err(),
         "expired at 1970-02-12T02:00:00Z; run kinit",
     );
+
     site.kinit("ann");
     site.clock.advance(7 * HOUR);
     ticket(&login).await.unwrap();
@@ -194,8 +195,10 @@ async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
     site.kinit("ann");
     let before = std::fs::read(&site.file).unwrap();
     login.principal().await.unwrap();
+
     // The renewal task does not run until this task yields.
     site.clock.advance(9 * HOUR);
+
     let renewed = async {
         while login.state().tickets[&TicketKind::Granting]
             .ticket
@@ -207,6 +210,7 @@ async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
+
     tokio::time::timeout(Duration::from_secs(60), renewed)
         .await
         .unwrap();
@@ -220,6 +224,7 @@ async fn kcm_request_does_not_block_other_tasks() {
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("kcm");
     let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+
     // The daemon shares the runtime's only thread, and answers that it has no cache.
     let _daemon = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -229,6 +234,7 @@ async fn kcm_request_does_not_block_other_tasks() {
             .unwrap();
         stream
     });
+
     let config =
         Config::parse(&format!("[libdefaults]\nkcm_socket = {}", socket.display())).unwrap();
     let source = Source::Cache {

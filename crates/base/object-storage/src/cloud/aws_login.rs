@@ -101,9 +101,11 @@ impl AwsLogin {
                 expires_at_ms: None,
             })));
         }
+
         if let Some(path) = settings.text(FILE) {
             return Ok(AwsLogin::from_source(Source::File(path)));
         }
+
         let class = settings.text(CLASS);
         let class = match class.as_deref() {
             Some(class) => class.trim_start_matches("software.amazon.awssdk.auth.credentials."),
@@ -115,12 +117,14 @@ impl AwsLogin {
             None if HostRole::nearest() == HostRole::Container => "ContainerCredentialsProvider",
             None => "InstanceProfileCredentialsProvider",
         };
+
         let among = |places: &'static [AwsSource], what: &str| {
             Source::Process(Box::new(ServerCredentials::from_sources(
                 places,
                 format!("there are no AWS credentials: set {what}"),
             )))
         };
+
         Ok(AwsLogin::from_source(match class {
             "DefaultCredentialsProvider" => among(
                 &[

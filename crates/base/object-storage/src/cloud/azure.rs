@@ -56,12 +56,14 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
     let container = settings.word("azure.container.name")?;
     add_variables(settings)?;
     add_connection_string(settings)?;
+
     if !settings.has(ACCOUNT) && (settings.has(KEY) || !settings.has(ENDPOINT)) {
         return Err(invalid(format!(
             "no Azure account is named: set AZURE_STORAGE_ACCOUNT or {}",
             settings.name(ACCOUNT)
         )));
     }
+
     let account = if settings.has(ACCOUNT) {
         settings.word(ACCOUNT)?
     } else {
@@ -72,6 +74,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         &settings.name(ACCOUNT),
         Some(format!("https://{account}.blob.core.windows.net")),
     )?;
+
     let endpoint = settings.endpoint(ENDPOINT)?.unwrap_or_default();
     let part_bytes = settings
         .number("azure.upload.block.size", (100 << 10)..=MAX_PART_BYTES)?
@@ -84,6 +87,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         token: RenewingCache::new("token for Azure"),
     };
     let transport = Transport::new(format!("{endpoint}/{container}"), connection, dialect);
+
     let api = MicrosoftAzureBuilder::new()
         .with_account(account)
         .with_container_name(&container)
@@ -94,6 +98,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         .with_skip_signature(true)
         .with_retry(no_retries())
         .with_http_connector(transport.clone());
+
     Cloud::new(
         format!("az://{container}"),
         api.build(),
@@ -110,6 +115,7 @@ fn add_variables(settings: &mut Settings) -> Result<()> {
         (KEY, "AZURE_STORAGE_ACCOUNT_KEY"),
         (SAS, "AZURE_STORAGE_SAS_TOKEN"),
     ];
+
     for (key, name) in logins {
         if ![CONNECTION_STRING, KEY, SAS, "credentials"]
             .iter()
@@ -118,6 +124,7 @@ fn add_variables(settings: &mut Settings) -> Result<()> {
             settings.set_if_absent(key, name, variable(name))?;
         }
     }
+
     for name in ["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"] {
         settings.set_if_absent(
             ACCOUNT,
@@ -125,6 +132,7 @@ fn add_variables(settings: &mut Settings) -> Result<()> {
             variable(name).filter(|_| !settings.has(CONNECTION_STRING)),
         )?;
     }
+
     Ok(())
 }
 
@@ -142,6 +150,7 @@ fn add_connection_string(settings: &mut Settings) -> Result<()> {
             .find(|(found, _)| found.eq_ignore_ascii_case(name))
             .map(|(_, value)| *value)
     };
+
     if field("AccountKey")
         .or(field("SharedAccessSignature"))
         .is_none()
@@ -151,6 +160,7 @@ fn add_connection_string(settings: &mut Settings) -> Result<()> {
             "expected AccountName and AccountKey, or BlobEndpoint and SharedAccessSignature",
         ));
     }
+
     let whole = settings.name(CONNECTION_STRING);
     for (key, name) in [
         (ACCOUNT, "AccountName"),
@@ -162,6 +172,7 @@ fn add_connection_string(settings: &mut Settings) -> Result<()> {
             settings.set(key, &format!("{name} in {whole}"), value)?;
         }
     }
+
     let scheme = field("DefaultEndpointsProtocol").unwrap_or("https");
     let suffix = field("EndpointSuffix").unwrap_or("core.windows.net");
     settings.set_if_absent(
@@ -174,16 +185,19 @@ fn add_connection_string(settings: &mut Settings) -> Result<()> {
 fn login(settings: &mut Settings) -> Result<Login> {
     settings.check_at_most_one(&[KEY, "credentials"])?;
     settings.check_at_most_one(&[SAS, "credentials"])?;
+
     if let Some(key) = settings.text(KEY) {
         let key = AzureAccessKey::try_new(&key)
             .map_err(|_| settings.wrong(KEY, "expected a key in Base64"))?;
         return Ok(Login::Fixed(AzureCredential::AccessKey(key)));
     }
+
     if let Some(token) = settings.text(SAS) {
         let pairs = split_sas(&token)
             .map_err(|_| settings.wrong(SAS, "expected a token such as sv=...&sig=..."))?;
         return Ok(Login::Fixed(AzureCredential::SASToken(pairs)));
     }
+
     if !settings.uses_role_credentials()? {
         let variables =
             "AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN or AZURE_STORAGE_CONNECTION_STRING";
@@ -196,6 +210,7 @@ fn login(settings: &mut Settings) -> Result<Login> {
             variable("AZURE_CLIENT_SECRET").ok_or_else(lack)?,
         )));
     }
+
     let named = settings
         .endpoint("credentials.endpoint")?
         .map(Issuer::Instance);
@@ -242,6 +257,7 @@ impl Azure {
                 send_without_proxy(Request::get(url).header("x-identity-header", header)).await?
             }
         };
+
         access_token(&response, now_ms)
     }
 
@@ -291,12 +307,14 @@ impl Dialect for Azure {
                         self.login()
                     ))
                 })?;
+
                 // The signer panics on invalid header characters.
                 header_value("authorization", &token)?;
                 bearer = AzureCredential::BearerToken(token);
                 &bearer
             }
         };
+
         AzureAuthorizer::new(credential, &self.account)
             .try_authorize(request)
             .map_err(|error| invalid(error.to_string()))

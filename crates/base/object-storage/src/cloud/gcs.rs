@@ -50,9 +50,11 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         .map(with_scheme);
     let source = source(settings, emulator.is_some())?;
     settings.set_if_absent("gcs.endpoint.url", "STORAGE_EMULATOR_HOST", emulator)?;
+
     let endpoint = settings
         .endpoint("gcs.endpoint.url")?
         .unwrap_or_else(|| "https://storage.googleapis.com".to_owned());
+
     let part_bytes = settings
         .number(CHUNK_SIZE, (256 << 10)..=MAX_PART_BYTES)?
         .unwrap_or(PART_BYTES);
@@ -62,6 +64,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
             "counts as 5 MiB, because ottla uploads in parts and GCS refuses smaller ones",
         );
     }
+
     let connection = ConnectionSettings::read(settings)?;
     let dialect = Gcs {
         source,
@@ -69,6 +72,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         token: RenewingCache::new("token for GCS"),
     };
     let transport = Transport::new(format!("{endpoint}/{bucket}"), connection, dialect);
+
     let api = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&bucket)
         .with_base_url(&endpoint)
@@ -84,6 +88,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         .with_skip_signature(true)
         .with_retry(no_retries())
         .with_http_connector(transport.clone());
+
     Cloud::new(
         format!("gs://{bucket}"),
         api.build(),
@@ -107,6 +112,7 @@ fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> 
             parse(&text).map_err(|problem| settings.wrong(JSON, &problem))?,
         )));
     }
+
     let uses_role_credentials = settings.uses_role_credentials()?;
     let wants_default = settings.flag(DEFAULT)?;
     if wants_default == Some(false)
@@ -114,6 +120,7 @@ fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> 
     {
         return Ok(None);
     }
+
     if !uses_role_credentials {
         let of_gcloud = std::env::home_dir()
             .map(|home| home.join(".config/gcloud/application_default_credentials.json"));
@@ -127,18 +134,21 @@ fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> 
         )?;
         settings.set_if_absent(PATH, "the login of gcloud", of_gcloud)?;
     }
+
     if let Some(path) = settings.text(PATH) {
         read_file(&path)
             .and_then(|text| parse(&text))
             .map_err(|problem| settings.wrong(PATH, &problem))?;
         return Ok(Some(Source::File(path)));
     }
+
     // Requesting Google's default credential chain also enables the instance role, its last step.
     if !uses_role_credentials && wants_default.is_none() {
         return Err(invalid(format!(
             "there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS; {ROLE_HINT}"
         )));
     }
+
     settings.set_if_absent(
         "credentials.endpoint",
         "GCE_METADATA_HOST",
@@ -186,6 +196,7 @@ impl Gcs {
                 );
             }
         };
+
         let field = |name: &'static str| json[name].as_str().unwrap_or_default();
         let issuer = json["token_uri"]
             .as_str()
@@ -214,6 +225,7 @@ impl Gcs {
             }
             _ => return Ok(lease(field("access_token").to_owned(), None, now_ms)),
         };
+
         access_token(&response, now_ms)
     }
 }

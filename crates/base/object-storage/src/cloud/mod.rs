@@ -126,6 +126,7 @@ impl Cloud {
         {
             return error;
         }
+
         match self
             .page(
                 key,
@@ -238,6 +239,7 @@ impl Store for Cloud {
         } else {
             None
         };
+
         let mode = match condition {
             None => PutMode::Overwrite,
             Some(Condition::Absent) => PutMode::Create,
@@ -248,6 +250,7 @@ impl Store for Cloud {
             }
             Some(Condition::Unchanged(_)) => return Err(conflict()),
         };
+
         let written = self
             .api
             .put_opts(&path(key)?, data.into(), mode.into())
@@ -267,6 +270,7 @@ impl Store for Cloud {
 
     async fn list(&self, prefix: &str) -> Result<Vec<Object>> {
         let mut objects = self.pages(prefix, PaginatedListOptions::default()).await?.0;
+
         // Some tools store empty directory markers, whose trailing slash `object_store` strips.
         if objects.iter().any(|object| object.size == 0) {
             let parents = objects.iter().flat_map(|object| {
@@ -282,6 +286,7 @@ impl Store for Cloud {
                 .collect_set();
             objects.retain(|object| object.size > 0 || !folders.contains(&object.key));
         }
+
         // For Azure, `object_store` leaves out the object whose key is the prefix itself.
         if self.url.starts_with("az:") && !prefix.is_empty() && !prefix.ends_with(['/', '.']) {
             match self.head(prefix).await {
@@ -289,6 +294,7 @@ impl Store for Cloud {
                 found => objects.push(found?),
             }
         }
+
         Ok(objects)
     }
 

@@ -37,6 +37,7 @@ impl PartCrcs {
         if !is_part || !self.are_used.load(Ordering::Relaxed) {
             return Ok(None);
         }
+
         let crc = hash_body(request.body(), |body| {
             libdeflater::crc32(body).to_be_bytes().to_vec()
         })
@@ -49,6 +50,7 @@ impl PartCrcs {
                 .try_into()
                 .expect("a header can hold base64"),
         );
+
         Ok(Some(request))
     }
 

@@ -85,6 +85,7 @@ impl MultipartWriter {
                 .await
                 .map_err(convert_error)?,
         };
+
         let id = self.id.insert(id).clone();
         let number = self.sent.len() + self.sending.len();
         self.sending.spawn(async move {
@@ -95,6 +96,7 @@ impl MultipartWriter {
             drop(share);
             Ok((number, sent.map_err(convert_error)?))
         });
+
         Ok(())
     }
 
@@ -164,12 +166,15 @@ impl Writer for MultipartWriter {
                 .await
                 .map(drop);
         };
+
         if let Some(last) = last {
             self.begin_sending(last).await?;
         }
+
         while let Some(ended) = self.sending.join_next().await {
             self.note(ended)?;
         }
+
         let parts = std::mem::take(&mut self.sent).into_values().collect();
         self.cloud
             .api

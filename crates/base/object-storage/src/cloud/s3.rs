@@ -67,6 +67,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         "AWS_ENDPOINT_URL",
         of_user(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url"),
     )?;
+
     let endpoint = settings.endpoint("s3.endpoint.url")?;
     let region = of_user(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region")
         .or_else(|| region_of_host(endpoint.as_deref()?));
@@ -81,10 +82,12 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         connection.attempt_timeout = Duration::from_millis(ms);
         connection.max_timeouts = usize::MAX;
     }
+
     if let Some(ms) = settings.number("s3.api.call.timeout", 1..=i64::MAX as u64)? {
         connection.call_timeout = Duration::from_millis(ms);
         connection.max_timeouts = usize::MAX;
     }
+
     if let Some(path) = of_user(&["AWS_CA_BUNDLE"], "ca_bundle")
         .filter(|_| endpoint.as_ref().is_none_or(|url| url.starts_with("https")))
     {
@@ -95,12 +98,14 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
                 invalid(format!("AWS_CA_BUNDLE: {error}"))
             })?));
     }
+
     if settings.flag("aws.certificate.check.enabled")? == Some(false) {
         settings.warn(
             "aws.certificate.check.enabled",
             "is false, but ottla always checks certificates; name yours in AWS_CA_BUNDLE",
         );
     }
+
     let class = settings
         .text("s3.storage.class")
         .filter(|class| class != "STANDARD");
@@ -116,10 +121,12 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
             ),
         ));
     }
+
     let md5_flags = [
         settings.flag("s3.legacy.md5.plugin.enabled")?,
         settings.flag("aws.checksum.check.enabled")?,
     ];
+
     // AWS's wildcard certificate does not cover bucket names that contain dots.
     let fits_host = endpoint.is_none()
         && !bucket
@@ -151,6 +158,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         endpoint,
         connection,
     };
+
     options.open()
 }
 
@@ -166,15 +174,18 @@ impl S3Options {
             region_name,
             ..
         } = self;
+
         let endpoint = self
             .endpoint
             .unwrap_or_else(|| sts_url(Some(&region), false).replacen("sts", "s3", 1));
         let endpoint = settings::endpoint(&endpoint).map_err(invalid)?;
+
         // Virtual-hosted style does not work with an IP address.
         let in_host = settings::endpoint(&endpoint.replacen("://", &format!("://{bucket}."), 1))
             .ok()
             .filter(|_| !self.is_path_style);
         let url = in_host.unwrap_or_else(|| format!("{endpoint}/{bucket}"));
+
         let transport = Transport::new(
             url.clone(),
             self.connection,
@@ -187,11 +198,13 @@ impl S3Options {
                 region_name,
             },
         );
+
         let nobody = AwsCredential {
             key_id: String::new(),
             secret_key: String::new(),
             token: None,
         };
+
         let api = AmazonS3Builder::new()
             .with_bucket_name(&bucket)
             .with_endpoint(url)
@@ -200,6 +213,7 @@ impl S3Options {
             .with_skip_signature(true)
             .with_retry(no_retries())
             .with_http_connector(transport.clone());
+
         Cloud::new(
             format!("s3://{bucket}"),
             api.build(),
@@ -229,15 +243,18 @@ impl Dialect for S3 {
                     .insert(*name, header_value(name, value)?);
             }
         }
+
         let keys = self.login.get().await?;
         if self.sends_md5 || keys.is_none() {
             add_md5(request, body).await?;
         }
+
         let Some(keys) = keys else { return Ok(()) };
         let token = keys
             .session_token
             .as_ref()
             .map(|token| token.expose().to_owned());
+
         // The signer panics on invalid header characters.
         header_value("authorization", &keys.access_key_id)?;
         header_value("x-amz-security-token", token.as_deref().unwrap_or_default())?;

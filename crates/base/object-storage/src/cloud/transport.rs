@@ -89,6 +89,7 @@ impl ConnectionSettings {
                 login: login.map(|(user, password)| (Secret::new(user), Secret::new(password))),
             });
         }
+
         Ok(ConnectionSettings {
             way,
             tls: None,
@@ -196,12 +197,14 @@ impl Transport {
             .get(CONTENT_RANGE)
             .and_then(|given| given.to_str().ok())
             .unwrap_or("bytes 0-");
+
         if !given.starts_with(&format!("bytes {}-", range.start)) {
             return Err(unavailable(format!(
                 "{} returned a different byte range; check the endpoint and any proxy",
                 self.0.server
             )));
         }
+
         Ok(response.into_body())
     }
 
@@ -228,6 +231,7 @@ impl Shared {
             let length = HeaderValue::from(request.body().len());
             request.headers_mut().insert(CONTENT_LENGTH, length);
         }
+
         let ConnectionSettings {
             call_timeout,
             max_timeouts,
@@ -235,11 +239,13 @@ impl Shared {
             first_pause,
             ..
         } = self.connection;
+
         let began = Instant::now();
         let pauses = Backoff::new(first_pause, MAX_BACKOFF.max(first_pause));
         let mut failures = 0;
         let mut with_crc = self.part_crcs.add_to(&request).await?;
         let mut timeouts = 0;
+
         loop {
             let left = call_timeout.saturating_sub(began.elapsed());
             let attempt = async {
@@ -249,6 +255,7 @@ impl Shared {
                     None => self.attempt(&request).await,
                 }
             };
+
             let error = match timeout(left, attempt)
                 .await
                 .unwrap_or_else(|_| Err(self.late(call_timeout)))
@@ -269,7 +276,9 @@ impl Shared {
                     error
                 }
             };
+
             let mut pause = pauses.spread(failures, &mut Random::from_entropy());
+
             // A 503 is rarely a rate limit, so only the last retry waits for one to pass.
             let is_throttled = error.answer().is_some_and(|it| {
                 it.status == 429 || (it.status == 503 && failures as usize + 1 == retries)
@@ -277,12 +286,14 @@ impl Shared {
             if is_throttled && !request.method().is_safe() && pause < KEY_WRITE_INTERVAL {
                 pause += KEY_WRITE_INTERVAL;
             }
+
             if failures as usize >= retries
                 || timeouts >= max_timeouts
                 || began.elapsed() + pause >= call_timeout
             {
                 return Err(error);
             }
+
             (self.connection.on_retry)(format!(
                 "{error}; trying again in {} ms",
                 pause.as_millis()
@@ -352,6 +363,7 @@ impl Shared {
                     }
                     false => Failure::Final(unavailable(format!("{}: {error}", self.server))),
                 })?;
+
         let (mut head, body) = response.into_parts();
         let expected = request
             .extensions()
@@ -359,24 +371,29 @@ impl Shared {
             .copied()
             .filter(|_| head.status.is_success());
         let body = self.read(body, expected).await?;
+
         if request.method() == Method::GET {
             head.headers
                 .insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
         }
+
         // `object_store` requires an ETag, although only parts and conditional writes need one.
         if request.method() == Method::PUT && request.uri().query().is_none() {
             head.headers
                 .entry(ETAG)
                 .or_insert(HeaderValue::from_static("\"unknown\""));
         }
+
         let response = Response::from_parts(head, body);
         let text = || String::from_utf8_lossy(response.body());
+
         // Completing a multipart upload can fail after a success status was sent.
         if !response.status().is_success()
             || (request.method() == Method::POST && xml_text(&text(), "Code").is_some())
         {
             return Err(self.refusal(request, &response));
         }
+
         // Strip the words that `object_store` treats as errors even inside the object's key.
         if ends_upload(request) {
             let harmless = Bytes::from(text().replace("InternalError", "").replace("SlowDown", ""));
@@ -385,6 +402,7 @@ impl Shared {
         if expected == Some(ExpectedResponse::List) && !is_complete_list_page(&text()) {
             return Err(self.lost("the response is not a whole list of objects"));
         }
+
         Ok(response)
     }
 
@@ -401,6 +419,7 @@ impl Shared {
         } else {
             MAX_RESPONSE_BYTES
         };
+
         let mut data = Buffer::with_capacity(
             body.size_hint()
                 .lower()
@@ -408,6 +427,7 @@ impl Shared {
                 .min(MAX_RESPONSE_BYTES) as usize,
         );
         let limit = self.connection.attempt_timeout;
+
         while let Some(frame) = timeout(limit, body.frame())
             .await
             .map_err(|_| self.late(limit))?
@@ -426,6 +446,7 @@ impl Shared {
             }
             data.extend_from_slice(&piece);
         }
+
         Ok(data.freeze())
     }
 
@@ -457,12 +478,14 @@ impl Shared {
             .map(str::to_owned);
         let code = xml_text(&text, "Code").or(of_header).unwrap_or_default();
         let mut said = format!("{} answered {}", self.server, response.status());
+
         for detail in [&code, &xml_text(&text, "Message").unwrap_or_default()]
             .into_iter()
             .filter(|detail| !detail.is_empty())
         {
             said = format!("{said}: {}", excerpt(detail));
         }
+
         let advised = |kind, advice: &str| {
             Error::new(kind, format!("{}; {advice}", said.trim_end_matches('.')))
         };
@@ -473,6 +496,7 @@ impl Shared {
         let is_list = request.extensions().get() == Some(&ExpectedResponse::List);
         let may_pass =
             matches!(status, 408 | 429 | 500 | 502..) || TRANSIENT_CODES.contains(&code.as_str());
+
         let mut error = match (status, code.as_str(), self.dialect.advice(response)) {
             (304 | 412, ..)
             | (409, "BlobAlreadyExists", _)
@@ -516,6 +540,7 @@ impl Shared {
             _ => advised(ErrorKind::Unavailable, "check the endpoint and the bucket"),
         };
         error.answer = Some(ErrorResponse { status, code });
+
         if may_pass {
             Failure::Transient(error)
         } else {

@@ -123,12 +123,14 @@ impl Root {
             file: File::create_new(&path).map_err(convert_io_error)?,
             path,
         };
+
         // Use a new file's mtime as the current time: a file server's clock may be skewed.
         let now = unfinished
             .file
             .metadata()
             .and_then(|metadata| metadata.modified())
             .map_err(convert_io_error)?;
+
         for entry in fs::read_dir(work).map_err(convert_io_error)?.flatten() {
             let age = entry
                 .metadata()
@@ -144,6 +146,7 @@ impl Root {
                 let _ = fs::remove_file(entry.path());
             }
         }
+
         Ok(unfinished)
     }
 
@@ -183,6 +186,7 @@ impl Root {
             .open(self.0.join(WORK_DIR).join("lock"))
             .map_err(convert_io_error)?;
         lock.lock().map_err(convert_io_error)?;
+
         let end = if matches!(condition, Condition::Absent) {
             0
         } else {
@@ -192,6 +196,7 @@ impl Root {
             Err(error) if error.is_not_found() => None,
             current => Some(current?),
         };
+
         if condition.holds(current.as_ref()) {
             Ok(lock)
         } else {

@@ -56,6 +56,7 @@ impl Directory {
                 .await
                 .map_err(|error| unavailable(error.to_string()))?
         };
+
         let late = |_| {
             unavailable(format!(
                 "no answer within {} s; check the directory's file system",

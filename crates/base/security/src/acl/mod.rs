@@ -79,6 +79,7 @@ impl Authorizer {
             .split(';')
             .map(str::trim)
             .filter(|name| !name.is_empty());
+
         let parse = |name| {
             Principal::parse(name).ok_or_else(|| {
                 settings.error(
@@ -87,6 +88,7 @@ impl Authorizer {
                 )
             })
         };
+
         Ok(Authorizer {
             super_users: names.map(parse).collect::<Result<_, _>>()?,
             allows_if_no_acl_found: settings.boolean(ALLOW_EVERYONE_IF_NO_ACL_FOUND, false)?,
@@ -140,15 +142,18 @@ impl Authorizer {
         if self.is_super_user(principal) {
             return Decision::SuperUser;
         }
+
         let mut decision = if self.allows_if_no_acl_found {
             Decision::DefaultAllow
         } else {
             Decision::DefaultDeny
         };
+
         for pattern in self.index.matching_patterns(resource) {
             let matching = pattern
                 .acls_for(principal)
                 .filter(|acl| acl.covers(operation) && self.matches_host(acl, host));
+
             // If several ACLs match, Kafka reports the first DENY or else the last ALLOW.
             match matching
                 .clone()
@@ -165,6 +170,7 @@ impl Authorizer {
                 None => {}
             }
         }
+
         decision
     }
 
@@ -192,6 +198,7 @@ impl Authorizer {
         {
             return true;
         }
+
         let is_overruled = |allow: &Acl| {
             let patterns = self.index.matching_patterns(Resource {
                 resource_type,
@@ -204,6 +211,7 @@ impl Authorizer {
                 acl.permission_type == Deny && acl.names(operation) && covers_resources(acl, allow)
             })
         };
+
         let allows = |acl: &&Acl| {
             acl.resource_type == resource_type
                 && acl.permission_type == Allow

@@ -38,6 +38,7 @@ fn acls() -> impl Strategy<Value = Acl> {
         select(OPERATIONS),
         select(&[Allow, Deny]),
     );
+
     (pattern, entry).prop_map(
         |((resource_type, name, pattern_type), (principal, host, operation, permission_type))| {
             Acl {
@@ -67,6 +68,7 @@ fn allowed_operations(
     if who == "User:root" || is_open && about.is_empty() {
         return OPERATIONS.iter().copied().collect();
     }
+
     let operations = |permission: AclPermissionType| -> BTreeSet<AclOperation> {
         let own = about.iter().filter(|acl| {
             acl.permission_type == permission
@@ -82,6 +84,7 @@ fn allowed_operations(
         })
         .collect()
     };
+
     let mut granted = operations(Allow);
     for (given, implied) in [
         (Read, Describe),
@@ -94,6 +97,7 @@ fn allowed_operations(
             granted.insert(implied);
         }
     }
+
     &granted - &operations(Deny)
 }
 

@@ -36,6 +36,7 @@ impl Profiles {
             if path.try_exists().is_ok_and(|exists| !exists) {
                 continue;
             }
+
             let parsed = parse_aws_profiles(&text_file::read(&path)?, is_config);
             for (name, profile) in
                 parsed.map_err(|problem| format!("{}: {problem}", path.display()))?
@@ -43,6 +44,7 @@ impl Profiles {
                 by_name.entry(name).or_default().extend(profile);
             }
         }
+
         Ok(Profiles {
             by_name,
             files: files.join(" and "),
@@ -96,30 +98,37 @@ pub fn parse_aws_profiles(
     for (number, whole) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
         let line = without_comment(whole).trim();
         let indent = whole.len() - whole.trim_start().len();
+
         // Skip blank lines and indented sub-settings, such as those under `s3 =`.
         if line.is_empty()
             || (indent_of_setting.is_some_and(|above| indent > above) && !line.starts_with('['))
         {
             continue;
         }
+
         if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
             section = Some(sections.entry(name).or_default());
             indent_of_setting = None;
             continue;
         }
+
         let (Some(section), Some((key, value))) = (section.as_mut(), line.split_once('=')) else {
             return Err(format!(
                 "line {number} is neither a [section] nor NAME = VALUE within one"
             ));
         };
+
         section.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
         indent_of_setting = Some(indent);
     }
+
     if !is_config {
         return Ok(sections);
     }
+
     let mut profiles = BTreeMap::new();
+
     // `profile default` sorts after `default`, and replaces it.
     for (name, profile) in sections {
         if let Some(name) = name
@@ -129,6 +138,7 @@ pub fn parse_aws_profiles(
             profiles.insert(name.trim_matches(['"', '\'']).to_owned(), profile);
         }
     }
+
     Ok(profiles)
 }
 

@@ -174,9 +174,11 @@ impl Provider {
                     .await?
             }
         };
+
         for role in &roles {
             credentials = sts()?.assume_role(role, &credentials).await?;
         }
+
         if self.logs_caller && tracing::enabled!(tracing::Level::DEBUG) {
             match async { sts()?.caller_identity(&credentials).await }.await {
                 Ok(arn) => {
@@ -187,6 +189,7 @@ impl Provider {
                 }
             }
         }
+
         let renew_at_ms = match (credentials.expires_at_ms, first) {
             // Renew at 80% of the lifetime, before connections re-authenticate at 85%.
             (Some(expires_at_ms), _) => {
@@ -197,6 +200,7 @@ impl Provider {
             (None, BaseSource::Keys(_)) => now_ms,
             (None, _) => i64::MAX,
         };
+
         Ok(Lease {
             renew_at_ms,
             expires_at_ms: credentials.expires_at_ms.unwrap_or(i64::MAX),

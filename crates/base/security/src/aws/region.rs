@@ -18,6 +18,7 @@ pub fn region_of_host(host: &str) -> Option<String> {
         "southwest",
         "west",
     ];
+
     let is_region = |label: &&str| match label.split('-').collect::<Vec<_>>()[..] {
         [area, ref middle @ .., direction, number] => {
             let is_area = (area.len() == 2 || area == "eusc") && middle.len() <= 1;
@@ -25,6 +26,7 @@ pub fn region_of_host(host: &str) -> Option<String> {
         }
         _ => false,
     };
+
     host.to_ascii_lowercase()
         .rsplit('.')
         .find(is_region)

@@ -76,6 +76,7 @@ impl Signer<'_> {
             headers,
             body,
         } = request;
+
         let line = |(name, value): &(&str, String)| {
             format!(
                 "{name}:{}\n",
@@ -95,6 +96,7 @@ impl Signer<'_> {
             self.scope(),
             sha256(canonical.as_bytes())
         );
+
         let mut key = format!("AWS4{}", self.credentials.secret_access_key.expose()).into_bytes();
         for part in [
             self.date().as_str(),
@@ -107,6 +109,7 @@ impl Signer<'_> {
                 .as_ref()
                 .to_vec();
         }
+
         hex(&key)
     }
 

@@ -79,6 +79,7 @@ impl AwsSource {
                 .map(|option| option.value.clone())
                 .filter(|value| !value.is_empty())
         };
+
         let keys = match self {
             AwsSource::Variables => keys_from_env()?,
             AwsSource::JavaOptions => AwsCredentials::named(
@@ -89,6 +90,7 @@ impl AwsSource {
                 let Some(token_file) = variable("AWS_WEB_IDENTITY_TOKEN_FILE") else {
                     return Ok(None);
                 };
+
                 let arn = variable("AWS_ROLE_ARN")
                     .ok_or("AWS_WEB_IDENTITY_TOKEN_FILE is set without AWS_ROLE_ARN: set both")?;
                 let session_name =
@@ -118,6 +120,7 @@ impl AwsSource {
                     .transpose();
             }
         };
+
         Ok(keys.map(|keys| BaseSource::Keys(keys).into()))
     }
 }
@@ -149,6 +152,7 @@ impl Source {
                     profiles.files
                 )
             })?;
+
             match read_chain_step(&name, profile, &mut roles)
                 .map_err(|problem| format!("the AWS profile {}: {problem}", quote(&name)))?
             {
@@ -161,6 +165,7 @@ impl Source {
                 ChainStep::Next(source) => name = source,
             }
         }
+
         Err(format!(
             "the source_profile of the AWS profile {} forms a cycle, or a chain of over \
              {MAX_PROFILE_CHAIN} profiles",
@@ -188,6 +193,7 @@ fn read_chain_step(
             name.escape_debug()
         )
     };
+
     let keys = || {
         AwsCredentials::named(
             [
@@ -198,16 +204,19 @@ fn read_chain_step(
             &value,
         )
     };
+
     let Some(arn) = value("role_arn") else {
         if let Some(line) = value("credential_process") {
             return Ok(ChainStep::End(BaseSource::Process(
                 split_command(&line).map_err(|problem| format!("credential_process: {problem}"))?,
             )));
         }
+
         // Static keys in an SSO profile are usually stale, and may belong to another identity.
         if let Some(key) = SSO_KEYS.into_iter().find(|key| value(key).is_some()) {
             return Err(unsupported(&format!("authentication with {key}")));
         }
+
         let lack = match has_shell_syntax(profile) {
             true => {
                 "its keys are written for a shell: remove export, set or $Env: before their names, \
@@ -217,9 +226,11 @@ fn read_chain_step(
         };
         return Ok(ChainStep::End(BaseSource::Keys(keys()?.ok_or(lack)?)));
     };
+
     if value("mfa_serial").is_some() {
         return Err(unsupported("mfa_serial"));
     }
+
     let session_name = value("role_session_name").unwrap_or_else(|| SESSION_NAME.to_owned());
     let role = Role {
         arn,
@@ -227,12 +238,14 @@ fn read_chain_step(
         external_id: value("external_id"),
         duration_seconds: value("duration_seconds"),
     };
+
     if let Some(token_file) = value("web_identity_token_file") {
         return Ok(ChainStep::End(BaseSource::WebIdentity {
             role,
             token_file: token_file.into(),
         }));
     }
+
     roles.push(role);
     let keys = match (value("source_profile"), value("credential_source")) {
         (Some(source), None) if source != name => return Ok(ChainStep::Next(source)),
@@ -255,6 +268,7 @@ fn read_chain_step(
         }
         _ => return Err("role_arn needs either source_profile or credential_source".to_owned()),
     };
+
     Ok(ChainStep::End(BaseSource::Keys(keys)))
 }
 

@@ -57,11 +57,13 @@ impl Sts {
         let url = url.ok_or(
             "the endpoint of STS is not a URL: set AWS_ENDPOINT_URL_STS to https://HOST[:PORT]",
         )?;
+
         let trust: Settings = profiles
             .setting(chosen, &["AWS_CA_BUNDLE"], "ca_bundle")
             .map(|path| ("ssl.ca.location", path))
             .into_iter()
             .collect();
+
         let endpoint = Endpoint {
             tls: http::is_secure(&url)
                 .then(|| ClientTls::new(&trust).map(Arc::new))
@@ -86,6 +88,7 @@ impl Sts {
                     .collect()
             },
         };
+
         Ok(Sts {
             endpoint,
             region: region.unwrap_or_else(|| "us-east-1".to_owned()),
@@ -168,6 +171,7 @@ impl Sts {
             headers,
             body: body.as_bytes(),
         };
+
         Form {
             headers: Signer {
                 credentials,

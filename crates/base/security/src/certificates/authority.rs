@@ -137,6 +137,7 @@ impl Authority {
             reason_code: None,
             invalidity_date: None,
         };
+
         let list = CertificateRevocationListParams {
             this_update: not_before,
             next_update: not_after,

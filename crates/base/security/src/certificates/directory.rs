@@ -393,6 +393,7 @@ impl Directory {
         self.state
             .ledger
             .forget_expired(jiff::Timestamp::now().as_second());
+
         for (holder, issued) in self
             .state
             .passwords
@@ -405,6 +406,7 @@ impl Directory {
                 .ledger
                 .note(holder, issued.certificate.as_bytes());
         }
+
         let mut of_nodes = files::node_files(&self.state, &of_node, list);
         let found = fs::read(self.server_folder().join("server.properties"));
         let may_be_cluster = request.hosts.len() >= 3
@@ -413,6 +415,7 @@ impl Directory {
                 .is_ok_and(|found| text::decode(found).contains(files::CLUSTER_REPLICAS));
         self.has_edited_properties =
             found.is_ok_and(|found| Some(hash(&found)) != self.state.properties_hash);
+
         if !self.has_edited_properties {
             let properties = files::server_properties(
                 &self.server_folder(),
@@ -422,8 +425,10 @@ impl Directory {
             self.state.properties_hash = Some(hash(properties.as_bytes()));
             of_nodes.push(("server.properties", properties));
         }
+
         write_folder(&self.path, vec![(STATE_FILE, self.state.to_json())])?;
         write_folder(&self.server_folder(), of_nodes)?;
+
         for ((user, password), issued) in self.state.passwords.iter().zip(of_users) {
             let folder = self.user_folder(user);
             write_folder(
@@ -431,6 +436,7 @@ impl Directory {
                 files::user_files(&folder, user, password, &issued, &self.state),
             )?;
         }
+
         Ok(())
     }
 }
@@ -470,6 +476,7 @@ fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
             ))
         });
     }
+
     let mut names = fs::read_dir(path)
         .map_err(io_error("read", path))?
         .flatten()
@@ -477,6 +484,7 @@ fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
     if names.all(|name| name == "lost+found" || name.to_string_lossy().starts_with('.')) {
         return Ok(None);
     }
+
     Err(CertificatesError(format!(
         "{} is not empty and has no {STATE_FILE}: choose a new directory",
         path.display()

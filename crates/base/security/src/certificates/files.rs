@@ -43,6 +43,7 @@ pub(super) fn node_files(state: &State, issued: &Issued, revocation_list: String
         "{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE_USER}\" \
          password=\"{own}\" \\\n  user_{NODE_USER}=\"{own}\"{users};\n{revoked}"
     );
+
     let authority = state.authority.certificate().to_owned();
     vec![
         ("ca.pem", authority),
@@ -198,6 +199,7 @@ pub(super) fn user_files(
     let folder = folder.display();
     let password = password.expose();
     let authority = state.authority.certificate();
+
     let [chain, key] = [issued.certificate.as_str(), issued.key.expose()].map(indent_pem);
     let with_certificate = format!(
         "{OVERWRITE_NOTICE}
@@ -207,6 +209,7 @@ ssl.keystore.key={key}
 ssl.keystore.certificate.chain={chain}
 {truststore}"
     );
+
     let librdkafka = format!(
         "{OVERWRITE_NOTICE}
 security.protocol=SASL_SSL
@@ -218,6 +221,7 @@ ssl.endpoint.identification.algorithm=https
 ssl.ca.location={folder}/ca.pem
 "
     );
+
     USER_FILES
         .into_iter()
         .zip([

@@ -33,6 +33,7 @@ impl IssuedCertificates {
                 is_revoked: json["revoked"].as_bool()?,
             })
         };
+
         Some(IssuedCertificates {
             entries: json["certificates"]
                 .as_array()?

@@ -71,6 +71,7 @@ impl State {
             .iter()
             .map(user)
             .collect::<Option<_>>()?;
+
         let mut ledger = IssuedCertificates::default();
         match json.get("issued") {
             Some(issued) => ledger = IssuedCertificates::from_json(issued)?,
@@ -82,12 +83,14 @@ impl State {
                     .collect()
             }
         }
+
         let map = |key: &str| {
             json.get(key)
                 .map_or(Some(BTreeMap::<String, String>::new()), |map| {
                     serde_json::from_value(map.clone()).ok()
                 })
         };
+
         Some(State {
             authority: Authority(Issued {
                 certificate: text(&json["certificate"])?,

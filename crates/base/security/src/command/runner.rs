@@ -102,9 +102,11 @@ impl Runner {
                 .is_none_or(|(ended_at, _)| ended_at.elapsed() < RESULT_TTL);
             is_recent && !taken.as_ref().is_some_and(|taken| taken.same_channel(run))
         });
+
         if let Some((_, run)) = runs.iter().find(|(command, _)| command == words) {
             return Ok(run.clone());
         }
+
         let (sender, run) = watch::channel(None);
         let command = words.to_vec();
         let limit = self.limit;
@@ -117,6 +119,7 @@ impl Runner {
                 .and_then(|it| it.block_on(execute(&command, limit)));
             sender.send_replace(Some((Instant::now(), output)));
         };
+
         let wrapped = move || match WRAPPER.get() {
             Some(wrapper) => wrapper(&wait),
             None => wait(),
@@ -169,6 +172,7 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
+
     let mut child = command
         .spawn()
         .map_err(|error| spawn_error_message(words, &error))?;
@@ -176,6 +180,7 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     let mut errors = Vec::new();
     let pipes = (child.stdout.take(), child.stderr.take());
     let too_much = || format!("printed more than {} MiB", MAX_OUTPUT_BYTES >> 20);
+
     let work = async {
         let reading =
             async { tokio::try_join!(read(pipes.0, &mut output), read(pipes.1, &mut errors)) };
@@ -188,6 +193,7 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
             read = reading => read.map(drop).map_err(|OutputTooLarge| too_much())?,
             () = draining => {}
         }
+
         let status = child
             .wait()
             .await
@@ -198,6 +204,7 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
             None => Err(format!("was ended by {status}")),
         }
     };
+
     let ended = timeout(limit, work)
         .await
         .unwrap_or_else(|_| Err(format!("did not finish within {} ms", limit.as_millis())));
@@ -205,6 +212,7 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     let Err(problem) = ended else {
         return Ok(Secret::new(output));
     };
+
     // Ignore errors, since the program may have already exited.
     let _ = child.kill().await;
     let said =
@@ -235,6 +243,7 @@ async fn read(
 /// Programs such as `sh -x` may echo secrets there.
 fn last_line(errors: &str, output: &str, words: &[String]) -> Option<String> {
     const HIDDEN: &str = "[hidden]";
+
     let line = errors
         .rsplit(['\n', '\r'])
         .map(str::trim)
@@ -249,6 +258,7 @@ fn last_line(errors: &str, output: &str, words: &[String]) -> Option<String> {
     for secret in arguments.chain([first]).filter(|secret| !secret.is_empty()) {
         line = line.replace(secret, HIDDEN);
     }
+
     let is_separator = |c: char| c.is_whitespace() || "\"',:=".contains(c);
     let shown = line.split_inclusive(is_separator).map(|piece| {
         match piece.trim_end_matches(is_separator) {

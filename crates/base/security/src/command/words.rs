@@ -15,6 +15,7 @@ pub fn split_command(line: &str) -> Result<Vec<String>, String> {
     let mut word = None::<String>;
     let mut quote = None;
     let mut chars = line.chars().peekable();
+
     while let Some(next) = chars.next() {
         match (quote, next) {
             (_, '\0') => return Err("the command contains a NUL character: remove it".to_owned()),
@@ -38,6 +39,7 @@ pub fn split_command(line: &str) -> Result<Vec<String>, String> {
             (None, _) => word.get_or_insert_default().push(next),
         }
     }
+
     words.extend(word);
     match (quote, words.first()) {
         (Some(open), _) => Err(format!("the command has a {open} that is not closed")),

@@ -158,11 +158,13 @@ impl ClientInner {
             }
             (begun, _) => begun?,
         };
+
         let (head, body) = response.into_parts();
         let reading = timeout(
             response_timeout.saturating_sub(began.elapsed()),
             Limited::new(body, response_bytes).collect(),
         );
+
         match reading
             .await
             .map_err(|_| HttpErrorKind::TimedOut.timeout_error("response", response_timeout))?
@@ -189,11 +191,13 @@ impl ClientInner {
         tracks_progress: bool,
     ) -> Result<(Response<Incoming>, Instant), HttpError> {
         self.address(&mut request)?;
+
         // Yield so that a single-threaded runtime notices connections closed by the server.
         tokio::task::yield_now().await;
         let connect_limit = request.extensions().get::<ConnectLimit>().map(|it| it.0);
         let mut connection = capture_connection(&mut request);
         let mut sending = pin!(self.pool.request(request.map(Full::new)));
+
         // The response timeout starts only once connected. The connector has its own timeouts.
         let early = tokio::select! {
             biased;
@@ -204,18 +208,21 @@ impl ClientInner {
                 return Err(HttpErrorKind::Unreachable.with_message("no connection yet"));
             }
         };
+
         let began = Instant::now();
         let limit = self.limits.response_timeout;
         let mut extras = Extensions::new();
         if tracks_progress && let Some(connected) = &*connection.connection_metadata() {
             connected.get_extras(&mut extras);
         }
+
         let expired = async {
             match extras.get::<Arc<SendProgress>>() {
                 Some(progress) => progress.stalled(limit).await,
                 None => sleep(limit).await,
             }
         };
+
         let response = match early {
             Some(response) => response,
             None => tokio::select! {
@@ -234,13 +241,16 @@ impl ClientInner {
                 .with_message("expected http://HOST[:PORT]/PATH or https://HOST[:PORT]/PATH")
         };
         host_and_port(request.uri()).ok_or_else(invalid)?;
+
         let host = HeaderValue::from_str(authority(request.uri())).map_err(|_| invalid())?;
         let login = self
             .connector
             .forwarding_proxy(request.uri())
             .and_then(Proxy::authorization);
+
         // The caller may be forwarding a request that it received with another HTTP version.
         *request.version_mut() = Version::HTTP_11;
+
         // hyper omits Content-Length for an empty body, but object stores require it.
         let states_zero = request.body().is_empty()
             && request
@@ -257,6 +267,7 @@ impl ClientInner {
         if !states_zero {
             headers.remove(header::CONTENT_LENGTH);
         }
+
         headers.remove(header::TRANSFER_ENCODING);
         Ok(())
     }
@@ -333,6 +344,7 @@ mod tests {
                 "ok"
             );
         }
+
         assert_eq!(
             client
                 .send(request(Method::DELETE, &url))
@@ -365,6 +377,7 @@ mod tests {
                 .unwrap_err()
                 .to_string()
         };
+
         let usual = Limits::default();
         let small = Limits {
             response_bytes: 1,
@@ -390,6 +403,7 @@ mod tests {
             .await
             .starts_with("the response is not HTTP")
         );
+
         assert!(
             failure(usual, "/subjects".to_owned())
                 .await
@@ -403,6 +417,7 @@ mod tests {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let proxy = Proxy::named("proxy.url", &url, Some(("ann", "secret"))).unwrap();
         let client = HttpClient::with_proxy(Some(proxy), None, Limits::default());
+
         let answer = async |response: &str| {
             let (mut socket, _) = listener.accept().await.unwrap();
             let mut head = Vec::new();
@@ -412,6 +427,7 @@ mod tests {
             socket.write_all(response.as_bytes()).await.unwrap();
             String::from_utf8(head).unwrap()
         };
+
         let (response, head) = tokio::join!(
             client.send(request(Method::GET, "http://server.invalid/a?b")),
             answer(OK)
@@ -422,6 +438,7 @@ mod tests {
                 && head.contains("Basic YW5uOnNlY3JldA=="),
             "{head}"
         );
+
         let refusal = "HTTP/1.1 407 No\r\n\r\n";
         let (response, head) = tokio::join!(
             client.send(request(Method::GET, "https://server.invalid/")),

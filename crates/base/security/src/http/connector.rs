@@ -98,6 +98,7 @@ impl Connector {
                 Some(proxy) => proxy.tunnel(host, port).await,
             }
         };
+
         let secured = async move {
             let began = tokio::time::Instant::now();
             let timeout_error =
@@ -108,6 +109,7 @@ impl Connector {
             socket
                 .set_nodelay(true)
                 .map_err(|error| HttpErrorKind::Unreachable.of(&error))?;
+
             let progress = Arc::new(SendProgress::new(&socket));
             if !is_secure(url) {
                 return Ok(HttpConnection {
@@ -116,6 +118,7 @@ impl Connector {
                     progress,
                 });
             }
+
             let stream = match self.handshake_timeout {
                 Some(limit) => timeout(limit, self.tls_handshake(socket, host))
                     .await
@@ -127,12 +130,14 @@ impl Connector {
                 .await
                 .map_err(timeout_error),
             };
+
             Ok(HttpConnection {
                 stream: TokioIo::new(stream??),
                 is_forwarded,
                 progress,
             })
         };
+
         Box::pin(async move {
             secured.await.map_err(|error: HttpError| match proxy {
                 Some(proxy) => error
@@ -208,6 +213,7 @@ async fn race_connections(
             result = &mut other => (result, false),
         },
     };
+
     let first = match result {
         Ok(link) => return Ok(link),
         Err(error) => error,
@@ -217,6 +223,7 @@ async fn race_connections(
     } else {
         preferred.await
     };
+
     last.map_err(|last| {
         if first.kind.may_pass() {
             first.kind

@@ -87,6 +87,7 @@ impl Endpoint {
             retry_for,
             ..
         } = self.retry_policy;
+
         loop {
             let Failure { problem, may_pass } = match self.attempt(form).await {
                 Ok((status, body)) if status.is_success() => return Ok(body),
@@ -121,6 +122,7 @@ impl Endpoint {
             connect_timeout,
             handshake_timeout: Some(read_timeout),
         };
+
         let client = HttpClient::from_connector(
             connector,
             Limits {
@@ -129,6 +131,7 @@ impl Endpoint {
                 response_bytes: MAX_BODY_BYTES,
             },
         );
+
         let response = client.send(request).await.map_err(|error| Failure {
             may_pass: error.kind.may_pass(),
             problem: error.message,

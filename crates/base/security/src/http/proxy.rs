@@ -54,6 +54,7 @@ impl Socks {
                 kind.of(&error)
             ))
         };
+
         let mut socket = TcpStream::connect((self.host.as_str(), self.port))
             .await
             .map_err(failed)?;
@@ -110,6 +111,7 @@ impl Proxy {
                     option("proxyPassword").map_or("", |it| &it.value)
                 )
             });
+
             let server = port.map(|port| Server {
                 host: named.value.clone(),
                 port,
@@ -127,11 +129,13 @@ impl Proxy {
             ))
             .then_some(proxy);
         }
+
         // Ignore `HTTP_PROXY`: it is usually meant for other programs, and a plaintext proxy could
         // read client secrets or tamper with an issuer's keys.
         if scheme != "https" {
             return None;
         }
+
         let either = |name: &str| {
             [name.to_owned(), name.to_uppercase()]
                 .into_iter()
@@ -181,6 +185,7 @@ impl Proxy {
         );
         let mut socket = self.connect().await?;
         socket.write_all(request.as_bytes()).await.map_err(broken)?;
+
         // Read unbuffered, because bytes after the response headers belong to the tunnel.
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n")
@@ -189,11 +194,13 @@ impl Proxy {
         {
             head.push(socket.read_u8().await.map_err(broken)?);
         }
+
         let head = String::from_utf8_lossy(&head);
         let status = head
             .strip_prefix("HTTP/1.")
             .filter(|_| head.len() < MAX_HEAD_BYTES)
             .and_then(|rest| rest.get(2..5)?.parse::<u16>().ok());
+
         let problem = match status {
             Some(200..300) => return Ok(socket),
             Some(407) if !login.is_empty() => {
@@ -203,6 +210,7 @@ impl Proxy {
             Some(status) => format!("the proxy answered {status} to CONNECT {target}"),
             None => "the proxy does not speak HTTP: check its port".to_owned(),
         };
+
         let may_pass = status.is_some_and(|status| status >= 500);
         Err(if may_pass {
             HttpErrorKind::Unreachable

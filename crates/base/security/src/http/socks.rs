@@ -22,6 +22,7 @@ pub(super) async fn connect(
         &[5, 1, 0]
     };
     socket.write_all(methods).await?;
+
     match (socket.read_u16().await?.to_be_bytes(), login) {
         ([5, 0], _) => {}
         ([5, 2], Some((user, password))) => {
@@ -44,6 +45,7 @@ pub(super) async fn connect(
         }
         _ => return refused("the proxy does not speak SOCKS5: check its port"),
     }
+
     let (kind, address) = match host.parse() {
         Ok(IpAddr::V4(address)) => (1, address.octets().to_vec()),
         Ok(IpAddr::V6(address)) => (4, address.octets().to_vec()),
@@ -52,6 +54,7 @@ pub(super) async fn connect(
     socket
         .write_all(&[vec![5, 1, 0, kind], address, port.to_be_bytes().to_vec()].concat())
         .await?;
+
     let address_bytes = match socket.read_u32().await?.to_be_bytes() {
         [5, 0, _, 1] => 4,
         [5, 0, _, 4] => 16,
@@ -62,6 +65,7 @@ pub(super) async fn connect(
             )));
         }
     };
+
     socket
         .read_exact(&mut vec![0; address_bytes + 2])
         .await

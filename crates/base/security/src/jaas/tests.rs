@@ -51,6 +51,7 @@ fn parse_error_reports_the_position_without_the_input() {
     ] {
         assert_eq!(parse_property(text).unwrap_err(), error);
     }
+
     assert_eq!(
         parse_file("A {}; A {};").unwrap_err(),
         "the section \"A\" occurs twice"
@@ -65,12 +66,14 @@ fn jaas_file_sections_are_read_in_any_encoding() {
          x.KafkaServer {{ {PLAIN_MODULE} required user_a=\"<${{word}}>\"; }}; Client {{ \
          org.other.Module required; }};"
     );
+
     for bytes in [
         text.clone().into_bytes(),
         text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ] {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, bytes).unwrap();
+
         let password = |more: &str, read_section| {
             let mut options = JavaOptions::default();
             options
@@ -82,6 +85,7 @@ fn jaas_file_sections_are_read_in_any_encoding() {
                     ),
                 )
                 .unwrap();
+
             JaasContext::from_file(&options, &[read_section, "KafkaServer"]).map(|context| {
                 context
                     .module(PLAIN_MODULE)
@@ -90,6 +94,7 @@ fn jaas_file_sections_are_read_in_any_encoding() {
                     .to_owned()
             })
         };
+
         assert_eq!(password("", "y.KafkaServer").unwrap(), "all");
         assert_eq!(password("-Dword=own", "x.KafkaServer").unwrap(), "<own>");
         assert!(

@@ -81,6 +81,7 @@ impl Signer {
                 key("file")
             ))
         };
+
         Ok(Signer {
             algorithm: text("algorithm").unwrap_or("RS256").to_uppercase(),
             key_file: text("private.key.file").ok_or_else(no_key)?.into(),
@@ -107,6 +108,7 @@ impl Signer {
         let mut header = Value::from(header);
         header["alg"] = json!(self.algorithm);
         header["typ"] = json!("JWT");
+
         let mut claims: Value = self.claims.clone().into_iter().chain(payload).collect();
         claims["iat"] = json!(now_seconds);
         claims["exp"] = json!(now_seconds + i64::from(self.exp_seconds));
@@ -114,6 +116,7 @@ impl Signer {
         if self.includes_jti {
             claims["jti"] = json!(os_random::nonce()?);
         }
+
         SigningKey::read(&self.key_file, self.passphrase.as_ref(), &self.algorithm)
             .map_err(error_prefixer("private.key.file"))?
             .sign(&header, &claims)
@@ -160,6 +163,7 @@ impl SigningKey {
         algorithm: &str,
     ) -> Result<SigningKey, String> {
         let text = text_file::read(path)?;
+
         // Kafka also accepts bare base64 without the PEM header and footer.
         let label = if passphrase.is_some() {
             "ENCRYPTED PRIVATE KEY"
@@ -173,6 +177,7 @@ impl SigningKey {
         };
         let der = Store::read(pem.as_bytes(), None)
             .and_then(|store| store.first_key(passphrase.map_or("", Secret::expose)));
+
         let der = der.map_err(|error| match error {
             StoreError::KeyPassword => format!(
                 "{} {error}: check {}",
@@ -182,6 +187,7 @@ impl SigningKey {
             StoreError::Damaged => format!("{} is not a private key in PEM", path.display()),
             _ => format!("{} {error}", path.display()),
         })?;
+
         let parsed = match algorithm {
             "RS256" => RsaKeyPair::from_pkcs8(&der)
                 .or_else(|_| RsaKeyPair::from_der(&der))
@@ -196,8 +202,10 @@ impl SigningKey {
             .ok(),
             _ => None,
         };
+
         const KEY_REQUIREMENTS: &str = "RS256 needs an RSA key of 2048 to 4096 bits, and ES256 a \
                                         P-256 key in PKCS#8 with its public half";
+
         parsed.ok_or_else(|| {
             format!(
                 "{} cannot sign with {algorithm}: {KEY_REQUIREMENTS}",

@@ -34,6 +34,7 @@ pub(super) fn endpoint(
     })?;
     let tls = http::is_secure(&url).then(|| ClientTls::new(&tls_settings(module)?).map(Arc::new));
     let millis = |key: &str, default| settings.number(key, default).map(Duration::from_millis);
+
     // In Java, zero means no timeout.
     let limit = |key| {
         millis(key, DEFAULT_TIMEOUT_MS).map(|limit| {
@@ -44,6 +45,7 @@ pub(super) fn endpoint(
             }
         })
     };
+
     Ok(Endpoint {
         url,
         tls: tls

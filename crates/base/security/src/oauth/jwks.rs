@@ -63,29 +63,34 @@ impl Jwks {
         let name = jwt.algorithm();
         let algorithm = Algorithm::parse(name)
             .ok_or_else(|| format!("the token's algorithm is {}, not {ALGORITHMS}", quote(name)))?;
+
         if jwt.header.contains_key("crit") {
             return Err(
                 "the token has a critical header extension, and none is supported".to_owned(),
             );
         }
+
         let id = jwt.header.get("kid").and_then(Value::as_str);
         let mut keys = self
             .keys
             .iter()
             .filter(|key| id.is_none() || key.id.as_deref() == id)
             .peekable();
+
         if let (Some(id), None) = (id, keys.peek()) {
             return Err(format!(
                 "the token is signed with the key {}, which the JWKS does not have",
                 quote(id)
             ));
         }
+
         if keys.any(|key| {
             key.algorithm.as_deref().is_none_or(|only| only == name)
                 && key.verifies_signature(&algorithm, jwt)
         }) {
             return Ok(());
         }
+
         Err("the token's signature matches no key of the JWKS".to_owned())
     }
 }
@@ -99,6 +104,7 @@ impl Key {
         if !may_verify || text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
+
         // Strip leading zero bytes, since issuers pad numbers inconsistently.
         let number = |name| {
             Some(
@@ -108,12 +114,14 @@ impl Key {
                     .collect::<Vec<u8>>(),
             )
         };
+
         let padded = |name, len: usize| {
             number(name)
                 .and_then(|number| Some([vec![0; len.checked_sub(number.len())?], number].concat()))
         };
         let point = |len| Some([vec![4], padded("x", len)?, padded("y", len)?].concat());
         let curve = text("crv").unwrap_or_default().to_owned();
+
         let numbers = match (text("kty")?, curve.as_str()) {
             ("RSA", _) => KeyParams::Rsa(RsaPublicKeyComponents {
                 n: number("n").filter(|n| n.len() >= 2048 / 8)?,
@@ -133,6 +141,7 @@ impl Key {
             },
             _ => return None,
         };
+
         Some(Key {
             id: text("kid").map(str::to_owned),
             algorithm: text("alg").map(str::to_owned),

@@ -54,6 +54,7 @@ impl Retriever {
             fields: vec![("grant_type", "client_credentials".to_owned())],
         };
         let mut encode: fn(&str) -> String = form_encode;
+
         let assertion = if JWT_RETRIEVER.read(settings)? == Some(JWT_BEARER_RETRIEVER) {
             form.fields = vec![(
                 "grant_type",
@@ -71,6 +72,7 @@ impl Retriever {
             if !settings.boolean("sasl.oauthbearer.header.urlencode", false)? {
                 encode = str::to_owned;
             }
+
             let secret = settings.text(CLIENT_SECRET).or(module.text("clientSecret"));
             let credentials =
                 client_id.zip(secret.or(settings.text("sasl.oauthbearer.client.secret")));
@@ -84,6 +86,7 @@ impl Retriever {
                 .push(basic_auth_header(&encode(id), &encode(secret)));
             None
         };
+
         form.fields.extend(
             settings
                 .text("sasl.oauthbearer.scope")
@@ -110,10 +113,12 @@ impl Retriever {
             form.fields
                 .push((field, form_encode(assertion.create(now_ms)?.expose())));
         }
+
         if let Some((field, path)) = &self.file {
             form.fields
                 .push((field, form_encode(text_file::read(path)?.trim())));
         }
+
         let body = self
             .endpoint
             .fetch(Some(&form))

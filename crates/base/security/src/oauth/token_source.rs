@@ -62,6 +62,7 @@ impl TokenSource {
     ) -> Result<TokenSource, SettingError> {
         JWT_RETRIEVER.read(settings)?;
         JWT_VALIDATOR.read(settings)?;
+
         let has_unsecured_options = module.below("unsecuredLogin").next().is_some();
         let is_unsecured = LOGIN_HANDLER
             .read(settings)?
@@ -80,11 +81,13 @@ impl TokenSource {
                 settings,
             )?));
         }
+
         if is_unsecured {
             let login = UnsecuredLogin::new(module)
                 .map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
             return Ok(TokenSource(Source::Unsecured(login)));
         }
+
         java_properties::check_allowed(settings, TOKEN_URL, java_properties::ALLOWED_URLS)?;
         for file in ["file", "private.key.file", "template.file"] {
             java_properties::check_allowed(
@@ -93,12 +96,14 @@ impl TokenSource {
                 java_properties::ALLOWED_FILES,
             )?;
         }
+
         if let Some(method) = settings
             .text(METHOD)
             .filter(|method| !method.eq_ignore_ascii_case("oidc"))
         {
             return Err(settings.error(METHOD, format!("{method} is not supported: use oidc")));
         }
+
         let url = settings.text(TOKEN_URL);
         let url = url.ok_or_else(|| {
             SettingError(format!(

@@ -23,6 +23,7 @@ impl UnsecuredLogin {
                     .map_err(|_| format!("unsecuredLoginNumberClaim_{name} is not a number"))?
             );
         }
+
         for (name, value) in module.below("unsecuredLoginListClaim_") {
             // The first character is the delimiter.
             claims[name] = value
@@ -32,12 +33,14 @@ impl UnsecuredLogin {
                 .flat_map(|delimiter| value.split_terminator(delimiter).skip(1))
                 .collect();
         }
+
         if claims.get("iat").or(claims.get("exp")).is_some() {
             return Err(
                 "the claims iat and exp cannot be set; use unsecuredLoginLifetimeSeconds"
                     .to_owned(),
             );
         }
+
         let subject_claim = module
             .text("unsecuredLoginPrincipalClaimName")
             .unwrap_or("sub");
@@ -50,6 +53,7 @@ impl UnsecuredLogin {
                  unsecuredLoginStringClaim_{subject_claim}=\"NAME\""
             ));
         }
+
         let lifetime = module
             .text("unsecuredLoginLifetimeSeconds")
             .unwrap_or("3600");

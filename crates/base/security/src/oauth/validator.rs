@@ -83,10 +83,12 @@ impl Validator {
                 rules,
             });
         }
+
         if SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
             return Validator::unsecured(module)
                 .map_err(|problem| settings.error(jaas::PROPERTY, problem));
         }
+
         Validator::check_source(settings)?;
         Ok(Validator {
             subject_claim: settings
@@ -133,6 +135,7 @@ impl Validator {
         {
             return Ok(warnings);
         }
+
         for (claim, expected, allowance) in [
             ("audience", AUDIENCE, UNVERIFIED_AUDIENCE),
             ("issuer", ISSUER, UNVERIFIED_ISSUER),
@@ -141,6 +144,7 @@ impl Validator {
             if !settings.list(expected).is_empty() {
                 continue;
             }
+
             warnings.push(match settings.text(allowance) {
                 None => {
                     format!(
@@ -159,6 +163,7 @@ impl Validator {
                 }
             });
         }
+
         Ok(warnings)
     }
 
@@ -178,6 +183,7 @@ impl Validator {
                 .map(str::to_owned)
                 .collect(),
         });
+
         Ok(Validator {
             subject_claim: option("PrincipalClaimName", "sub").to_owned(),
             clock_skew_ms: skew.into(),
@@ -203,6 +209,7 @@ impl Validator {
                 })?);
             }
         };
+
         let name = jwt
             .claim(&self.subject_claim)
             .and_then(Value::as_str)
@@ -214,6 +221,7 @@ impl Validator {
             .time_ms("exp")?
             .ok_or_else(|| missing_claim_message("exp"))?;
         let starts_at_ms = jwt.time_ms(start_claim)?.unwrap_or(0);
+
         let problem = if now_ms - self.clock_skew_ms >= expires_at_ms {
             format!("expired {} s ago", (now_ms - expires_at_ms) / 1000)
         } else if now_ms + self.clock_skew_ms < starts_at_ms {
@@ -229,6 +237,7 @@ impl Validator {
                 expires_at_ms,
             });
         };
+
         Err(format!("the token of {} {problem}", quote(name)).into())
     }
 }
@@ -238,6 +247,7 @@ impl SignedTokenRules {
         self.keys.verify(jwt)?;
         jwt.time_ms("iat")?
             .ok_or_else(|| missing_claim_message("iat"))?;
+
         if let Some(expected) = &self.issuer {
             let issuer = jwt
                 .claim("iss")
@@ -250,6 +260,7 @@ impl SignedTokenRules {
                 ));
             }
         }
+
         // A token's `aud` claim is enforced even if the broker has no expected audience.
         let audiences = jwt.strings("aud");
         match jwt.claim("aud") {
@@ -281,6 +292,7 @@ impl UnsecuredTokenRules {
                     .into(),
             );
         }
+
         let scopes = jwt.strings(&self.scope_claim);
         match self
             .required_scopes

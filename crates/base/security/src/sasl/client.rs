@@ -53,6 +53,7 @@ impl SaslClient {
                 "sasl.mechanism is not set, and its default {GSSAPI} has no Kerberos login"
             )));
         }
+
         let name = settings
             .text("sasl.mechanism")
             .or(settings.text("sasl.mechanisms"))
@@ -68,6 +69,7 @@ impl SaslClient {
                 credentials: Credentials::MskIam(Arc::new(iam)),
             });
         }
+
         let mechanism =
             Mechanism::parse(name).map_err(|problem| settings.error("sasl.mechanism", problem))?;
         if let Some(login) = password_command(mechanism, settings)? {
@@ -77,6 +79,7 @@ impl SaslClient {
                 credentials: Credentials::PasswordCommand(Arc::new(login)),
             });
         }
+
         if mechanism == Mechanism::Gssapi {
             return SaslClient::from_jaas(
                 mechanism,
@@ -84,6 +87,7 @@ impl SaslClient {
                 &JaasContext::for_kerberos(settings, None)?,
             );
         }
+
         let context = match librdkafka_login(settings)? {
             Some(module) => JaasContext {
                 modules: vec![module],
@@ -173,6 +177,7 @@ impl SaslClient {
     ) -> Result<SaslClient, SettingError> {
         let is_strimzi = mechanism == Mechanism::OAuthBearer && strimzi::client::is_named(settings);
         check_classes(settings, is_strimzi)?;
+
         let credentials = match mechanism {
             Mechanism::Gssapi => {
                 Credentials::Gssapi(Arc::new(GssapiClient::new(settings, context)?))
@@ -207,6 +212,7 @@ impl SaslClient {
                 }
             }
         };
+
         Ok(SaslClient {
             mechanism: mechanism.name(),
             credentials,
@@ -294,6 +300,7 @@ impl SaslClient {
                 oauthbearer::client_message(&iam.token(host, now_ms).await?, &Secret::new(""))?,
             ),
         };
+
         Ok((ClientExchange(state), message))
     }
 }

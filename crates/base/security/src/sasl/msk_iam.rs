@@ -67,6 +67,7 @@ impl MskIam {
                 .iter()
                 .any(|key| settings.text(key) == Some(class))
         };
+
         let handler = match mechanism {
             MECHANISM => HANDLER,
             "OAUTHBEARER" if names(OAUTH_HANDLER) => OAUTH_HANDLER,
@@ -77,18 +78,21 @@ impl MskIam {
             }
             _ => return Ok(None),
         };
+
         if mechanism == MECHANISM && names(OAUTH_HANDLER) {
             return Err(settings.error(
                 "sasl.mechanism",
                 format!("{OAUTH_HANDLER} needs OAUTHBEARER"),
             ));
         }
+
         for property in [LOGIN, LOGIN_HANDLER, CLIENT_HANDLER]
             .iter()
             .filter(|property| settings.text(property.key) != Some(handler))
         {
             property.read(settings)?;
         }
+
         command::reject_unused(settings, None)?;
         if handler == OAUTH_HANDLER && settings.text(oauth::TOKEN_URL).is_some() {
             return Err(settings.error(
@@ -96,12 +100,15 @@ impl MskIam {
                 "conflicts with the AWS handler, which makes its own tokens: remove one of the two",
             ));
         }
+
         let context = JaasContext::load_for_client(settings)?;
+
         // Read both modules' options, since ignoring one could select the wrong identity.
         let mut module = context.module(jaas::OAUTH_MODULE);
         module
             .options
             .extend(context.module(jaas::IAM_MODULE).options);
+
         let provider = provider(&module, command::time_limit(settings)?)
             .map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
         Ok(Some(MskIam(provider)))
@@ -202,6 +209,7 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
             quote(name)
         ));
     }
+
     if let Some(name) = ["awsProfileName", "awsRoleArn"]
         .iter()
         .find(|name| module.options.contains_key(**name) && module.text(name).is_none())
@@ -210,9 +218,11 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
             "{name} is empty: give it a value, or remove it to use the default credentials"
         ));
     }
+
     let options: Settings = module.below("").collect();
     let flag = |name, default| options.boolean(name, default).map_err(|error| error.0);
     let number = |name, default: u32| options.number(name, default).map_err(|error| error.0);
+
     let identity = identity(module)?;
     let is_usual = matches!(identity, Identity::DefaultChain);
     match (flag("awsAddDefaultProviders", is_usual)?, is_usual) {
@@ -230,6 +240,7 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
         }
         _ => {}
     }
+
     let region = module
         .text("awsStsRegion")
         .or(module.text("awsRoleArn").map(|_| sts::GLOBAL_REGION));
@@ -241,6 +252,7 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
         max_retries: number("awsMaxRetries", 3)?,
         max_backoff: Duration::from_millis(number("awsMaxBackOffTimeMs", 5_000)?.into()),
     };
+
     Ok(Provider::new(
         identity,
         sts,

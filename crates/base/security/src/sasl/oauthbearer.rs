@@ -80,6 +80,7 @@ pub(super) fn validate_client_message(
         Ok(bearer) => bearer,
         Err(bad) => return Ok(TokenResult::BadToken(Refusal::new(bad.status, bad.reason))),
     };
+
     check_authorization_id(&id, &bearer.name).map_err(|refusal| {
         let told = format!(
             "Authentication failed: Client requested an authorization id ({id:.1000}) that is \
@@ -88,6 +89,7 @@ pub(super) fn validate_client_message(
         );
         Refusal { told, ..refusal }
     })?;
+
     Ok(TokenResult::Accepted(Login {
         expires_at_ms: Some(bearer.expires_at_ms),
         ..Login::from_user(&bearer.name)

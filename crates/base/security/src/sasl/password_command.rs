@@ -35,6 +35,7 @@ impl PasswordCommand {
         let Some(command) = SecretCommand::new(settings, PASSWORD_COMMAND)? else {
             return Ok(None);
         };
+
         // As with a literal password, the precedence is JAAS config, `sasl.username`, JAAS file.
         let named = settings
             .text("sasl.username")
@@ -54,6 +55,7 @@ impl PasswordCommand {
             .iter()
             .find(|module| own.options.is_empty() && module.text("username").is_some())
             .unwrap_or(&own);
+
         if settings
             .text("sasl.password")
             .or(module.text("password"))
@@ -64,6 +66,7 @@ impl PasswordCommand {
                 "the properties also have a password: remove one of the two",
             ));
         }
+
         let user = module.text("username").or(settings.text("sasl.username"));
         let user = user
             .ok_or_else(|| {
@@ -73,6 +76,7 @@ impl PasswordCommand {
                 )
             })?
             .to_owned();
+
         let is_token = module
             .text("tokenauth")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -99,6 +103,7 @@ impl PasswordCommand {
         let user = self.user.clone();
         let password =
             Secret::new(line.ok_or_else(|| self.command.printed("no password in its first line"))?);
+
         let value = match self.scram {
             Some(mechanism) => Password::Scram(Arc::new(ScramClient::new(
                 mechanism,
@@ -108,6 +113,7 @@ impl PasswordCommand {
             ))),
             None => Password::Plain { user, password },
         };
+
         // Never fall back to an expired password: if it has changed, the rejection would be fatal.
         let until_ms = now_ms.saturating_add(self.command.reuse_ms);
         Ok(Lease {

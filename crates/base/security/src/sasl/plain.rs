@@ -44,6 +44,7 @@ impl PlainServer {
     /// Also returns whether the password is one from the metadata rather than the JAAS entry.
     pub(super) fn check(&self, message: &[u8], users: &dyn Users) -> Result<(Step, bool), Refusal> {
         const INVALID: &str = "Authentication failed: Invalid username or password";
+
         let message = String::from_utf8_lossy(message);
         let parts: Vec<&str> = message.splitn(4, '\0').collect();
         let [authorization_id, user, password] = parts[..] else {
@@ -53,18 +54,21 @@ impl PlainServer {
             );
             return Err(Refusal::new(told, "the PLAIN message is malformed"));
         };
+
         if user.is_empty() {
             return Err(Refusal::new(
                 "Authentication failed: username not specified",
                 "the user name is empty",
             ));
         }
+
         if password.is_empty() {
             return Err(Refusal::new(
                 "Authentication failed: password not specified",
                 format!("empty password for user {}", quote(user)),
             ));
         }
+
         // Compare even for unknown users, so that timing does not reveal which users exist.
         let is_imported = |listed: &Secret| {
             self.store
@@ -78,6 +82,7 @@ impl PlainServer {
         let is_listed = expected
             .unwrap_or(&Secret::new(""))
             .matches(password.as_bytes());
+
         if !is_listed {
             let verified = self
                 .store
@@ -95,6 +100,7 @@ impl PlainServer {
                 ));
             }
         }
+
         check_authorization_id(authorization_id, user)?;
         let done = Step::Done {
             reply: Vec::new(),

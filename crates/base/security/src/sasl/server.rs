@@ -82,6 +82,7 @@ impl SaslServer {
             };
             server.mechanisms.push((name, checker));
         }
+
         Ok(server)
     }
 
@@ -94,6 +95,7 @@ impl SaslServer {
         if names.is_empty() {
             names.push(GSSAPI);
         }
+
         let has_others = names.iter().any(|name| *name != GSSAPI);
         let mut all = Vec::new();
         for name in names {
@@ -113,6 +115,7 @@ impl SaslServer {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(all)
     }
 
@@ -123,6 +126,7 @@ impl SaslServer {
         listener: &str,
     ) -> Result<ConfiguredMechanism, SettingError> {
         let settings = &of_listener.of_mechanism(mechanism.name());
+
         // Strimzi's validator checks the other configured classes itself.
         if mechanism != Mechanism::OAuthBearer || !strimzi::broker::is_handler_configured(settings)
         {
@@ -134,10 +138,12 @@ impl SaslServer {
                 property.read(settings)?;
             }
         }
+
         let context = match mechanism {
             Mechanism::Gssapi => JaasContext::for_kerberos(settings, Some(listener))?,
             _ => JaasContext::load_for_listener(settings, listener)?,
         };
+
         let property = settings.prefixed(jaas::PROPERTY);
         if settings.text(jaas::PROPERTY).is_some()
             && settings.prefixed_text(jaas::PROPERTY).is_none()
@@ -147,6 +153,7 @@ impl SaslServer {
                 settings.name(jaas::PROPERTY)
             ));
         }
+
         Ok(ConfiguredMechanism::Ready(match mechanism {
             Mechanism::Gssapi => Authenticator::Gssapi(Arc::new(GssapiServer::new(
                 of_listener,
@@ -165,6 +172,7 @@ impl SaslServer {
                 if context.modules.is_empty() && !server.has_users() {
                     return Err(SettingError(format!("listener {listener} has {no_users}")));
                 }
+
                 self.warnings
                     .extend((!server.has_users()).then_some(no_users));
                 Authenticator::Plain(Arc::new(server))

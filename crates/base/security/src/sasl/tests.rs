@@ -41,6 +41,7 @@ impl Users for Cluster {
                 }
             })
         });
+
         matches!(
             (user, mechanism),
             ("user" | NAME_WITH_SPECIAL_CHARS, _) | ("strong", ScramSha512)
@@ -91,6 +92,7 @@ async fn full_server() -> SaslServer {
             &full_name(UNSECURED_VALIDATOR),
         ),
     ];
+
     server(&properties).await.unwrap()
 }
 
@@ -145,6 +147,7 @@ async fn unknown_user_and_wrong_password_differ_only_in_the_log() {
             attempt(NAME_WITH_SPECIAL_CHARS, "pencil").await,
             Ok(Login::from_user(NAME_WITH_SPECIAL_CHARS))
         );
+
         let wrong = attempt("user", "pen").await.unwrap_err();
         let unknown = attempt("a\nb", "pencil").await.unwrap_err();
         assert_eq!(wrong.told, unknown.told);
@@ -164,6 +167,7 @@ async fn unknown_user_and_wrong_password_differ_only_in_the_log() {
                 < 500
         );
     }
+
     let refusal = log_in(&server, &user("SCRAM-SHA-256", "strong", "pencil"), NOW_MS)
         .await
         .unwrap_err();
@@ -177,6 +181,7 @@ async fn unknown_user_and_wrong_password_differ_only_in_the_log() {
 async fn malformed_messages_get_kafkas_error_messages() {
     let server = full_server().await;
     assert!(send(&server, "PLAIN", "user\0user\0pencil").is_ok());
+
     for (mechanism, message, told) in [
         ("PLAIN", "user\0pencil", "expected 3 tokens, got 2"),
         ("PLAIN", "\0user\0pencil\0\0", "expected 3 tokens, got 4"),
@@ -303,6 +308,7 @@ fn a_scram_client_checks_the_broker() {
     ] {
         assert!(answer(&client, challenge).is_err(), "{challenge}");
     }
+
     for challenge in [
         "r=12,s=AA==,i=4096",
         "r=12,s=AQ==,i=4096",
@@ -314,6 +320,7 @@ fn a_scram_client_checks_the_broker() {
             "the cached keys are stale"
         );
     }
+
     for last in ["", "v=", "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="] {
         let (mut exchange, _) = client.begin("1".to_owned());
         exchange.step(b"r=12,s=AA==,i=4096").unwrap();
@@ -340,6 +347,7 @@ async fn delegation_token_authenticates_as_its_owner_until_expiry() {
             .await
             .map_err(|refusal| refusal.reason)
     };
+
     let login = Login {
         principal: Principal::user("owner"),
         token_authenticated: true,
@@ -385,6 +393,7 @@ async fn unsecured_tokens_follow_the_jaas_options() {
             &format!("unsecuredLoginStringClaim_sub=alice {options}"),
         )
     };
+
     let scoped = alice("unsecuredLoginListClaim_scope='|b|a' unsecuredLoginLifetimeSeconds='2' unsecuredLoginExtension_trace='1'").unwrap();
     assert_eq!(
         log_in(&server, &scoped, NOW_MS).await,
@@ -393,12 +402,14 @@ async fn unsecured_tokens_follow_the_jaas_options() {
             ..Login::from_user("alice")
         })
     );
+
     for now_ms in [NOW_MS - 1, NOW_MS + 2000] {
         assert_eq!(
             log_in(&server, &scoped, now_ms).await.unwrap_err().told,
             r#"{"status":"invalid_token"}"#
         );
     }
+
     assert_eq!(
         log_in(&server, &alice("").unwrap(), NOW_MS)
             .await
@@ -406,6 +417,7 @@ async fn unsecured_tokens_follow_the_jaas_options() {
             .told,
         r#"{"status":"insufficient_scope", "scope":"[a, b]"}"#
     );
+
     for options in [
         "extension_auth=x",
         "extension_a1=x",
@@ -427,6 +439,7 @@ async fn unsecured_tokens_follow_the_jaas_options() {
             .told
             .contains("authorization id (bob)")
     );
+
     let mut exchange = server.begin("OAUTHBEARER").unwrap();
     assert!(matches!(
         exchange.step(message.as_bytes(), &Cluster, 0),
@@ -451,6 +464,7 @@ async fn unsupported_broker_settings_are_reported() {
     assert!(
         matches!(&full.warnings()[..], [kerberos, unsecured] if kerberos.contains("GSSAPI") && unsecured.contains("anybody"))
     );
+
     let unprefixed = format!("{PLAIN_MODULE} required user_a=b;");
     let signed = full_name("oauthbearer.OAuthBearerValidatorCallbackHandler");
     for (mechanism, property, error) in [

@@ -152,11 +152,13 @@ impl UserStore {
             .collect();
         stored
             .retain(|(mechanism, credential)| credential.iterations >= mechanism.min_iterations());
+
         if stored.is_empty() {
             // Hash anyway, so that timing does not reveal which users exist.
             std::hint::black_box(self.credential(user, password));
             return None;
         }
+
         let fingerprint = self.fingerprint(user, password);
         let last = self.verified.lock().get(user).cloned();
         if last.is_some_and(|(key, known)| {
@@ -167,6 +169,7 @@ impl UserStore {
         }) {
             return Some(true);
         }
+
         for (
             mechanism,
             ScramUser {
@@ -189,6 +192,7 @@ impl UserStore {
                 return Some(true);
             }
         }
+
         Some(false)
     }
 }

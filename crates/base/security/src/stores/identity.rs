@@ -24,6 +24,7 @@ impl Identity {
         if !own.public_key.is_supported() {
             return Err(StoreError::UnsupportedKey);
         }
+
         let mismatch = || StoreError::KeyMismatch(own.subject.to_string());
         let load = |key| PROVIDER.key_provider.load_private_key(key).ok();
         let key = match elliptic_curve_secret(key) {
@@ -33,12 +34,14 @@ impl Identity {
             None => load(PrivateKeyDer::try_from(key.to_vec()).map_err(|_| StoreError::Damaged)?)
                 .ok_or(StoreError::UnsupportedKey)?,
         };
+
         if key
             .public_key()
             .is_none_or(|public_key| public_key.as_ref() != own.public_key.der)
         {
             return Err(mismatch());
         }
+
         let signer = Arc::new(CertifiedKey::new(
             chain
                 .iter()

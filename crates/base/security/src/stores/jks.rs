@@ -31,11 +31,13 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
 fn read_entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
     let input = &mut bytes.get(4..)?;
     input.try_get_u32().ok().filter(|version| *version == 2)?;
+
     let mut store = Store::default();
     for _ in 0..input.try_get_u32().ok()? {
         let kind = input.try_get_u32().ok()?;
         let _alias = read_length_prefixed(input, 2)?;
         let _created = input.try_get_i64().ok()?;
+
         match kind {
             KEY_ENTRY => {
                 let key = StoredKey::Encrypted(read_length_prefixed(input, 4)?.to_vec());
@@ -50,6 +52,7 @@ fn read_entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
             _ => return None,
         }
     }
+
     Some((store, *input))
 }
 

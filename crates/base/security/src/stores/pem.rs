@@ -67,6 +67,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Store, StoreError> {
             });
         }
     }
+
     Ok(Store {
         keys: key.into_iter().map(|key| (key, trusted.clone())).collect(),
         trusted,

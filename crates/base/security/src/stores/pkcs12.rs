@@ -77,6 +77,7 @@ impl Bags {
                 _ => {}
             }
         }
+
         let value = bag.item(1)?.item(0)?;
         match bag.item(0)?.oid()?.as_str() {
             KEY_BAG => self
@@ -91,6 +92,7 @@ impl Bags {
             )),
             _ => {}
         }
+
         Some(())
     }
 

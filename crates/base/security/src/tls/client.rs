@@ -91,6 +91,7 @@ impl ClientTls {
             next_reload,
             refusal: None,
         });
+
         Ok(ClientTls {
             settings: settings.clone(),
             protocols,
@@ -164,12 +165,14 @@ impl ClientTls {
                 .iter()
                 .any(|it| it.issuer.text() == trusted.subject.text())
         });
+
         let mut all: Vec<CertificateInfo> = chain.iter().map(|it| info("peer", it)).collect();
         all.extend(
             issuers
                 .max_by_key(|it| it.not_after)
                 .map(|it| info("truststore", it)),
         );
+
         all.extend(
             loaded
                 .material
@@ -180,6 +183,7 @@ impl ClientTls {
                 .flat_map(|identity| &identity.chain)
                 .map(|it| info("keystore", it)),
         );
+
         all
     }
 

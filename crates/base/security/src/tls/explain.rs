@@ -16,11 +16,13 @@ pub(super) fn describe_tls_error(
     protocols: &Protocols,
 ) -> String {
     use PeerIncompatible::*;
+
     let peer = if side == Side::Client {
         "the broker"
     } else {
         "the client"
     };
+
     match error {
         Error::InvalidCertificate(error) => describe_certificate_error(error),
         Error::NoCertificatesPresented if side == Side::Server => {

@@ -130,6 +130,7 @@ impl TlsStores {
         let keys = KEYSTORE_LOADER.changed(&self.keys, settings);
         let trust = TRUSTSTORE_LOADER.changed(&self.trust, settings);
         let mut refusal = keys.as_ref().err().or(trust.as_ref().err()).cloned();
+
         let keys = keys.ok().flatten();
         let trust = trust.ok().flatten();
         let candidates = [
@@ -145,6 +146,7 @@ impl TlsStores {
                 ..self.clone()
             }),
         ];
+
         for candidate in candidates.into_iter().flatten() {
             match check(&candidate) {
                 Ok(()) => {
@@ -156,6 +158,7 @@ impl TlsStores {
                 Err(error) => refusal = refusal.or(Some(error)),
             }
         }
+
         ReloadResult {
             taken: None,
             refusal,

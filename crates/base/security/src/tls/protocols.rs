@@ -64,12 +64,14 @@ impl Protocols {
                 of_server
             }
         };
+
         let wanted = ConfiguredNames::from_settings(
             settings,
             ENABLED_PROTOCOLS,
             of_side(java_properties::PROTOCOLS),
         )?;
         let mut versions = select(wanted, &[&TLS12, &TLS13], version_name, warnings)?;
+
         // In Java, `ssl.protocol` only chooses a client's default suites.
         if is_limited_to_tls12(settings)?
             && side == Side::Client
@@ -83,6 +85,7 @@ impl Protocols {
                 ));
             }
         }
+
         let wanted = ConfiguredNames::from_settings(
             settings,
             CIPHER_SUITES,
@@ -95,6 +98,7 @@ impl Protocols {
                 .iter()
                 .any(|suite| suite.version() == *version)
         });
+
         if versions.is_empty() {
             return Err(settings.error(
                 CIPHER_SUITES,
@@ -104,6 +108,7 @@ impl Protocols {
                 ),
             ));
         }
+
         let groups = [X25519, SECP256R1, SECP384R1];
         let kx_groups = select(
             ConfiguredNames::from_system_property(java_properties::NAMED_GROUPS)?,
@@ -111,6 +116,7 @@ impl Protocols {
             group_name,
             warnings,
         )?;
+
         Ok(Protocols {
             provider: Arc::new(CryptoProvider {
                 cipher_suites,
@@ -251,6 +257,7 @@ fn select<T: Copy>(
         .filter(|wanted| find(wanted).is_none())
         .collect::<Vec<_>>()
         .join(", ");
+
     match (selected.is_empty(), skipped.is_empty()) {
         (true, true) => return Ok(all.to_vec()),
         (true, false) => {
@@ -264,6 +271,7 @@ fn select<T: Copy>(
         )),
         (false, true) => {}
     }
+
     Ok(selected)
 }
 
@@ -277,12 +285,14 @@ fn check_java_settings(
             .filter(|value| !usual.iter().any(|usual| usual.eq_ignore_ascii_case(value)))
             .map(|value| (key, value))
     };
+
     if let Some((key, value)) = JAVA_PLUGINS.into_iter().find_map(unusual) {
         return Err(settings.error(
             key,
             format!("ottla cannot run {value}, which is Java code: remove the property"),
         ));
     }
+
     let without_effect = JVM_ONLY_PROPERTIES.into_iter().filter_map(unusual);
     warnings.extend(without_effect.map(|(key, _)| {
         format!(

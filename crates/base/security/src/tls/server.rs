@@ -85,6 +85,7 @@ impl ServerTls {
             &protocols,
             client_auth,
         )?));
+
         Ok(ServerTls {
             settings: settings.clone(),
             protocols,
@@ -173,6 +174,7 @@ impl ServerTls {
             .chain(lists)
             .collect();
         all.shared_sort_by_key(|(store, subject, end)| (*store == "crl", *store, *subject, -end));
+
         all.dedup_by_key(|(store, subject, _)| (*store, *subject));
         all.into_iter()
             .map(|(store, subject, end)| CertificateInfo {
@@ -276,6 +278,7 @@ impl ClientAuth {
         warnings: &mut Vec<String>,
     ) -> Result<ClientAuth, SettingError> {
         const KEY: &str = "ssl.client.auth";
+
         let client_auth = match settings.text(KEY).unwrap_or("none").to_lowercase().as_str() {
             "none" => return Ok(ClientAuth::None),
             "requested" => ClientAuth::Requested,
@@ -287,6 +290,7 @@ impl ClientAuth {
                 ));
             }
         };
+
         if protocol.uses_sasl() && settings.prefixed_text(KEY).is_none() {
             warnings.push(format!(
                 "{KEY} has no effect on a SASL_SSL listener: set {}",
@@ -294,6 +298,7 @@ impl ClientAuth {
             ));
             return Ok(ClientAuth::None);
         }
+
         Ok(client_auth)
     }
 }
@@ -317,6 +322,7 @@ impl LoadedConfigs {
                 keys::certificate_problem(own, Side::Server)?
             ))
         };
+
         let refusals: Option<Vec<String>> = keys
             .0
             .iter()
@@ -330,6 +336,7 @@ impl LoadedConfigs {
             .collect();
 
         let mut verifier = None;
+
         if client_auth != ClientAuth::None {
             if !material.has_truststore() {
                 warnings.push(
@@ -343,22 +350,27 @@ impl LoadedConfigs {
                 client_auth == ClientAuth::Required,
             )));
         }
+
         let build = |protocols: &Protocols| {
             let builder = protocols.builder(ServerConfig::builder_with_provider);
             let builder = match &verifier {
                 Some(verifier) => builder.with_client_cert_verifier(verifier.clone()),
                 None => builder.with_no_client_auth(),
             };
+
             // Each config has its own session cache, so a reload invalidates old sessions.
             let mut config = builder.with_cert_resolver(keys.clone());
             config.ignore_client_order = true;
             config.send_tls13_tickets = 1;
+
             if verifier.is_some() {
                 config.session_storage = Arc::new(NoServerSessionStorage {});
                 config.send_tls13_tickets = 0;
             }
+
             Arc::new(config)
         };
+
         let config = build(&protocols.with_fast_key_exchanges());
         let with_all_groups = build(protocols);
         Ok(LoadedConfigs {

@@ -85,6 +85,7 @@ impl<'a> RawStore<'a> {
             StoreSource::read(settings, CHAIN)?,
         );
         check_type_and_password(settings, "keystore", key.is_some())?;
+
         let passwords = vec![
             settings.text(KEYSTORE_PASSWORD),
             settings.text(KEY_PASSWORD),
@@ -112,6 +113,7 @@ impl<'a> RawStore<'a> {
     pub(super) fn read_truststore(settings: &'a Settings) -> Result<RawStore<'a>, SettingError> {
         let mut trust = StoreSource::read(settings, TRUST)?;
         check_type_and_password(settings, "truststore", trust.is_some())?;
+
         if let Some(option) =
             java_properties::get(java_properties::TRUSTSTORE)?.filter(|_| trust.is_none())
         {
@@ -124,6 +126,7 @@ impl<'a> RawStore<'a> {
                 bytes,
             });
         }
+
         let lists = StoreSource::read(settings, &[revocation::PROPERTY])?;
         Ok(RawStore {
             settings,
@@ -218,6 +221,7 @@ impl<'a> RawStore<'a> {
             (None, _) if self.lists.is_some() => (system_trust().certificates, None),
             (None, _) => return Ok(None),
         };
+
         let are_partial = self.settings.boolean(revocation::PARTIAL_PROPERTY, false)?;
         let revocations = Revocations {
             lists: self.revocation_lists()?,
@@ -304,6 +308,7 @@ impl<'a> RawStore<'a> {
                     }
                     _ => error.to_string(),
                 };
+
                 settings.error(
                     source.property,
                     format!("{} {problem}", source.path.unwrap_or("the value")),
@@ -437,11 +442,13 @@ fn read_directory(path: &Path) -> io::Result<Vec<u8>> {
                 .extension()
                 .is_some_and(|end| end.to_string_lossy().parse::<u8>().is_ok())
     });
+
     if files.is_empty() {
         return Err(io::Error::other(
             "it is a directory: name a file in it, or run openssl rehash on it",
         ));
     }
+
     files.shared_sort();
     files
         .iter()

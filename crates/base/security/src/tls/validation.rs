@@ -45,11 +45,13 @@ impl TlsUsage<'_> {
     ) -> Result<Option<String>, SettingError> {
         let keys = &own.keys.content;
         let trust = own.trust_for_peers()?;
+
         // A node with a self-signed certificate only needs to trust its peers' certificates.
         let is_pinned = keys
             .0
             .iter()
             .all(|identity| identity.certificate().is_self_issued());
+
         // With per-node CAs, a node need not trust its own CA. With one shared CA, it must.
         let needs_own_authority = other_voters > 1 && trust.certificates.len() == 1;
         let mut doubt = None;
@@ -62,6 +64,7 @@ impl TlsUsage<'_> {
                     )
                 }));
             }
+
             check_own_certificate(keys, side).map_err(SettingError)?;
             match verify_against_truststore(&trust, keys, side, CrlCheck::Nothing) {
                 _ if is_pinned => {}
@@ -74,6 +77,7 @@ impl TlsUsage<'_> {
                     .map_err(SettingError)?,
             }
         }
+
         Ok(doubt)
     }
 
@@ -87,12 +91,15 @@ impl TlsUsage<'_> {
             check_crls(new)?;
             check_no_crl_is_lost(old, new)?;
         }
+
         if !new.has_same_keystore(old) {
             self.check_new_keys(old, new, settings)?;
         }
+
         if self.is_between_nodes {
             let old_trust = old.trust_for_peers()?;
             let new_trust = new.trust_for_peers()?;
+
             // Even if the node is only a client, test its certificate in place of the controllers'.
             let sides = [Side::Server]
                 .into_iter()
@@ -116,6 +123,7 @@ impl TlsUsage<'_> {
                 })?;
             }
         }
+
         Ok(())
     }
 
@@ -140,15 +148,18 @@ impl TlsUsage<'_> {
         if self.serves || self.is_known_by_subject {
             check_same_names(settings, old_keys, new_keys)?;
         }
+
         if self.is_known_by_subject {
             check_principal(settings, old_keys, new_keys)?;
         }
+
         // If the key worked for client authentication, the truststore check covers that use.
         let side = if self.serves {
             Side::Server
         } else {
             Side::Client
         };
+
         if self.serves
             || old_keys
                 .0
@@ -157,6 +168,7 @@ impl TlsUsage<'_> {
         {
             check_own_certificate(new_keys, side).map_err(refuse)?;
         }
+
         if let Some(host) = self
             .hosts
             .iter()
@@ -166,6 +178,7 @@ impl TlsUsage<'_> {
                 "the certificate is not for the advertised host {host}"
             )));
         }
+
         for (before, after) in old_keys
             .0
             .iter()
@@ -183,6 +196,7 @@ impl TlsUsage<'_> {
                 )));
             }
         }
+
         // Client truststores are unknown, but a certificate from the same CA must still verify.
         let has_old_issuer = |new: &Identity| {
             old_keys
@@ -190,6 +204,7 @@ impl TlsUsage<'_> {
                 .iter()
                 .any(|old| old.certificate().issuer == new.certificate().issuer)
         };
+
         match &new.trust.content {
             Some(trust)
                 if new_keys.0.iter().all(has_old_issuer)
@@ -287,6 +302,7 @@ fn check_crls(new: &TlsStores) -> Result<(), SettingError> {
     let lists = &trust.revocations.lists;
     let refuse =
         |problem: String| Err(SettingError(format!("{}: {problem}", revocation::PROPERTY)));
+
     if let Some(ends) = lists
         .iter()
         .map(|list| list.expiry_before(now()))
@@ -295,6 +311,7 @@ fn check_crls(new: &TlsStores) -> Result<(), SettingError> {
     {
         return refuse(format!("the list {}", expired_on(end)));
     }
+
     for list in lists {
         let authorities: Vec<_> = trust
             .certificates
@@ -306,6 +323,7 @@ fn check_crls(new: &TlsStores) -> Result<(), SettingError> {
                 .iter()
                 .any(|it| it.issuer == list.issuer && it.is_signed_by(authority))
         };
+
         if !authorities.is_empty() && !authorities.iter().any(is_signed) {
             return refuse(format!(
                 "the revocation list of {} is not signed by that authority",
@@ -313,6 +331,7 @@ fn check_crls(new: &TlsStores) -> Result<(), SettingError> {
             ));
         }
     }
+
     Ok(())
 }
 
@@ -345,10 +364,12 @@ fn check_principal(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), Se
             .split(';')
             .any(|user| user.trim() == name)
     };
+
     let before: Vec<String> = old.0.iter().flat_map(principal).collect();
     if before.is_empty() {
         return Ok(());
     }
+
     let keeps_rights = check_any_key(new, |identity| match principal(identity)? {
         after if before.iter().any(is_super_user) && !is_super_user(&after) => {
             Err(format!("super.users does not have {after:?}"))
@@ -366,6 +387,7 @@ fn check_principal(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), Se
 fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), SettingError> {
     const DN: &str = "ssl.allow.dn.changes";
     const SAN: &str = "ssl.allow.san.changes";
+
     let allows_dn = settings.boolean(DN, false)?;
     let allows_san = settings.boolean(SAN, false)?;
     let refuse = |problem: String, key: &str| {
@@ -376,11 +398,13 @@ fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), S
     if old.0.is_empty() {
         return Ok(());
     }
+
     if new.0.is_empty() {
         return Err(SettingError(
             "cannot remove the keystore of a running node: restart it".to_owned(),
         ));
     }
+
     if old.0.len() != new.0.len() && !(allows_dn && allows_san) {
         return refuse(
             format!(
@@ -391,6 +415,7 @@ fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), S
             if allows_dn { SAN } else { DN },
         );
     }
+
     for old in old.0.iter().map(Identity::certificate) {
         let lost_name = |new: &Certificate| {
             old.extensions
@@ -403,6 +428,7 @@ fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), S
             .iter()
             .map(Identity::certificate)
             .filter(|new| allows_dn || new.subject == old.subject);
+
         match successors.map(lost_name).min_by_key(Option::is_some) {
             None => {
                 return refuse(
@@ -420,5 +446,6 @@ fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), S
             Some(_) => {}
         }
     }
+
     Ok(())
 }

@@ -100,11 +100,13 @@ impl Certificate {
         {
             return None;
         }
+
         let mut extensions = Extensions::default();
         parsed
             .extensions()
             .iter()
             .for_each(|extension| extensions.add(extension));
+
         let key = parsed.public_key();
         let algorithm = Value::read(key.raw)?.item(0)?.content.to_vec();
         Some(Certificate {
@@ -252,6 +254,7 @@ impl Extensions {
             "2.5.29.36",
             "2.5.29.37",
         ];
+
         let oid = ber::oid(extension.oid.as_bytes()).unwrap_or_default();
         match oid.as_str() {
             "2.5.29.17" => self.encoded_alternative_names = Some(extension.value.to_vec()),
@@ -259,6 +262,7 @@ impl Extensions {
             "2.5.29.31" => self.distribution_points = extension.value.to_vec(),
             _ => {}
         }
+
         match extension.parsed_extension() {
             ParsedExtension::SubjectAlternativeName(names) => {
                 self.alternative_names = names.general_names.iter().map(Into::into).collect()
@@ -323,6 +327,7 @@ impl Extensions {
 impl From<&GeneralName<'_>> for AlternativeName {
     fn from(name: &GeneralName<'_>) -> AlternativeName {
         const DNS_TAG: u32 = 2;
+
         match *name {
             GeneralName::DNSName(name) => AlternativeName::Dns(name.to_owned()),
             GeneralName::Invalid(tag, bytes) if tag.0 == DNS_TAG => {

@@ -82,6 +82,7 @@ impl<'a> Constraints<'a> {
                 0xa1 => &mut constraints.excluded,
                 _ => return None,
             };
+
             for subtree in subtrees.items()? {
                 let items = subtree.items()?;
                 let (base, distances) = items.split_first()?;
@@ -95,17 +96,20 @@ impl<'a> Constraints<'a> {
                 list.push(GeneralName::from_ber(*base));
             }
         }
+
         Some(constraints)
     }
 
     fn check_certificate(&self, certificate: &Certificate) -> Result<(), String> {
         const MALFORMED: &str = "a name is malformed";
+
         let subject = name::parse_rdns(&certificate.subject.der).ok_or(MALFORMED)?;
         let mut names = Vec::new();
         names.extend((!subject.is_empty()).then_some(GeneralName {
             form: DIRECTORY,
             content: &certificate.subject.der,
         }));
+
         let emails = subject
             .iter()
             .flatten()
@@ -114,6 +118,7 @@ impl<'a> Constraints<'a> {
             form: EMAIL,
             content: email,
         }));
+
         if let Some(encoded) = &certificate.extensions.encoded_alternative_names {
             names.extend(
                 Value::read(encoded)
@@ -123,9 +128,11 @@ impl<'a> Constraints<'a> {
                     .map(GeneralName::from_ber),
             );
         }
+
         if names.len() * (self.permitted.len() + self.excluded.len()) > MAX_COMPARISONS {
             return Err("there are too many names to check against the constraints".to_owned());
         }
+
         names.into_iter().try_for_each(|name| self.check_name(name))
     }
 
@@ -145,6 +152,7 @@ impl<'a> Constraints<'a> {
             .map(|base| name.overlaps(*base))
             .collect();
         let is_permitted = permitted.is_empty() || permitted.contains(&Some(true));
+
         let problem = if excluded.contains(&Some(true)) {
             "is excluded"
         } else if excluded.contains(&None) || (!is_permitted && permitted.contains(&None)) {
@@ -217,6 +225,7 @@ impl<'a> GeneralName<'a> {
                 let (network, mask) = [8, 32]
                     .contains(&base.content.len())
                     .then(|| base.content.split_at(base.content.len() / 2))?;
+
                 Some(
                     address.len() == mask.len()
                         && address

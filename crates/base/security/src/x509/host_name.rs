@@ -16,6 +16,7 @@ pub(crate) fn check(
 ) -> Result<(), String> {
     let mut names = certificate.extensions.alternative_names.clone();
     names.retain(|name| !matches!(name, AlternativeName::Other(_)));
+
     if may_use_subject
         && !names
             .iter()
@@ -29,6 +30,7 @@ pub(crate) fn check(
                 .map(AlternativeName::Dns),
         );
     }
+
     let address = host.parse::<IpAddr>().ok();
     let is_host = |name: &AlternativeName| match (name, address) {
         (AlternativeName::Dns(template), None) => matches(template, host),
@@ -40,6 +42,7 @@ pub(crate) fn check(
     if names.iter().any(is_host) {
         return Ok(());
     }
+
     let names: Vec<String> = names.iter().map(AlternativeName::text).collect();
     Err(
         if names.is_empty() || names.iter().any(|name| name == host) {
@@ -88,6 +91,7 @@ mod tests {
                 "{template}"
             );
         }
+
         for template in [
             "*",
             "*.",

@@ -47,8 +47,10 @@ impl MappingRules {
                     ));
                 }
             }
+
             rest = next.trim_start();
         }
+
         Ok(MappingRules(rules))
     }
 

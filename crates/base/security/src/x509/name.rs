@@ -54,6 +54,7 @@ impl Name {
             }
             parts.push(attributes.join("+"));
         }
+
         let text = parts.join(",");
         let canonical = text
             .to_lowercase()
@@ -106,10 +107,12 @@ pub(super) type Rdn = Vec<(String, Vec<u8>)>;
 /// Returns a name's RDNs from the root down, normalized for bytewise comparison.
 pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
     const UNIVERSAL: u8 = 0x1c;
+
     let attribute = |attribute: Value<'_>| {
         let [oid, value] = attribute.items()?[..] else {
             return None;
         };
+
         let character = |unit: &[u8]| char::from_u32(u32::from_be_bytes(unit.try_into().ok()?));
         let text: Option<String> = if value.tag == UNIVERSAL {
             value.content.chunks(4).map(character).collect()
@@ -127,6 +130,7 @@ pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
             text.map_or_else(|| value.encoded.to_vec(), String::into_bytes),
         ))
     };
+
     let mut parts = Vec::new();
     for part in Value::read(der)?.items()? {
         let mut part: Rdn = part
@@ -137,6 +141,7 @@ pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
         part.shared_sort();
         parts.push(part);
     }
+
     Some(parts)
 }
 

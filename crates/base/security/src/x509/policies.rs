@@ -18,6 +18,7 @@ pub(super) fn satisfies_policies(path: &[&Certificate]) -> bool {
     {
         return true;
     }
+
     // The policies valid for the next certificate, and countdowns until each constraint applies.
     let mut expected = BTreeSet::from([ANY_POLICY_OID]);
     let [mut until_required, mut until_no_mapping, mut until_no_any] = [u32::MAX; 3];
@@ -32,13 +33,16 @@ pub(super) fn satisfies_policies(path: &[&Certificate]) -> bool {
             .map(Vec::as_slice)
             .filter(|own| *own != ANY_POLICY_OID && is_expected(own))
             .collect_set();
+
         if policies.own.iter().any(|own| own == ANY_POLICY_OID) && (until_no_any > 0 || is_renewal)
         {
             held.extend(expected.iter().copied());
         }
+
         if at == 0 {
             return !held.is_empty() || (until_required > 1 && policies.required_after != Some(0));
         }
+
         if policies
             .mappings
             .iter()
@@ -46,17 +50,20 @@ pub(super) fn satisfies_policies(path: &[&Certificate]) -> bool {
         {
             return false;
         }
+
         expected = held
             .iter()
             .copied()
             .filter(|held| policies.mappings.iter().all(|(from, _)| from != held))
             .collect();
+
         if until_no_mapping > 0 {
             let mapped = policies.mappings.iter().filter(|(from, _)| {
                 held.contains(from.as_slice()) || held.contains(ANY_POLICY_OID)
             });
             expected.extend(mapped.map(|(_, to)| to.as_slice()));
         }
+
         let next = |until: u32, limit: Option<u32>| {
             until
                 .saturating_sub(u32::from(!is_renewal))
@@ -66,5 +73,6 @@ pub(super) fn satisfies_policies(path: &[&Certificate]) -> bool {
         until_no_mapping = next(until_no_mapping, policies.no_mapping_after);
         until_no_any = next(until_no_any, policies.no_any_after);
     }
+
     true
 }

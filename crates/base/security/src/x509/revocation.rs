@@ -63,11 +63,13 @@ impl RevocationList {
     /// Parses a CRL. The error message is meant to follow the file name.
     pub(crate) fn parse(der: &[u8]) -> Result<RevocationList, String> {
         const DAMAGED: &str = "is not a revocation list in PEM or DER, or is damaged";
+
         let (_, parsed) = CertificateRevocationList::from_der(der)
             .ok()
             .filter(|(rest, _)| rest.is_empty())
             .ok_or(DAMAGED)?;
         let mut scope = CrlScope::default();
+
         for extension in parsed.extensions().iter().chain(
             parsed
                 .iter_revoked_certificates()
@@ -93,11 +95,13 @@ impl RevocationList {
                 _ => {}
             }
         }
+
         let mut serials: Vec<_> = parsed
             .iter_revoked_certificates()
             .map(|entry| entry.serial().to_bytes_be())
             .collect();
         serials.shared_sort();
+
         Ok(RevocationList {
             issuer: Name::from_der(parsed.issuer().as_raw()).ok_or(DAMAGED)?,
             next_update: parsed.next_update().map(|time| time.timestamp()),
@@ -171,6 +175,7 @@ impl Revocations {
         if self.lists.is_empty() || demand == CrlCheck::Nothing {
             return Ok(());
         }
+
         for (at, certificate) in path.iter().enumerate() {
             let issuer = path.get(at + 1);
             let mut lists: Vec<_> = self
@@ -180,8 +185,10 @@ impl Revocations {
                 .collect();
             let needs_list = issuer.is_some()
                 && ((at == 0 && !self.are_partial) || self.cover_authorities || !lists.is_empty());
+
             // A trust anchor need not be covered by a CRL, but a CRL can still revoke it.
             lists.retain(|list| issuer.is_none_or(|issuer| list.is_signed_by(issuer)));
+
             if demand == CrlCheck::NotRevoked && lists.iter().any(|list| list.names(certificate)) {
                 return Err(if at == 0 {
                     "is revoked".to_owned()
@@ -189,6 +196,7 @@ impl Revocations {
                     format!("chains to {}, which is revoked", certificate.subject)
                 });
             }
+
             lists.retain(|list| list.scope.covers(certificate));
             if needs_list && !lists.iter().any(|list| list.expiry_before(now).is_none()) {
                 let name = &certificate.issuer;
@@ -206,6 +214,7 @@ impl Revocations {
                 );
             }
         }
+
         Ok(())
     }
 }

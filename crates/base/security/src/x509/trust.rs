@@ -56,12 +56,14 @@ impl Trust {
         if others.len() >= MAX_CHAIN_LENGTH {
             return Err(to_certificate_error(chain_too_long_message()));
         }
+
         let own = Certificate::parse(own).ok_or(CertificateError::BadEncoding)?;
         let others: Vec<_> = others
             .iter()
             .filter_map(|der| Certificate::parse(der))
             .collect();
         check_dates(&own, time)?;
+
         let path = self
             .find_path(
                 &own,
@@ -71,6 +73,7 @@ impl Trust {
                 CrlCheck::NotRevoked,
             )
             .map_err(to_certificate_error)?;
+
         // Name constraints do not cover the CN, so use it only for a host that they allow.
         host.map_or(Ok(()), |host| {
             host_name::check(&own, host, constraints::permits_host(&path, host))
@@ -90,6 +93,7 @@ impl Trust {
         if others.len() >= MAX_CHAIN_LENGTH {
             return Err(chain_too_long_message());
         }
+
         let mut search = PathSearch {
             trust: self,
             others,
@@ -99,6 +103,7 @@ impl Trust {
             path: vec![own],
             signatures_left: MAX_SIGNATURE_CHECKS,
         };
+
         let is_trusted = self
             .certificates
             .iter()
@@ -194,10 +199,12 @@ impl PathSearch<'_> {
             {
                 continue;
             }
+
             let link = self
                 .check_signature(last, issuer)
                 .and_then(|()| self.check_authority(issuer, is_trusted));
             self.path.push(issuer);
+
             match link.and_then(|()| {
                 if is_trusted {
                     self.check_path()
@@ -213,6 +220,7 @@ impl PathSearch<'_> {
             };
             self.path.pop();
         }
+
         Err(first_problem.unwrap_or_else(|| self.trust.unknown_issuer_message(last)))
     }
 
@@ -230,10 +238,12 @@ impl PathSearch<'_> {
         } else {
             1
         };
+
         self.signatures_left = self
             .signatures_left
             .checked_sub(cost)
             .ok_or("has too many possible issuers")?;
+
         let name = &issuer.subject;
         match certificate.is_signed_by(issuer) {
             Some(true) => Ok(()),
@@ -254,6 +264,7 @@ impl PathSearch<'_> {
             .iter()
             .filter(|authority| !authority.is_self_issued())
             .count();
+
         let problem = if !issuer.extensions.is_authority && !is_old_root {
             Some("is not an authority: it lacks CA:TRUE".to_owned())
         } else if issuer.extensions.forbids_signing_certificates {
@@ -273,6 +284,7 @@ impl PathSearch<'_> {
                 .or(wrong_side)
                 .or_else(|| extension_problem(issuer))
         };
+
         problem.map_or(Ok(()), |problem| {
             Err(format!("is signed by {}, which {problem}", issuer.subject))
         })

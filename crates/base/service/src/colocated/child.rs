@@ -59,6 +59,7 @@ pub fn report_bound(url: &str, topics: Properties) {
 /// Returns the command for a service's process, and the node's end of its socket.
 pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream)> {
     use std::os::unix::process::CommandExt;
+
     let program = match ottla_wire::internal::process::executable_path() {
         Ok(path) if path.exists() => path,
         // Use `/proc/self/exe`, because an upgrade may have replaced or removed the executable.
@@ -77,6 +78,7 @@ pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream
         &mut control,
         SendFlags::empty(),
     )?;
+
     let mut command = Command::new(program);
     command
         .arg0("ottla")
@@ -98,11 +100,13 @@ pub fn main(words: &[OsString], known: &[ColocatedService]) -> ExitCode {
         );
         return ExitCode::FAILURE;
     };
+
     let format = if words.get(1).is_some_and(|word| word == "json") {
         LogFormat::Json
     } else {
         LogFormat::Text
     };
+
     match run(colocated, format, &node) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -199,8 +203,10 @@ async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Resul
     let _ = NODE.set(node.try_clone()?);
     let socket = node.try_clone()?;
     socket.set_nonblocking(true)?;
+
     // `into_split` would shut the socket down before `main` has reported a failure.
     let (commands, mut answers) = tokio::io::split(tokio::net::UnixStream::from_std(socket)?);
+
     // Run on the service's runtime, so that the node notices when that is stuck.
     tokio::spawn(handle_commands(
         BufReader::new(commands),
@@ -209,12 +215,14 @@ async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Resul
         Some(start),
         Some(stop),
     ));
+
     tokio::spawn(async move {
         while let Some(report) = waiting.recv().await {
             let _ = tokio::io::AsyncWriteExt::write_all(&mut answers, report.to_line().as_bytes())
                 .await;
         }
     });
+
     let starting = async {
         let context: Box<ServiceContext> = started.await?;
         ottla_wire::internal::topic_owner::set_colocated_topics(&context.sibling_topics);
@@ -225,6 +233,7 @@ async fn serve(colocated: &ColocatedService, node: &UnixStream) -> anyhow::Resul
             .await
             .map_err(|problem| anyhow!(problem))
     };
+
     let running = tokio::select! {
         running = starting => running?,
         _ = &mut stopped => return Ok(()),
@@ -256,10 +265,12 @@ async fn handle_commands(
                 continue;
             }
         };
+
         // The node is gone, so there is no broker to flush to.
         let Ok(Some(line)) = line else {
             std::process::exit(1)
         };
+
         match ServiceCommand::from_line(&line) {
             Some(ServiceCommand::Start(context)) => {
                 _ = start.take().map(|start| start.send(context))
@@ -270,6 +281,7 @@ async fn handle_commands(
             Some(ServiceCommand::Stop) => drop(stop.take()),
             Some(ServiceCommand::Ping) | None => {}
         }
+
         let seen = Some(loggers().seen())
             .filter(|seen| std::mem::replace(&mut told, seen.len()) != seen.len());
         let _ = reports.send(Report::Alive(seen.unwrap_or_default()));
@@ -295,11 +307,13 @@ mod tests {
             std::thread::sleep(Duration::from_secs(60));
             return writeln!(io::stdout(), "survived").unwrap();
         }
+
         let mut shell = Command::new("/bin/sh");
         shell
             .args(["-c", r#""$0" --exact "$1" & wait"#])
             .arg(std::env::current_exe().unwrap())
             .arg(std::thread::current().name().unwrap());
+
         let mut parent = shell
             .env(IN_CHILD, "1")
             .stdout(Stdio::piped())

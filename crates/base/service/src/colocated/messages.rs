@@ -75,6 +75,7 @@ impl ServiceCommand {
                     sibling_topics,
                     token,
                 } = &**context;
+
                 let security = security.as_ref().map(|Security { client, logins, tls, trust, rules, user, password }| {
                     json!({
                         "client": client, "logins": logins, "tls": tls, "trust": trust, "rules": rules,

@@ -118,6 +118,7 @@ impl ServiceContext {
         else {
             return Ok(None);
         };
+
         let mut users = Users::default();
         let mut client = client.clone();
         client.insert(

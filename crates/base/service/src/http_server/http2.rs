@@ -37,6 +37,7 @@ pub(super) async fn open(
 ) -> io::Result<NegotiatedConnection> {
     let mut first = [0];
     stream.peek(&mut first).await?;
+
     if let Some(tls) = tls.filter(|_| first == [HANDSHAKE_RECORD]) {
         if !offers_http2 {
             let stream = TlsStream::accept(stream, tls)
@@ -48,6 +49,7 @@ pub(super) async fn open(
                 is_http2: false,
             });
         }
+
         let mut config = (*tls.config()).clone();
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         let stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
@@ -58,6 +60,7 @@ pub(super) async fn open(
             is_http2,
         });
     }
+
     // POST, PUT and PATCH share their first byte with the HTTP/2 preface.
     if !offers_http2 || first[0] != PREFACE[0] {
         return Ok(NegotiatedConnection {
@@ -66,6 +69,7 @@ pub(super) async fn open(
             is_http2: false,
         });
     }
+
     let mut start = vec![0; 4];
     stream.read_exact(&mut start).await?;
     let is_http2 = PREFACE.starts_with(&start);

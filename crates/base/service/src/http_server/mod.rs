@@ -218,6 +218,7 @@ pub fn serve(
         all_bodies_bytes,
         ..
     } = options.limits;
+
     let server = Arc::new(Server {
         api,
         browsers: CrossSiteGuard::new(options.names.clone(), origins, is_local),
@@ -229,6 +230,7 @@ pub fn serve(
         stopping: watch::Sender::new(false),
         options,
     });
+
     Box::pin(async move {
         let mut accepting: JoinSet<()> = listeners
             .into_iter()
@@ -300,16 +302,19 @@ impl Server {
             keeps_alive,
             ..
         } = self.options.limits;
+
         if self.api.streams() {
             // TCP keepalive detects a client that vanishes during an idle stream.
             let _ = sockopt::set_socket_keepalive(&stream, true)
                 .and_then(|()| sockopt::set_tcp_keepidle(&stream, STALL_TIMEOUT));
         }
+
         let opening = self.step(
             address,
             &slot,
             http2::open(tls.as_deref(), stream, self.api.streams()),
         );
+
         let Some(NegotiatedConnection {
             mut stream,
             is_encrypted,
@@ -318,6 +323,7 @@ impl Server {
         else {
             return;
         };
+
         let client = Arc::new(Client {
             address,
             slot,
@@ -327,6 +333,7 @@ impl Server {
             has_asked: AtomicBool::new(false),
             upgrading: Mutex::new(None),
         });
+
         let first = Mutex::new(None);
         let service = || {
             service_fn(|request| {
@@ -343,6 +350,7 @@ impl Server {
                 }
             })
         };
+
         if !is_http2 {
             let mut builder = http1::Builder::new();
             builder
@@ -350,6 +358,7 @@ impl Server {
                 .header_read_timeout(read_timeout)
                 .max_buf_size(MAX_HEAD_BYTES)
                 .keep_alive(keeps_alive);
+
             // On an idle stream, only EOF shows that the client has gone.
             builder.half_close(!self.api.streams());
             let connection = builder
@@ -359,6 +368,7 @@ impl Server {
                 connection.graceful_shutdown()
             })
             .await;
+
             let Some(mut admitted) = client.upgrading.lock().take() else {
                 return;
             };
@@ -366,10 +376,12 @@ impl Server {
             let Some(upgraded) = self.step(address, &client.slot, upgrading).await else {
                 return;
             };
+
             stream = upgraded;
             *admitted.request.version_mut() = Version::HTTP_2;
             *first.lock() = Some(admitted);
         }
+
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
@@ -434,6 +446,7 @@ impl Server {
                 },
             }
         };
+
         if let Err(error) = served {
             self.api.report(Failure::Connection(client.address, error));
         }

@@ -68,11 +68,13 @@ impl Server {
         {
             request.headers_mut().entry(header::HOST).or_insert(host);
         }
+
         let cors = self
             .options
             .cors
             .as_ref()
             .zip(request.headers().get(header::ORIGIN).cloned());
+
         let Some((cors, origin)) = cors.filter(|(cors, origin)| {
             cors.origins
                 .iter()
@@ -80,6 +82,7 @@ impl Server {
         }) else {
             return self.guard(request, client).await;
         };
+
         // A CORS preflight request carries no credentials.
         let asks = request.method() == Method::OPTIONS
             && request
@@ -91,12 +94,14 @@ impl Server {
             self.guard(request, client).await
         };
         let headers = response.headers_mut();
+
         if cors.origins.iter().any(|it| origin == it.as_str()) {
             headers.insert(
                 header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
                 HeaderValue::from_static("true"),
             );
         }
+
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, cors.methods.clone());
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, cors.headers.clone());
@@ -117,6 +122,7 @@ impl Server {
             None if method.is_safe() => READS,
             None => CHANGES,
         };
+
         // Log the query string only for modifying requests, because a read's may contain SQL.
         let target = request
             .uri()
@@ -136,6 +142,7 @@ impl Server {
         if is_login_probe {
             stranger.skip_denial_log();
         }
+
         let (caller, lease) = match self.admit(&request, client, rules, stranger.clone()).await {
             Ok(admitted) => admitted,
             Err(refusal) => {
@@ -149,13 +156,16 @@ impl Server {
                 return self.refuse(&stranger, refusal);
             }
         };
+
         if is_for_operators {
             return endpoint::answer(&*self.api, &request).await;
         }
+
         request.extensions_mut().insert(caller.clone());
         request
             .extensions_mut()
             .insert::<BusyGuard>(Arc::new(lease));
+
         if rules.is_upload {
             return self
                 .call(AdmittedRequest {
@@ -165,6 +175,7 @@ impl Server {
                 })
                 .await;
         }
+
         let (head, mut body) = request.into_parts();
         let late = |_| {
             (
@@ -179,6 +190,7 @@ impl Server {
         .await
         .map_err(late)
         .and_then(|read| read);
+
         let (body, memory) = match read {
             Ok(read) => read,
             Err(refusal) => {
@@ -188,11 +200,13 @@ impl Server {
                 return self.refuse(&caller, refusal);
             }
         };
+
         let admitted = AdmittedRequest {
             request: Request::from_parts(head, body),
             effect: rules.effect,
             memory,
         };
+
         if client.may_upgrade
             && admitted.request.version() == Version::HTTP_11
             && http2::offers_h2c_upgrade(admitted.request.headers())
@@ -208,6 +222,7 @@ impl Server {
                 .insert(header::UPGRADE, HeaderValue::from_static("h2c"));
             return response;
         }
+
         self.call(admitted).await
     }
 
@@ -219,6 +234,7 @@ impl Server {
         mut caller: Caller,
     ) -> Result<(Caller, Lease), Refusal> {
         let path = request.uri().path();
+
         // Exempt probes from authentication and limits, so a kubelet always gets a response.
         if self.api.is_probe(path)
             && rules.is_open
@@ -226,13 +242,16 @@ impl Server {
         {
             return Ok((caller, client.slot.lease(false, None)));
         }
+
         if client.lacks_tls {
             let (status, message) = self.api.refusal_without_tls();
             return Err((status, message.to_owned()));
         }
+
         self.browsers
             .check(request.headers(), client.is_encrypted)
             .map_err(|why| (StatusCode::FORBIDDEN, why))?;
+
         let logins = self.options.logins.as_ref();
         let needed = logins.filter(|logins| !rules.is_open && !logins.is_open(path));
         if let Some(logins) = needed {
@@ -256,11 +275,13 @@ impl Server {
                 })?;
             caller = caller.with_permissions(rights);
         }
+
         if let Some(operation) = rules.needs {
             caller
                 .require(operation, Resource::CLUSTER)
                 .map_err(|denied| (StatusCode::FORBIDDEN, denied.0))?;
         }
+
         let share = self.reserve_request_slot(&caller.holder())?;
         Ok((
             caller,
@@ -330,9 +351,11 @@ impl Server {
                     .refusal(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")
             })
         };
+
         if let Some(lease) = lease {
             response.extensions_mut().insert(lease);
         }
+
         response
     }
 
@@ -341,6 +364,7 @@ impl Server {
         if response.body().len() < METERED_RESPONSE_MIN_BYTES {
             return response;
         }
+
         match self.responses.take(
             &caller.holder(),
             response.body().len().min(self.responses.per_client_limit()),
@@ -377,6 +401,7 @@ impl Server {
         if body.size_hint().lower() > limit as u64 {
             return Err(too_large());
         }
+
         let mut bytes = Vec::new();
         let mut memory = None::<Share>;
         while let Some(frame) = body.frame().await {
@@ -389,9 +414,11 @@ impl Server {
             let Ok(data) = frame.into_data() else {
                 continue;
             };
+
             if bytes.len() + data.len() > limit {
                 return Err(too_large());
             }
+
             memory = memory.or_else(|| self.bodies.take(&caller.holder(), 0));
             if !memory
                 .as_mut()
@@ -404,6 +431,7 @@ impl Server {
             }
             bytes.extend_from_slice(&data);
         }
+
         Ok((bytes.into(), memory))
     }
 }

@@ -83,6 +83,7 @@ impl ConnectionSlots {
                             wait_for_eviction,
                         },
                     );
+
                     (occupants.next, occupants.unauthenticated) =
                         (number + 1, occupants.unauthenticated + 1);
                     return Arc::new(Slot {
@@ -91,8 +92,10 @@ impl ConnectionSlots {
                         wait_for_eviction: told,
                     });
                 }
+
                 occupants.evict_idle(is_full, &ClientKey::from_address(address));
             }
+
             let _ = timeout(EVICTION_GRACE_PERIOD / 4, freed).await;
         }
     }
@@ -105,6 +108,7 @@ impl SlotTable {
                 .values()
                 .filter(|it| it.requests == 0 && !*it.wait_for_eviction.borrow())
         };
+
         // A few new unauthenticated connections are probably just about to send a request.
         let are_many = self.unauthenticated * 8 > self.by_number.len();
         let is_silent = |it: &SlotState| {
@@ -115,8 +119,10 @@ impl SlotTable {
         let candidates = || idle().filter(|it| it.is_admitted == of_admitted);
         let mut counts = HashMap::<&ClientKey, usize>::new();
         candidates().for_each(|it| *counts.entry(&it.holder).or_default() += 1);
+
         let chosen =
             candidates().max_by_key(|it| (counts[&it.holder], std::cmp::Reverse(it.idle_since)));
+
         // Also evict from addresses with too many connections, so none can hold them all.
         let has_too_many = |it: &SlotState| {
             it.is_admitted && counts[&it.holder] > counts.get(newcomer).map_or(1, |own| own + 1)
@@ -211,6 +217,7 @@ mod tests {
             held.push(pool.take(address.parse().unwrap()).await);
             tokio::time::advance(EVICTION_GRACE_PERIOD).await;
         }
+
         let _busy = held[0].lease(true, None);
         drop(held[1].lease(true, None));
         tokio::select! {
@@ -223,6 +230,7 @@ mod tests {
                 .count(),
             1
         );
+
         held.remove(3);
         pool.take("10.0.0.3".parse().unwrap()).await;
     }

@@ -106,6 +106,7 @@ mod tests {
                 1
             );
         });
+
         let lines = caught.lock();
         assert_eq!(lines.len(), 1);
         assert_eq!(lines[0].matches('\n').count(), 1);

@@ -37,6 +37,7 @@ pub fn logins(
             .transpose()?
             .unwrap_or_default()
             .is_empty();
+
     let own = own.filter(|_| !names_section);
     let (users, default_role) = match (method.as_deref(), file, own) {
         (Some("NONE"), Some(_), _) => bail!(
@@ -74,9 +75,11 @@ pub fn logins(
             bail!("authentication.method is {other:?}; only BASIC and NONE are supported")
         }
     };
+
     if empty[2].is_some() {
         bail!("{ROLES} is empty; name the roles that may log in, or ** for all users");
     }
+
     let roles = roles.unwrap_or_else(|| vec![default_role.to_owned()]);
     Ok(Some(Logins {
         roles,

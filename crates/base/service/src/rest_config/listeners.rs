@@ -127,6 +127,7 @@ pub fn default_host(key: &str, advertised: Option<&str>, is_direct: bool) -> Str
         .trim()
         .trim_matches(['[', ']'])
         .to_ascii_lowercase();
+
     String::from(if is_local(&host) {
         "localhost"
     } else if is_direct
@@ -195,6 +196,7 @@ pub fn read(
         .to_ascii_lowercase();
     let shared = keys.take(&tls_key);
     let mut endpoints = Vec::new();
+
     for url in urls {
         let parts = url.split_once("://").and_then(|(name, address)| {
             let (host, port) = split_host_port(address.trim_end_matches('/'), BracketMode::Any)?;
@@ -204,12 +206,14 @@ pub fn read(
                 port.parse().ok()?,
             ))
         });
+
         let (name, host, port) = parts.with_context(|| {
             format!("listeners has {url:?}; expected a URL such as http://localhost:{default_port}")
         })?;
         let prefix = format!("listener.name.{name}.");
         let mut properties = shared.clone();
         properties.extend(keys.take(&|key| tls_key(key.strip_prefix(&prefix)?)));
+
         let is_empty = |key: &&str| {
             properties
                 .get(*key)
@@ -219,6 +223,7 @@ pub fn read(
         let has_value = asks
             .iter()
             .any(|key| properties.contains_key(*key) && !is_empty(key));
+
         if let Some(key) = asks
             .into_iter()
             .find(is_empty)
@@ -229,6 +234,7 @@ pub fn read(
                  NONE, REQUESTED or REQUIRED"
             );
         }
+
         let settings = tls_settings(properties)?;
         let tls = match scheme_of(&name, &protocols) {
             "http" => None,
@@ -250,6 +256,7 @@ pub fn read(
             settings,
         });
     }
+
     if shared.values().any(|value| !value.trim().is_empty())
         && endpoints.iter().all(|endpoint| endpoint.tls.is_none())
     {
@@ -258,6 +265,7 @@ pub fn read(
                 .to_owned(),
         );
     }
+
     Ok(endpoints)
 }
 

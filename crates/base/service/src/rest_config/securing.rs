@@ -112,6 +112,7 @@ pub fn check_unread_variables(
     let is_decided = properties
         .iter()
         .any(|(key, value)| asks(key, value) || key == "authentication.method");
+
     match variables::properties(prefix)
         .into_iter()
         .find(|(key, value)| asks(key, value))
@@ -140,6 +141,7 @@ mod tests {
             );
             overlay(&mut with("a"), with(" ")).is_err()
         };
+
         for key in [
             "authentication.roles",
             "listeners",
@@ -149,6 +151,7 @@ mod tests {
         ] {
             assert!(is_refused(key), "{key}");
         }
+
         for key in [
             "ksql.connect.url",
             "admin.listeners",

@@ -77,6 +77,7 @@ pub fn resolve_strictly(
                 reason,
             });
         }
+
         let mut resolved = String::new();
         let mut rest = value.as_str();
         while let Some(reference) = Reference::find(rest) {
@@ -86,6 +87,7 @@ pub fn resolve_strictly(
                 None => None,
             };
             let text = &rest[reference.start..reference.end];
+
             match found {
                 Some(found) => resolved.push_str(&found),
                 None if !providers.contains_key(reference.provider)
@@ -101,21 +103,26 @@ pub fn resolve_strictly(
                             reference.provider
                         ),
                     };
+
                     if matters(key) {
                         return Err(ProviderError::Failed {
                             key: key.clone(),
                             reason: format!("{text} cannot be resolved: {reason}"),
                         });
                     }
+
                     kept.push(format!("{key} keeps the text {text}: {reason}"));
                     resolved.push_str(text);
                 }
             }
+
             rest = &rest[reference.end..];
         }
+
         resolved.push_str(rest);
         *value = resolved;
     }
+
     Ok(kept)
 }
 
@@ -174,6 +181,7 @@ fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderErr
             value: class.to_owned(),
             reason,
         })?;
+
         let parameter = |parameter: &str| {
             let key = format!("config.providers.{name}.param.{parameter}");
             values.get(&key).cloned().map(|value| (key, value))
@@ -207,6 +215,7 @@ fn providers(values: &BTreeMap<String, String>) -> Result<Providers, ProviderErr
         };
         providers.insert(name.to_owned(), provider);
     }
+
     Ok(providers)
 }
 
@@ -257,6 +266,7 @@ fn allowed_paths((key, value): (String, String)) -> Result<Option<Vec<PathBuf>>,
     if value.is_empty() {
         return Ok(None);
     }
+
     let path = |text: &str| {
         let path = normalize_path(Path::new(text));
         let reason = match (path.is_absolute(), path.exists()) {
@@ -270,6 +280,7 @@ fn allowed_paths((key, value): (String, String)) -> Result<Option<Vec<PathBuf>>,
             reason,
         })
     };
+
     value
         .split(',')
         .map(path)
@@ -338,11 +349,13 @@ fn look_up(
         }
         _ => PathBuf::from(reference.path),
     };
+
     let is_allowed = |allowed: &Option<Vec<PathBuf>>| {
         allowed
             .as_ref()
             .is_none_or(|allowed| allowed.iter().any(|prefix| path.starts_with(prefix)))
     };
+
     match provider {
         Provider::Environment(_) if !reference.path.is_empty() => Err(failed(format!(
             "Path is not supported for EnvVarConfigProvider, invalid value '{}'",
@@ -415,6 +428,7 @@ mod tests {
     fn each_provider_resolves_references() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::fs::write(dir.path().join("x.properties"), "a=1\nb\\:c=2\n").expect("written");
+
         let at = dir.path().display();
         let value = format!(
             "${{env:CARGO_MANIFEST_DIR}}|${{file:{at}/x.properties:a}}|${{file:{at}/x.properties:b:c}}|${{dir:{at}:none}}"
@@ -427,6 +441,7 @@ mod tests {
             .concat(),
         )
         .expect("resolved");
+
         let root = std::env::var("CARGO_MANIFEST_DIR").expect("set by cargo");
         assert_eq!(values["x"], format!("{root}|1|2|${{dir:{at}:none}}"));
         assert_eq!(
@@ -435,6 +450,7 @@ mod tests {
                 "x keeps the text ${{dir:{at}:none}}: the provider 'dir' has no such value"
             )]
         );
+
         let (values, _) = resolved(
             &[
                 &CLASS[..],
@@ -483,11 +499,13 @@ mod tests {
             ("x", "${env:CARGO_MANIFEST_DIR}"),
             ("y", &indirect),
         ];
+
         let (values, kept) = resolved(&[&CLASS[..], &given].concat()).expect("resolved");
         assert_eq!(
             (&*values["x"], &*values["y"], kept.len()),
             ("${env:CARGO_MANIFEST_DIR}", &*indirect, 2)
         );
+
         let relative = [
             ("config.providers", "file"),
             ("config.providers.file.param.allowed.paths", "in"),

@@ -71,6 +71,7 @@ pub fn shell_quoted(text: &str) -> String {
         };
         return format!("'{}'", text.chars().map(quoted).collect::<String>());
     }
+
     // `$'…'` needs bash or zsh. With no quote inside, it is harmless in other shells.
     let mut word = "$'".to_owned();
     for character in text.chars() {
@@ -82,6 +83,7 @@ pub fn shell_quoted(text: &str) -> String {
             word.push(character);
         }
     }
+
     word + "'"
 }
 
@@ -104,6 +106,7 @@ pub fn escape_csv_cell(name: &str) -> Cow<'_, str> {
     {
         return name.into();
     }
+
     let mut text = "'".to_owned();
     for (at, character) in name.char_indices() {
         let is_at_an_end = at == 0 || at + character.len_utf8() == name.len();
@@ -115,6 +118,7 @@ pub fn escape_csv_cell(name: &str) -> Cow<'_, str> {
             _ => text.push(character),
         }
     }
+
     text.into()
 }
 

@@ -302,6 +302,7 @@ pub fn levels_by_module_path<'a, L: Copy>(
         .map(|(name, level)| (original_path(name), level))
         .collect();
     loggers.shared_sort_by_key(|(path, _)| path.len());
+
     let mut levels = Vec::new();
     for (path, level) in loggers {
         let relocated =
@@ -312,6 +313,7 @@ pub fn levels_by_module_path<'a, L: Copy>(
                         .then(|| (*current).to_owned()),
                     false => moved(&path, original, current),
                 });
+
         let of_tools = ["ottla_cli", "ottla_record_tools"]
             .into_iter()
             .filter_map(|owner| moved(&path, "ottla_tools", owner));
@@ -323,6 +325,7 @@ pub fn levels_by_module_path<'a, L: Copy>(
                 .map(|path| (path, level)),
         );
     }
+
     levels
 }
 
@@ -359,6 +362,7 @@ pub fn checked_filter(filter: &str) -> Result<String, String> {
             )),
         }
     };
+
     let directive = |text: &str| match text.rsplit_once('=') {
         Some((name, word)) => Ok(format!("{}={}", name.trim(), level(word)?)),
         // A logger without a level writes everything.
@@ -371,6 +375,7 @@ pub fn checked_filter(filter: &str) -> Result<String, String> {
         }
         None => level(text),
     };
+
     let directives: Result<Vec<String>, String> = filter
         .split(',')
         .map(str::trim)
@@ -400,6 +405,7 @@ where
         } else {
             ("", "")
         };
+
         let colour = match *metadata.level() {
             _ if dim.is_empty() => "",
             Level::ERROR => "\x1b[31m",
@@ -408,6 +414,7 @@ where
             Level::DEBUG => "\x1b[34m",
             Level::TRACE => "\x1b[35m",
         };
+
         write!(writer, "{dim}")?;
         SystemTime.format_time(&mut writer)?;
         write!(
@@ -462,12 +469,14 @@ mod tests {
             ("ottla", "ottla"),
             ("hyper::proto", "hyper::proto"),
         ];
+
         for (logger, path) in names {
             assert_eq!(
                 (logger_name(path), module_path(logger)),
                 (logger.into(), path.into())
             );
         }
+
         assert_eq!(
             with_module_paths("warn, ottla::raft=debug,hyper=off"),
             "warn,hyper=off,ottla_log::raft=debug"
@@ -484,6 +493,7 @@ mod tests {
                 .into_iter()
                 .find(|level| filter.would_enable(path, level))
         };
+
         for path in [
             "ottla_node::node::server",
             "ottla_data_plane::net::connection",
@@ -492,6 +502,7 @@ mod tests {
         ] {
             assert_eq!(level(path), Some(Level::DEBUG), "{path}");
         }
+
         assert_eq!(
             level("ottla_control_plane::quorum::thread"),
             Some(Level::ERROR)

@@ -73,6 +73,7 @@ pub fn place(
                 racks.len() - 1
             }
         };
+
         total += 1;
         if broker.fenced {
             racks[index].fenced.ids.push(broker.id);
@@ -81,18 +82,21 @@ pub fn place(
             racks[index].unfenced.ids.push(broker.id);
         }
     }
+
     if replication_factor <= 0 {
         return Err(format!(
             "Invalid replication factor {replication_factor}: the replication factor must be \
              positive."
         ));
     }
+
     if unfenced == 0 {
         return Err(
             "All brokers are currently fenced, or have all their log directories cordoned."
                 .to_owned(),
         );
     }
+
     let replication_factor = replication_factor as usize;
     if replication_factor > total {
         return Err(format!(
@@ -101,12 +105,15 @@ pub fn place(
              cordoned."
         ));
     }
+
     racks.shared_sort_by(|a, b| a.name.cmp(&b.name));
     for rack in &mut racks {
         rack.unfenced.start(random);
         rack.fenced.start(random);
     }
+
     let mut offset = random.below(racks.len() as u64) as usize;
+
     // Differs: the round counter is never reset, so broker lists always detect a new round.
     let mut round = 0;
     let mut since_shuffle = 0;
@@ -121,6 +128,7 @@ pub fn place(
             }
             since_shuffle = 0;
         }
+
         placements.push(place_partition(
             &mut racks,
             offset,
@@ -131,6 +139,7 @@ pub fn place(
         since_shuffle += 1;
         offset = (offset + 1) % racks.len();
     }
+
     Ok(placements)
 }
 
@@ -150,6 +159,7 @@ fn place_partition(
         }
         first = (first + 1) % count;
     }
+
     // Skip the leader's rack once.
     let mut skip = Some(first);
     let mut index = offset;
@@ -168,6 +178,7 @@ fn place_partition(
         }
         index = (index + 1) % count;
     }
+
     replicas
 }
 
@@ -196,6 +207,7 @@ mod tests {
                     )
                 })
                 .collect();
+
             let placements = place(brokers.into_iter(), 100, 3, &mut random).expect("placed");
             for replicas in placements {
                 let mut distinct = replicas.clone();

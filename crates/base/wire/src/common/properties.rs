@@ -77,6 +77,7 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
         if first.is_empty() || first.starts_with(['#', '!']) {
             continue;
         }
+
         let mut logical = first.into_owned();
         while ends_with_continuation(&logical) {
             logical.pop();
@@ -85,6 +86,7 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
             logical.push_str(&next);
             is_latin1 |= next_is_latin1;
         }
+
         let (key, value) = split(&logical);
         let error = ParsePropertiesError { line };
         let key = unescape(key).ok_or_else(|| error.clone())?;
@@ -99,11 +101,13 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
                  backslash"
             ));
         }
+
         if is_latin1 {
             file.warnings.push(format!(
                 "line {line}: {key} is not UTF-8 and was read as Latin-1; save the file as UTF-8"
             ));
         }
+
         if is_quoted(&value) {
             file.warnings.push(format!(
                 "line {line}: the quotes around the value of {key} count as part of it; remove them"
@@ -111,6 +115,7 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
         }
         file.properties.insert(key, value);
     }
+
     Ok(file)
 }
 
@@ -205,10 +210,12 @@ fn unescape(text: &str) -> Option<String> {
                 None => break,
             }
         };
+
         result.push_str(&String::from_utf16_lossy(&units));
         units.clear();
         result.push(plain);
     }
+
     result.push_str(&String::from_utf16_lossy(&units));
     Some(result)
 }

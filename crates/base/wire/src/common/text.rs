@@ -37,6 +37,7 @@ impl Encoding {
             _ => u16::from_le_bytes([pair[0], pair[1]]),
         };
         let mut units: Vec<u16> = bytes.chunks_exact(2).map(unit).collect();
+
         if !is_all
             && units
                 .last()
@@ -44,6 +45,7 @@ impl Encoding {
         {
             units.pop();
         }
+
         let cut_off = is_all && bytes.len() % 2 == 1;
         bytes.drain(..if is_all { bytes.len() } else { units.len() * 2 });
         let mut text: String = char::decode_utf16(units)
@@ -52,6 +54,7 @@ impl Encoding {
         if cut_off {
             text.push(char::REPLACEMENT_CHARACTER);
         }
+
         text
     }
 }
@@ -133,10 +136,12 @@ impl<R: Read> Read for Utf8Reader<R> {
             if self.encoding == Some(Encoding::Bytes) {
                 return self.input.read(buffer);
             }
+
             let start = self.raw.len();
             self.raw.resize(start + buffer.len(), 0);
             let read = self.input.read(&mut self.raw[start..]);
             self.raw.truncate(start + *read.as_ref().unwrap_or(&0));
+
             let is_all = read? == 0;
             if self.encoding.is_none()
                 && let Some((encoding, mark)) = Encoding::detect(&self.raw, is_all)
@@ -144,6 +149,7 @@ impl<R: Read> Read for Utf8Reader<R> {
                 self.raw.drain(..mark);
                 self.encoding = Some(encoding);
             }
+
             self.ready = io::Cursor::new(match self.encoding {
                 None => continue,
                 Some(Encoding::Bytes) => std::mem::take(&mut self.raw),

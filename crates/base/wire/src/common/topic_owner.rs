@@ -117,9 +117,11 @@ impl TopicOwner {
                 .find(|(_, known, _)| *known == key.as_str())
                 .map(|(owner, ..)| owner);
         }
+
         if let Some(owner) = FROM_ENV.get(topic) {
             return *owner;
         }
+
         match topic {
             "__consumer_offsets"
             | "__transaction_state"

@@ -113,6 +113,7 @@ impl ResourceType {
     /// Returns the operations that apply to this resource type, excluding `All`.
     pub fn operations(self) -> &'static [AclOperation] {
         use AclOperation::*;
+
         match self {
             ResourceType::Topic => &[
                 Read,

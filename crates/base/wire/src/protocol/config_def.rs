@@ -25,11 +25,13 @@ impl Value {
     /// Parses a string that the caller has already trimmed, as Kafka does with Java's `trim`.
     pub fn parse(config_type: ConfigType, trimmed: &str) -> Result<Value, String> {
         let not_a_number = || format!("Not a number of type {}", config_type.name());
+
         // Both parsers accept a leading plus, but only Java's accepts non-ASCII digits.
         let integer = |min: i64, max: i64| match trimmed.parse() {
             Ok(number) if (min..=max).contains(&number) => Ok(Value::Integer(number)),
             _ => Err(not_a_number()),
         };
+
         match config_type {
             ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => Ok(Value::Boolean(true)),
             ConfigType::Boolean if trimmed.eq_ignore_ascii_case("false") => {
@@ -133,6 +135,7 @@ impl Validator {
     pub fn check(self, value: Scalar<'_>) -> Result<(), String> {
         use Scalar::{Null, Number, Text};
         use Validator::*;
+
         let too_small = |min: &dyn Display| Err(format!("Value must be at least {min}"));
         let too_large = |max: &dyn Display| Err(format!("Value must be no more than {max}"));
         match (self, value) {

@@ -121,6 +121,7 @@ mod tests {
                 frame.len(),
                 4 + i32::from_be_bytes([frame[0], frame[1], frame[2], frame[3]]) as usize
             );
+
             let mut reader = Reader::new(frame.slice(4..));
             let header = decode_request_header(&mut reader).expect("a header");
             assert_eq!(

@@ -46,6 +46,7 @@ fn assignments_are_those_of_kafka() {
     for (line, text) in CASES.lines().enumerate() {
         let case: Value = serde_json::from_str(text).expect("JSON");
         let assignor = Assignor::parse(case["assignor"].as_str().expect("a name")).expect("known");
+
         let topics =
             case["topics"]
                 .as_object()
@@ -59,6 +60,7 @@ fn assignments_are_those_of_kafka() {
                         .map(|racks| strings(racks).into_iter().collect());
                     (name.clone(), racks.collect())
                 });
+
         let members: Vec<Member> = case["members"]
             .as_array()
             .expect("members")
@@ -67,6 +69,7 @@ fn assignments_are_those_of_kafka() {
             .collect();
         let mut assignment = assignor.assign(&topics.collect(), &members);
         assignment.values_mut().for_each(|list| list.shared_sort());
+
         let expected: Assignment = case["assignment"]
             .as_object()
             .expect("assignment")

@@ -334,6 +334,7 @@ mod tests {
             partitions: partitions.to_vec(),
             ..Default::default()
         };
+
         let assignment =
             partitions.map(|partitions| consumer_group_heartbeat_response::Assignment {
                 topic_partitions: if partitions.is_empty() {
@@ -343,6 +344,7 @@ mod tests {
                 },
                 ..Default::default()
             });
+
         ConsumerGroupHeartbeatResponse {
             member_epoch: epoch,
             heartbeat_interval_ms: 5000,
@@ -395,6 +397,7 @@ mod tests {
             member.answered(ok_response(3, Some(&[0, 1]))),
             HeartbeatOutcome::Fine(Duration::from_secs(5))
         );
+
         take_over(&mut member);
         assert!(member.needs_heartbeat_now(), "the coordinator waits for it");
         let request = member.heartbeat(&wanted(&["t"]));
@@ -436,6 +439,7 @@ mod tests {
             None,
             "partition 1 is still being read"
         );
+
         take_over(&mut member);
         assert_eq!(
             member
@@ -503,6 +507,7 @@ mod tests {
                 member.answered(error_response(code)),
                 HeartbeatOutcome::Fenced
             );
+
             member.join();
             assert_eq!(member.epoch(), None);
             let request = member.heartbeat(&wanted(&["t"]));
@@ -568,10 +573,12 @@ mod tests {
                 HeartbeatOutcome::FindCoordinator
             );
         }
+
         assert!(matches!(
             member.answered(error_response(ErrorCode::TopicAuthorizationFailed)),
             HeartbeatOutcome::Nonfatal(_)
         ));
+
         for code in [
             ErrorCode::GroupAuthorizationFailed,
             ErrorCode::InvalidRequest,

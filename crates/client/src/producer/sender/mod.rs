@@ -392,6 +392,7 @@ impl Sender {
                 }
             }
         }
+
         sealed
     }
 

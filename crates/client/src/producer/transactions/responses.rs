@@ -41,6 +41,7 @@ impl JobResponse {
                 .filter(|code| code.is_retriable())
                 .map(ClientError::from)
         };
+
         match self {
             JobResponse::NoCoordinator(error) | JobResponse::Failed(error) => {
                 error.recovery().is_retriable().then(|| error.clone())

@@ -197,6 +197,7 @@ fn before_version_2_partitions_are_added_before_anything_is_sent_to_them() {
             partition(1)
         ])))
     );
+
     fixture.answer(add_partitions_response(&[
         (0, ErrorCode::None),
         (1, ErrorCode::None),
@@ -205,6 +206,7 @@ fn before_version_2_partitions_are_added_before_anything_is_sent_to_them() {
         fixture.transactions.may_send_to(&partition(0))
             && fixture.transactions.may_send_to(&partition(1))
     );
+
     fixture.transactions.add_partition(&partition(0));
     assert_eq!(fixture.work(), None, "once");
     let done = fixture.transactions.commit(None).expect("begins");
@@ -234,6 +236,7 @@ fn with_version_2_leaders_add_partitions_and_each_end_raises_the_epoch() {
     fixture.transactions.add_partition(&partition(0));
     assert!(fixture.transactions.may_send_to(&partition(0)));
     assert_eq!(fixture.work(), None, "nothing to ask for");
+
     let sent = fixture
         .transactions
         .send_offsets(offsets(), group())
@@ -242,11 +245,13 @@ fn with_version_2_leaders_add_partitions_and_each_end_raises_the_epoch() {
         fixture.work(),
         Some(TxnRequest::CommitOffsets { .. })
     ));
+
     fixture.answer(offset_commit_response(&[
         (0, ErrorCode::None),
         (1, ErrorCode::None),
     ]));
     assert_eq!(Fixture::outcome(&sent), Some(Ok(())));
+
     let done = fixture.transactions.commit(None).expect("begins");
     assert_eq!(
         fixture.work(),
@@ -313,6 +318,7 @@ fn offsets_are_added_and_then_committed_before_version_2() {
         fixture.work(),
         Some(TxnRequest::AddOffsets { .. })
     ));
+
     fixture.answer(offsets_added(ErrorCode::None));
     assert_eq!(Fixture::outcome(&done), None);
     let again = [
@@ -320,6 +326,7 @@ fn offsets_are_added_and_then_committed_before_version_2() {
         (1, ErrorCode::CoordinatorLoadInProgress),
     ];
     fixture.answer(offset_commit_response(&again));
+
     let left = BTreeMap::from([(partition(1), OffsetAndMetadata::from(8))]);
     assert_eq!(
         fixture.work(),
@@ -334,6 +341,7 @@ fn offsets_are_added_and_then_committed_before_version_2() {
             .answer(offset_commit_response(&[(1, ErrorCode::NotCoordinator)]))
             .find_coordinator
     );
+
     fixture.answer(offset_commit_response(&[(1, ErrorCode::None)]));
     assert_eq!(Fixture::outcome(&done), Some(Ok(())));
 }
@@ -351,6 +359,7 @@ fn calls_in_the_wrong_state_fail_without_effect() {
         text(fixture.transactions.check_send().expect_err("too early"))
             .contains("before completing a call to initTransactions")
     );
+
     let mut fixture = Fixture::ready(LEVEL_2);
     assert!(fixture.transactions.commit(None).is_err());
     assert!(
@@ -359,6 +368,7 @@ fn calls_in_the_wrong_state_fail_without_effect() {
             .send_offsets(offsets(), group())
             .is_err()
     );
+
     fixture.transactions.begin().expect("fits");
     assert!(fixture.transactions.begin().is_err(), "one at a time");
     fixture.transactions.check_send().expect("fits");
@@ -415,6 +425,7 @@ fn retries_transient_errors_and_finds_moved_coordinator() {
         );
         assert_eq!(next, Some(fixture.now + Duration::from_millis(100)));
     }
+
     fixture.answer(init_response(3, ErrorCode::None));
     assert_eq!(fixture.see(&done), Ok(()));
 }
@@ -456,6 +467,7 @@ fn a_fenced_producer_can_only_be_closed() {
             assert!(!fixture.transactions.may_send_to(&partition(0)));
         }
     }
+
     let mut fixture = Fixture::in_transaction(LEVEL_2);
     fixture
         .transactions
@@ -482,6 +494,7 @@ fn fatal_errors_end_the_producer() {
             &fixture.transactions.abort(None).expect_err("fatal")
         ));
     }
+
     for code in [
         ErrorCode::ClusterAuthorizationFailed,
         ErrorCode::TransactionalIdAuthorizationFailed,
@@ -511,6 +524,7 @@ fn after_an_abortable_error_only_the_abort_is_sent() {
     ] {
         let mut fixture = Fixture::in_transaction(LEVEL_2);
         fixture.transactions.delivery_failed(&code.into());
+
         for error in [
             fixture.transactions.check_send().expect_err("refused"),
             fixture.transactions.commit(None).expect_err("refused"),
@@ -521,6 +535,7 @@ fn after_an_abortable_error_only_the_abort_is_sent() {
         ] {
             assert!(is_abortable(&error), "{}: {error}", code.name());
         }
+
         assert!(fixture.transactions.error_for_unsent().is_some());
         let done = fixture.transactions.abort(None).expect("fits");
         assert_eq!(
@@ -530,6 +545,7 @@ fn after_an_abortable_error_only_the_abort_is_sent() {
                 version_2: true
             })
         );
+
         fixture.answer(end_txn_response(Some((7, 1)), ErrorCode::None));
         assert_eq!(fixture.see(&done), Ok(()));
         fixture.transactions.begin().expect("the next begins");
@@ -571,12 +587,14 @@ fn before_version_2_the_epoch_is_raised_after_an_error() {
             version_2: false
         })
     );
+
     fixture.answer(end_txn_response(None, ErrorCode::None));
     assert_eq!(
         Fixture::outcome(&done),
         None,
         "the abort includes the new epoch"
     );
+
     let job = fixture.next().expect("a request");
     assert_eq!(
         (&job.work, job.producer),
@@ -585,6 +603,7 @@ fn before_version_2_the_epoch_is_raised_after_an_error() {
             Some(ProducerIdAndEpoch { id: 7, epoch: 0 })
         )
     );
+
     let follow_up = fixture.transactions.answered(
         job,
         init_response(1, ErrorCode::None),
@@ -708,6 +727,7 @@ fn errors_of_partitions_and_groups_are_abortable() {
             .to_string(),
         "the transaction must be aborted: Not authorized to access topics: [t]"
     );
+
     for code in [
         ErrorCode::GroupAuthorizationFailed,
         ErrorCode::FencedInstanceId,
@@ -743,6 +763,7 @@ fn a_producer_that_was_not_authorized_may_be_initialized_again() {
         fixture.answer(init_response(0, ErrorCode::None));
         assert_eq!(fixture.see(&done), Ok(()));
     }
+
     let mut fixture = Fixture::new();
     fixture.transactions.initialize().expect("begins");
     fixture.answer(JobResponse::NoCoordinator(

@@ -88,11 +88,13 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
                 stage = MISSING.to_owned();
                 message = format!("other causes, such as: {message}");
             }
+
             let count = causes.get(&key).map_or(0, |cause| cause.count) + 1;
             let (first, last) = causes
                 .get(&key)
                 .map_or((i64::MAX, i64::MIN), |cause| cause.times);
             let times = (first.min(record.timestamp), last.max(record.timestamp));
+
             causes.insert(
                 key,
                 Cause {
@@ -106,6 +108,7 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
             );
         }
     }
+
     let mut causes: Vec<Cause> = causes.into_values().collect();
     causes.shared_sort_by_key(|cause| std::cmp::Reverse(cause.count));
     Ok(causes)
@@ -120,6 +123,7 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
         };
         return print_json(session, &causes.iter().map(row).collect::<Value>());
     }
+
     let Some(first) = causes.first() else {
         session.warn(format_args!(
             "no pending dead letters for '{}' in {}",
@@ -127,6 +131,7 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
         ));
         return Ok(());
     };
+
     let mut table = DetailTable::new(
         session,
         &[
@@ -136,6 +141,7 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
         ],
         "CAUSE",
     );
+
     for it in causes {
         let place = format!("{}:{}", it.partition, it.offset);
         table.row(
@@ -143,6 +149,7 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
             Some(it.message.clone()),
         );
     }
+
     table.print(session)?;
     if session.format() == Format::Table && !session.quiet() {
         std::io::Write::flush(&mut session.out)?;
@@ -156,5 +163,6 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
              --max-messages 1{connection}"
         ));
     }
+
     Ok(())
 }

@@ -123,6 +123,7 @@ impl Queue {
             }
             found => (found?.id.to_string(), partitions_of(&admin, &topic).await?),
         };
+
         Ok(Queue {
             connector: connector.to_owned(),
             subscription: Subscription::from_info(info),
@@ -144,6 +145,7 @@ impl Queue {
         self.unread = self.ends.keys().cloned().collect();
         self.consumer.assign([]);
         self.consumer.assign(self.unread.clone());
+
         let mut starts = list_offsets(&self.admin, &self.unread, OffsetSpec::Earliest).await?;
         if skips_resent && !self.unread.is_empty() {
             for (partition, committed) in self
@@ -160,9 +162,11 @@ impl Queue {
                 }
             }
         }
+
         for (partition, start) in starts {
             self.consumer.seek(&partition, start)?;
         }
+
         Ok(())
     }
 
@@ -177,9 +181,11 @@ impl Queue {
                     false => self.consumer.pause(&[partition])?,
                 }
             }
+
             if self.unread.is_empty() {
                 return Ok(None);
             }
+
             let mut records = self.consumer.poll(POLL_TIMEOUT).await?;
             if !records.is_empty() {
                 records.retain(|record| {
@@ -192,6 +198,7 @@ impl Queue {
                 });
                 return Ok(Some(records));
             }
+
             if began.elapsed() > limit {
                 return Err(Failure::new(format!(
                     "no records received from {} for {} ms",

@@ -225,6 +225,7 @@ pub(crate) async fn resend(
     let mut queue = Queue::open(session, options, client, connector).await?;
     let (mut plan, omitted) = plan_resend(&mut queue, to_topic).await?;
     omitted.warnings().for_each(|message| session.warn(message));
+
     if let Some(message) = reread_warning(&queue, &plan) {
         if !options.has("allow-duplicates") {
             return Err(Failure::new(message)
@@ -233,6 +234,7 @@ pub(crate) async fn resend(
         }
         session.warn(message);
     }
+
     for (topic, target) in &plan {
         if let Some(message) = target.duplicate_warning(topic) {
             if !options.has("allow-duplicates") {
@@ -248,6 +250,7 @@ pub(crate) async fn resend(
             session.warn(message);
         }
     }
+
     if !plan.is_empty() && !is_dry {
         let counts = plan
             .iter()
@@ -261,6 +264,7 @@ pub(crate) async fn resend(
         )? {
             return Ok(Exit::FAILURE);
         }
+
         let config = client_builder(session, options, ClientKind::Producer, ["command-config"])?
             .flag("transactional.id", &queue.group);
         let config = config
@@ -272,17 +276,20 @@ pub(crate) async fn resend(
             .await
             .context(PARTIAL_RESEND_HINT)?;
     }
+
     if session.format() == Format::Json {
         let row = |(topic, it): (&String, &TargetTopic)| json!({"topic": topic, "count": it.count, "other_groups": it.other_groups, "dry_run": is_dry});
         print_json(session, &plan.iter().map(row).collect::<Vec<_>>())?;
         return Ok(Exit::SUCCESS);
     }
+
     if plan.is_empty() && omitted.count == 0 {
         session.warn(format_args!(
             "no pending dead letters for '{connector}' in {}",
             queue.topic
         ));
     }
+
     for (topic, target) in &plan {
         writeln!(
             session.out,
@@ -292,6 +299,7 @@ pub(crate) async fn resend(
             line(topic)
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -358,6 +366,7 @@ async fn check_target_topics(queue: &Queue, plan: &mut ResendPlan) -> anyhow::Re
             .await
             .with_context(|| format!("cannot send to {topic}"))?
             .len();
+
         for (_, entries) in queue
             .admin
             .describe_configs(&[ConfigResource::topic(topic.as_str())], None, false, false)
@@ -379,9 +388,11 @@ async fn check_target_topics(queue: &Queue, plan: &mut ResendPlan) -> anyhow::Re
             }
         }
     }
+
     if plan.is_empty() {
         return Ok(());
     }
+
     let listing = queue
         .admin
         .list_groups(&ListGroupsFilter::default())
@@ -389,6 +400,7 @@ async fn check_target_topics(queue: &Queue, plan: &mut ResendPlan) -> anyhow::Re
     if let Some((_, error)) = listing.errors.into_iter().next() {
         return Err(error).context("cannot check who else reads these topics");
     }
+
     let readers = listing
         .groups
         .into_iter()
@@ -409,6 +421,7 @@ async fn check_target_topics(queue: &Queue, plan: &mut ResendPlan) -> anyhow::Re
             target.other_groups.push(group.clone());
         }
     }
+
     Ok(())
 }
 
@@ -451,6 +464,7 @@ async fn write(
         if is_pointer_only(record) || seen.is_repeat(record) {
             continue;
         }
+
         let topic = target_topic(queue, record, to_topic)?;
         let target = plan.get_mut(&topic).with_context(|| {
             format!("the queue changed during the resend: new dead letter from {topic}")
@@ -464,6 +478,7 @@ async fn write(
             .filter(|it| !it.key.starts_with(ERROR_HEADER_PREFIX.as_bytes()))
             .cloned()
             .collect();
+
         let again = ProducerRecord {
             topic: &topic,
             partition: original.filter(|partition| {
@@ -477,6 +492,7 @@ async fn write(
         producer.send(again).await?;
         target.count += 1;
     }
+
     producer
         .send_offsets_to_transaction(
             &queue.after(records),

@@ -36,6 +36,7 @@ pub(super) fn new(
     let part = if is_key { Part::Key } else { Part::Value };
     let mut properties = config.originals().clone();
     properties.retain(|key, _| is_registry_property(key));
+
     let in_header = config
         .string(&format!("{}.schema.id.serializer", part.name()))
         .ends_with("HeaderSchemaIdSerializer");
@@ -154,6 +155,7 @@ impl RegistryConverter {
         if let Some((_, target)) = self.by_address.get(&address) {
             return Ok(target.clone());
         }
+
         let text = match (self.choice, self.strategy) {
             (SchemaChoice::Latest, SubjectNameStrategy::TopicName) => String::new(),
             _ => registry::text(self.schema_type, schema.map(Arc::as_ref), self.options)?,
@@ -164,6 +166,7 @@ impl RegistryConverter {
             schema.and_then(|schema| schema.name.clone()),
             text,
         );
+
         let target = match self.by_text.get(&key) {
             Some(target) => target.clone(),
             None => {
@@ -173,6 +176,7 @@ impl RegistryConverter {
                 target
             }
         };
+
         self.by_address.insert(
             address,
             (schema.cloned(), target.clone()),
@@ -206,12 +210,14 @@ impl RegistryConverter {
             name.as_deref().or(own_name),
         )
         .map_err(ConnectError::config)?;
+
         let about = |error: SerdesError| {
             from_registry_error(&error).context(format_args!("the subject {subject}"))
         };
         let permit = NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT)
             .await
             .map_err(|error| from_registry_error(&error))?;
+
         let (registered, parsed, dependencies) =
             match own.filter(|_| self.choice != SchemaChoice::Latest) {
                 Some(own) => {
@@ -220,6 +226,7 @@ impl RegistryConverter {
                         text: own.canonical().into(),
                         references: Vec::new(),
                     };
+
                     let registered = match self.choice {
                         SchemaChoice::Register => {
                             self.registry
@@ -241,6 +248,7 @@ impl RegistryConverter {
                     (latest.registered, parsed, latest.dependencies)
                 }
             };
+
         let path = match parsed.schema_type() {
             SchemaType::Protobuf => {
                 let named = CodecOptions {
@@ -253,6 +261,7 @@ impl RegistryConverter {
             }
             _ => Vec::new(),
         };
+
         let plan = self.plan(&*parsed, &dependencies, &path);
         let plan =
             plan.map_err(|error| ConnectError::failed(format!("the subject {subject}: {error}")))?;
@@ -295,6 +304,7 @@ impl RegistryConverter {
                         parsed: OnceLock::new(),
                     })
                 });
+
                 self.writers.put(
                     topic,
                     id,
@@ -302,9 +312,11 @@ impl RegistryConverter {
                         .clone()
                         .map(|writer| (writer.clone(), writer.schema.size())),
                 );
+
                 found
             }
         };
+
         found.map_err(|error| match error.error_code() {
             Some(SCHEMA_NOT_FOUND) => ConnectError::data(error),
             // A wrong path or a proxy also answers with 404, and does so for every record.
@@ -351,6 +363,7 @@ impl Converter for RegistryConverter {
         if data.value.is_null() {
             return Ok(None);
         }
+
         let target = self.target(topic, data.schema.as_ref()).await?;
         let mut bytes = Vec::with_capacity(128);
         bytes.extend_from_slice(&target.frame.prefix);
@@ -358,6 +371,7 @@ impl Converter for RegistryConverter {
             .plan
             .write(&data.value, &mut bytes, &|text| self.warn(topic, text))?;
         self.nulls.record_serialized(topic, &data.value);
+
         if self.schema_type == SchemaType::Protobuf {
             find_losses(
                 topic,
@@ -368,6 +382,7 @@ impl Converter for RegistryConverter {
                 &mut self.nulls.found,
             );
         }
+
         headers.extend(target.frame.header.clone());
         Ok(Some(bytes.into()))
     }
@@ -381,6 +396,7 @@ impl Converter for RegistryConverter {
         let Some(bytes) = bytes else {
             return Ok(Data::default());
         };
+
         let unknown = || {
             ConnectError::data(format!(
                 "Unknown magic byte! The {} names no schema of a registry",
@@ -400,11 +416,13 @@ impl Converter for RegistryConverter {
             .reader(&writer, path)
             .and_then(|plan| plan.read(bytes.slice_ref(data), &|text| self.warn(topic, text)));
         let read = read.map_err(|error| error.context(format_args!("schema {}", framed.id)))?;
+
         // Only the JSON Schema deserializer replaces nulls with defaults.
         if self.schema_type == SchemaType::Json {
             self.nulls
                 .record_deserialized_text(topic, data, &read.value);
         }
+
         Ok(read)
     }
 

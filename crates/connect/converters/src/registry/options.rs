@@ -211,6 +211,7 @@ pub(super) fn read(config: &Config) -> Options {
             .get(key)
             .is_some_and(|value| value.trim().eq_ignore_ascii_case(word))
     };
+
     Options {
         keeps_nulls: is("ignore.default.for.nullables", "true"),
         scrubs_names: is("scrub.invalid.names", "true"),

@@ -18,9 +18,11 @@ pub(super) fn find_losses(
     found: &mut Vec<Discrepancy>,
 ) {
     const OTHER_FORMAT: &str = "write new topics with AvroConverter or JsonConverter";
+
     let Some(row) = extract_row(value) else {
         return;
     };
+
     let is_event = matches!(value, Value::Struct(event) if is_envelope(event.schema()));
     for (field, cell) in row.schema().fields().iter().zip(row.values()) {
         // A null that is replaced with its default has an entry of its own.
@@ -52,6 +54,7 @@ pub(super) fn find_losses(
             } else {
                 continue;
             };
+
         found.push(
             Discrepancy::new(
                 kind,

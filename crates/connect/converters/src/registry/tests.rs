@@ -50,6 +50,7 @@ async fn latest_version_selects_the_protobuf_message_by_name() {
         .expect("a config");
     let mut converter =
         super::converter::new(SchemaType::Protobuf, &config, false).expect("a converter");
+
     for (name, expected) in [
         ("Paid", vec![0u8, 8, 7]),
         ("Refunded", vec![2, 2, 8, 7]),
@@ -75,6 +76,7 @@ async fn a_rule_fails_a_source_and_warns_a_sink_once_unless_rules_are_disabled()
         serde_json::json!({"id": 1, "version": 1, "schema": "\"string\"", "ruleSet": rules})
             .to_string(),
     );
+
     for (disabled, expected, warnings) in
         [("false", Err(ErrorKind::Failed), 1), ("true", Ok(()), 0)]
     {
@@ -100,6 +102,7 @@ async fn a_rule_fails_a_source_and_warns_a_sink_once_unless_rules_are_disabled()
                 &mut Vec::new(),
             )
             .await;
+
         assert_eq!(written.map(drop).map_err(|error| error.kind()), expected);
         for (topic, count) in [("t", warnings), ("u", 0)] {
             converter
@@ -125,6 +128,7 @@ async fn a_null_read_as_its_default_is_recorded_in_the_ledger() {
         serde_json::json!({"id": 1, "version": 1, "schemaType": "JSON", "schema": text})
             .to_string(),
     );
+
     for (keeps_nulls, given, read, entries) in [
         ("false", "null", Some(7), 1),
         ("false", "7", Some(7), 0),
@@ -143,6 +147,7 @@ async fn a_null_read_as_its_default_is_recorded_in_the_ledger() {
             .expect("a config");
         let mut converter =
             super::converter::new(SchemaType::Json, &config, false).expect("a converter");
+
         let data = converter
             .decode(
                 "t",
@@ -183,6 +188,7 @@ async fn the_ledger_has_the_nulls_and_types_that_protobuf_loses() {
     let mut converter =
         super::converter::new(SchemaType::Protobuf, &config.expect("a config"), false)
             .expect("a converter");
+
     let int = Schema::shared(Type::Int32, true);
     let day = Schema::new(Type::Int32).with_name("io.debezium.time.Date");
     let schema = SchemaRef::new(Schema::structure(vec![

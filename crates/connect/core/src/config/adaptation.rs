@@ -41,6 +41,7 @@ impl AdaptedConfig {
                 .push(format!("{key}={value}"));
             this.properties.insert(key, value);
         }
+
         let warnings = drop_reporting_classes(&mut this.properties);
         this.remarks
             .extend(warnings.into_iter().map(|problem| Diagnostic {
@@ -49,11 +50,13 @@ impl AdaptedConfig {
             }));
         this.drop_versions();
         this.adapt_plugin("", connector);
+
         for part in sub_plugins(plugins, given) {
             let Ok(plugin) = part.plugin else { continue };
             this.warn_deprecated_class(&part.class_key, plugin);
             this.adapt_plugin(&part.prefix, plugin);
         }
+
         this
     }
 
@@ -116,11 +119,13 @@ impl AdaptedConfig {
         if entries.is_empty() {
             return;
         }
+
         // If two old names of the same key are set, rule order decides which wins.
         for entry in &entries {
             let KeyPolicy::Renamed(successor) = entry.policy else {
                 continue;
             };
+
             let old = format!("{prefix}{}", entry.name);
             for rest in with_prefix_removed(&self.properties, &old)
                 .into_keys()
@@ -133,6 +138,7 @@ impl AdaptedConfig {
                 );
             }
         }
+
         let definition = (plugin.config_def)();
         for (name, value) in with_prefix_removed(&self.properties, prefix) {
             if let Some(entry) = entries
@@ -159,6 +165,7 @@ impl AdaptedConfig {
         let Some(given) = self.properties.remove(old) else {
             return;
         };
+
         let is_overruled = self.properties.contains_key(new) && !successor.old_key_wins;
         if is_overruled && let Some(settings) = self.defaults.get(old) {
             // The values of the old and the new key were merged.
@@ -170,12 +177,14 @@ impl AdaptedConfig {
                 .remarks
                 .push(Diagnostic::new(Severity::Warning, old, message));
         }
+
         if is_overruled {
             return self.remarks.push(Diagnostic::no_effect(
                 old,
                 &format!("{new} has replaced it and is set"),
             ));
         }
+
         let present = |item: &str| {
             successor
                 .values
@@ -183,6 +192,7 @@ impl AdaptedConfig {
                 .find(|(old, _)| old.eq_ignore_ascii_case(item.trim()))
                 .map(|(_, new)| *new)
         };
+
         let value = given
             .split(',')
             .map(|item| present(item).unwrap_or(item))
@@ -261,6 +271,7 @@ impl AdaptedConfig {
             KeyPolicy::Ignored(result) => Some(reject_if_new(key, result)),
             KeyPolicy::Unsupported(advice) => Some(unsupported_key_error(key, advice)),
         };
+
         self.properties.remove(&setting.key);
         if self.old_names.remove(&setting.key).is_some() {
             // Drop any earlier hint to rename the key, which would not help.
@@ -329,6 +340,7 @@ impl ConfigEntry<'_> {
         {
             return None;
         }
+
         let weighty = drivers::significant_rule(parameter, has_driver)
             .filter(|weighty| !weighty.lists(self.value));
         if let Some(RuleKey {
@@ -338,6 +350,7 @@ impl ConfigEntry<'_> {
         {
             return Some(unsupported_key_error(&self.written, advice));
         }
+
         let defined = definition
             .keys()
             .iter()
@@ -366,6 +379,7 @@ impl ConfigEntry<'_> {
             .filter(|property| !is_only_for_workers(property))?;
         let is_of_connection =
             |property: &str| property == "bootstrap.servers" || is_security_key(property);
+
         let (kind, reason) = match entry.policy {
             KeyPolicy::ClientPrefix(kind) if is_ignored_property(kind, property, self.value) => {
                 (kind, "the client does not use that property")
@@ -376,6 +390,7 @@ impl ConfigEntry<'_> {
             ),
             _ => return None,
         };
+
         let known = ottla_client::internal::properties(kind);
         Some(
             match find_near_miss(property, known.iter().map(|(name, _)| *name))

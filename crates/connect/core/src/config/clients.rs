@@ -56,6 +56,7 @@ impl Clients<'_> {
             connector: &Properties::new(),
         };
         let mut warnings = Vec::new();
+
         for kind in KINDS {
             let context = |error| {
                 ConnectError::config(format!(
@@ -75,6 +76,7 @@ impl Clients<'_> {
                     .map(|warning| format!("the {}: {warning}", client_kind_name(kind))),
             );
         }
+
         Ok(warnings)
     }
 
@@ -159,9 +161,11 @@ impl Clients<'_> {
     ) -> Properties {
         let values = self.worker.values();
         let mut given = values.with_prefix(&format!("{}.", client_kind_name(kind)));
+
         // `admin.listeners` configures the REST server, not the admin client.
         given.retain(|key, _| !key.starts_with("listeners"));
         given.extend(overrides);
+
         let mut properties = self.worker.client_properties(kind);
         if kind != ClientKind::Admin {
             let inherits = !self.worker.like_kafka()
@@ -171,6 +175,7 @@ impl Clients<'_> {
             properties
                 .retain(|key, _| key == "bootstrap.servers" || (inherits && is_security_key(key)));
         }
+
         properties.insert("client.id".to_owned(), client_id.to_owned());
         properties.extend(
             self.defaults(kind, &given)
@@ -209,8 +214,10 @@ impl Clients<'_> {
                         self.connector.get("name").map_or("", String::as_str)
                     ),
                 );
+
                 set("enable.auto.commit", "false");
                 set("auto.offset.reset", "earliest");
+
                 // After a crash, the new task waits this long for the partitions of the old one.
                 if !like_kafka
                     && !["group.protocol", "heartbeat.interval.ms"]
@@ -219,6 +226,7 @@ impl Clients<'_> {
                 {
                     set("session.timeout.ms", "10000");
                 }
+
                 if !like_kafka
                     && self
                         .connector
@@ -230,6 +238,7 @@ impl Clients<'_> {
             }
             ClientKind::Admin => {}
         }
+
         defaults
     }
 
@@ -241,6 +250,7 @@ impl Clients<'_> {
             .next()
             .unwrap_or(policy)
             .trim_end_matches("ConnectorClientConfigOverridePolicy");
+
         let is_allowed = match policy {
             "All" => true,
             "Principal" => {
@@ -252,6 +262,7 @@ impl Clients<'_> {
                 .any(|allowed| allowed == key),
             _ => false,
         };
+
         let reason = match key {
             _ if !is_allowed => {
                 return Some(format!(
@@ -271,6 +282,7 @@ impl Clients<'_> {
             "transactional.id" => "each task has an id of its own",
             _ => return None,
         };
+
         Some(format!("A connector cannot override {key}: {reason}."))
     }
 
@@ -282,6 +294,7 @@ impl Clients<'_> {
             let Some(first) = overrides.keys().next() else {
                 continue;
             };
+
             let problem = |key: &str, message: String| {
                 ConfigProblem::new(
                     format!("{}.override.{key}", client_kind_name(kind)),
@@ -289,12 +302,14 @@ impl Clients<'_> {
                 )
             };
             let before = problems.len();
+
             for (key, value) in &overrides {
                 problems.extend(
                     self.override_denial_reason(key, value)
                         .map(|reason| problem(key, reason)),
                 );
             }
+
             if problems.len() == before
                 && let Err(error) = build(
                     kind,
@@ -311,6 +326,7 @@ impl Clients<'_> {
                 ));
             }
         }
+
         problems
     }
 }

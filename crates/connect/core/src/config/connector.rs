@@ -176,6 +176,7 @@ impl ConnectorConfig {
             else {
                 unreachable!("plugin lookup returned the wrong type")
             };
+
             let common = ConfigDef::new(TRANSFORM_KEYS).parse(&part.settings(config))?;
             let predicate = match common.optional("predicate") {
                 Some(alias) => {
@@ -193,6 +194,7 @@ impl ConnectorConfig {
             };
             transforms.push((NamedPlugin { class, plugin }, predicate));
         }
+
         Ok(transforms)
     }
 }
@@ -219,6 +221,7 @@ pub(super) fn converter_warnings(
         class: plugin.class,
         definition: &definition,
     };
+
     let unknown = part
         .settings(&properties)
         .into_keys()

@@ -73,6 +73,7 @@ impl KeyInfo {
             Importance::Low => "LOW",
         };
         let place = self.place.as_ref();
+
         json!({
             "name": name,
             "type": key.ty.name(),
@@ -113,11 +114,13 @@ impl ConfigInfos {
                 info.placed(group, *order, width, label),
             );
         }
+
         for key in (plugin.config_def)().keys() {
             infos
                 .entry(key.facts().name.to_owned())
                 .or_insert_with(|| KeyInfo::from_spec(key.facts()));
         }
+
         ConfigInfos {
             class: class.to_owned(),
             infos,

@@ -41,6 +41,7 @@ pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem>
         {
             return true;
         }
+
         let classes = value.split(',').map(str::trim);
         let (dropped, kept): (Vec<_>, Vec<_>) = classes.partition(|class| {
             MONITORING_CLASSES
@@ -58,10 +59,12 @@ pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem>
                 .iter()
                 .map(|class| ConfigProblem::new(key, warning(class))),
         );
+
         let is_emptied = kept.is_empty();
         *value = kept.join(",");
         !is_emptied
     });
+
     warnings
 }
 
@@ -69,23 +72,27 @@ pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem>
 /// the removed names, so that references to them can fail.
 pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
     const PROVIDERS_KEY: &str = "config.providers";
+
     let names: Vec<String> = super::layout::list_values(properties, PROVIDERS_KEY)
         .map(str::to_owned)
         .collect();
     let mut kept = Vec::new();
     let mut lacking = Vec::new();
+
     for name in names {
         let key = format!("{PROVIDERS_KEY}.{name}.class");
         let class = properties
             .get(&key)
             .map_or("", |class| class.trim())
             .to_owned();
+
         if let Some((_, twin)) = PROVIDER_EQUIVALENTS
             .iter()
             .find(|(original, _)| *original == class)
         {
             properties.insert(key, (*twin).to_owned());
         }
+
         let reference = format!("${{{name}:");
         let is_needed = properties.values().any(|value| value.contains(&reference));
         match !is_needed
@@ -97,8 +104,10 @@ pub(super) fn adapt_providers(properties: &mut Properties) -> Vec<String> {
             false => kept.push(name),
         }
     }
+
     if !lacking.is_empty() {
         properties.insert(PROVIDERS_KEY.to_owned(), kept.join(","));
     }
+
     lacking
 }

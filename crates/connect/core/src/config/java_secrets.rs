@@ -49,6 +49,7 @@ impl JavaSecrets<'_> {
             mut redactor,
             ..
         } = resolved.redact_masked_values(&shown);
+
         // Java's log is redacted line by line, so split multi-line secrets such as private keys.
         let lines = properties
             .values()

@@ -55,6 +55,7 @@ impl<'a> SubPlugin<'a> {
                 "transforms"
             }
         );
+
         let class_key = format!("{prefix}type");
         let plugin = match config.get(&class_key) {
             Some(class) => plugins.find(ty, class),

@@ -78,6 +78,7 @@ pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Prop
                 .any(|top| text.starts_with(top))
                 || text.matches('.').count() > 2)
     };
+
     let of_plugins = plugin_class_keys(plugins, config);
     let names_class = |key: &String| {
         key != "connector.class"
@@ -189,6 +190,7 @@ pub fn check_compatibility(
         .collect();
     lacking.shared_sort();
     lacking.dedup();
+
     if !lacking.is_empty() {
         let note =
             |(new, old)| format!("{old} is an old name, which newer jars ignore; they read {new}.");
@@ -198,6 +200,7 @@ pub fn check_compatibility(
             ..ConfigCompat::default()
         };
     }
+
     // ottla workers mask passwords, and any placeholder will do for this check.
     let config: Properties = config
         .iter()
@@ -209,12 +212,14 @@ pub fn check_compatibility(
             errors: vec![error.to_string()],
             ..ConfigCompat::default()
         });
+
     if let Some(connector) = config
         .get("connector.class")
         .and_then(|class| plugins.connector(class).ok())
     {
         note_implicit_settings(connector.class, &config, &mut fit);
     }
+
     for provider in providers_in(&config) {
         let reads = "ottla reads variables, files and folders";
         if JAVA_ONLY_PROVIDERS
@@ -230,6 +235,7 @@ pub fn check_compatibility(
             ));
         }
     }
+
     fit.errors
         .iter_mut()
         .chain(&mut fit.differences)
@@ -247,6 +253,7 @@ fn find_compat_problems(
     let mut fit = ConfigCompat::default();
     for key in infos["configs"].as_array().into_iter().flatten() {
         let name = key["value"]["name"].as_str().unwrap_or_default();
+
         // A reference's value cannot be checked, but an unknown key is always an error.
         let value = config
             .get(name)
@@ -255,6 +262,7 @@ fn find_compat_problems(
         if is_reference(value) {
             continue;
         }
+
         let texts = |field: &'static str| {
             key["value"][field]
                 .as_array()
@@ -262,6 +270,7 @@ fn find_compat_problems(
                 .flatten()
                 .filter_map(Value::as_str)
         };
+
         for error in texts("errors") {
             if has_reference(value) || depends_on_host(config, error) {
                 add_once(
@@ -276,6 +285,7 @@ fn find_compat_problems(
         }
         texts("warnings").for_each(|warning| add_once(&mut fit.differences, warning.to_owned()));
     }
+
     Ok(fit)
 }
 
@@ -375,9 +385,11 @@ mod tests {
         for more in ["driver=oracle", "driver=oracle port=${env:PORT}"] {
             assert_eq!(errors(more), ["no oracle"], "{more}");
         }
+
         for more in ["", "driver=${file:/a:b}", "driver=jdbc:${env:KIND}"] {
             assert!(errors(more).is_empty(), "{more}");
         }
+
         assert_eq!(errors("driver=${vault:a:b}").len(), 1);
         assert!(lacks_other_class(
             &worker,

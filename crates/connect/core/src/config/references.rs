@@ -75,6 +75,7 @@ impl Redactor {
         if self.0.is_empty() {
             return message.to_owned();
         }
+
         let mut shown = String::new();
         let mut rest = message;
         let mut after_word = false;
@@ -94,6 +95,7 @@ impl Redactor {
             rest = &rest[length..];
             after_word = first.is_alphanumeric();
         }
+
         shown
     }
 }
@@ -133,6 +135,7 @@ impl ResolvedConfig {
             .map(|(_, user)| user.trim())
             .take(MAX_USERS)
             .collect();
+
         for secret in secrets_in(&self.properties, shown)
             .into_iter()
             .take(MAX_SECRETS)
@@ -143,11 +146,13 @@ impl ResolvedConfig {
                 .map(|user| format!("{user}:{secret}"))
                 .chain([secret.to_owned()])
                 .map(|login| STANDARD.encode(login));
+
             // Redacting a password that equals the user name or a common word would reveal it.
             let is_distinct = |text: &String| {
                 text.len() >= MIN_SUBSTRING_MATCH_LEN
                     && !shown.values().any(|value| value.contains(text))
             };
+
             for text in [secret.to_owned(), decoded]
                 .into_iter()
                 .chain(logins)
@@ -158,6 +163,7 @@ impl ResolvedConfig {
                     .for_each(|text| self.redactor.add(text, HIDDEN));
             }
         }
+
         self
     }
 
@@ -190,6 +196,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
                     .unwrap_or(piece.len()),
             );
             resolved.push_str(before);
+
             let provider = reference
                 .get(2..)
                 .and_then(|inner| inner.split_once(':'))
@@ -201,6 +208,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
                 resolved.push_str(reference);
                 continue;
             }
+
             // A secret used as an alias would leak through key names in validation output.
             let found = match key.as_str() {
                 "transforms" | "predicates" => Err(format!(
@@ -208,6 +216,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
                 )),
                 _ => resolve_reference(providers, reference),
             };
+
             match found {
                 Ok(secret) => {
                     redactor.add(&secret, reference);
@@ -222,6 +231,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
                 }
             }
         }
+
         // A value may contain a literal password in addition to references.
         let has_own_secret =
             resolved != *value && is_named_as_secret(key) && !has_only_references(key, value);
@@ -235,6 +245,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
         );
         *value = resolved;
     }
+
     ResolvedConfig {
         properties,
         redactor,

@@ -36,6 +36,7 @@ pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties
         .iter()
         .filter_map(|part| Some((part.prefix.as_str(), *part.plugin.as_ref().ok()?)));
     let mut types = BTreeMap::new();
+
     for (prefix, plugin) in connector
         .map(|plugin| ("", plugin))
         .into_iter()
@@ -48,6 +49,7 @@ pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties
                 .map(|key| (format!("{prefix}{}", key.facts().name), key.facts().ty)),
         );
     }
+
     let shown = |key: &str, value: &str| match types
         .get(key)
         .map_or_else(|| is_named_as_secret(key), |ty| *ty == ConfigType::Password)
@@ -55,6 +57,7 @@ pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties
         true if !value.trim().is_empty() && !has_only_references(key, value) => HIDDEN.to_owned(),
         _ => mask_url_passwords(value),
     };
+
     config
         .iter()
         .map(|(key, value)| (key.clone(), shown(key, value)))

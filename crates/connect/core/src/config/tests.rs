@@ -470,6 +470,7 @@ async fn validation_result_shows_references_but_no_secrets() {
     });
     let provider = "config.providers=d config.providers.d.class=DirectoryConfigProvider config.providers.d.param.allowed.paths";
     let worker = worker(&format!("{provider}={}", allowed.path().display()));
+
     for (more, shown) in [
         (
             format!("port={inside}"),
@@ -665,6 +666,7 @@ fn ignored_worker_converter_settings_are_reported() {
     let [lacking, misspelt] = &warnings[..] else {
         panic!("{warnings:?}")
     };
+
     assert!(
         lacking.contains("use.schema.id is not supported")
             && misspelt.ends_with("value.converter.auto.register.schemas?")

@@ -34,6 +34,7 @@ impl TopicCreation {
         {
             return Ok(None);
         }
+
         let default = parse_topic_settings(config, "default", None)?;
         let mut groups = Vec::new();
         for name in names {
@@ -45,6 +46,7 @@ impl TopicCreation {
                 topic: parse_topic_settings(config, name, Some(&default))?,
             });
         }
+
         Ok(Some(TopicCreation { groups, default }))
     }
 
@@ -112,8 +114,10 @@ fn parse_topic_settings(
                 format!("Missing required configuration \"{key}\" which has no default value.")
             }
         };
+
         Err(ConfigProblem::new(key, message))
     };
+
     let factor = count(
         "replication.factor",
         i16::MAX.into(),

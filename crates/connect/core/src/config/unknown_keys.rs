@@ -47,11 +47,13 @@ impl KeyOwner<'_> {
         if let Some(meant) = self.intended_key(name) {
             return Diagnostic::misspelled_key(&key, &format!("{}{meant}", self.prefix));
         }
+
         let short_class = self.class.rsplit('.').next().unwrap_or(self.class);
         let is_of_connector = self.prefix.is_empty();
         let ending = [".list", ".ms"]
             .into_iter()
             .find(|ending| self.definition.has(&format!("{name}{ending}")));
+
         match to_override_key(name)
             .filter(|_| is_of_connector)
             .or(ending.map(|ending| format!("{key}{ending}")))

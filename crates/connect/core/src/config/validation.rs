@@ -62,6 +62,7 @@ async fn validate_here(
         catch_panic(async { Validation::run(worker, plugins, &resolved, ConfigOrigin::New) })
             .await
             .map_err(redacted)?;
+
     if infos.errors().is_empty() {
         let asked = catch_panic(run_connector_checks(
             find_connector_plugin(plugins, &resolved.properties)?,
@@ -73,6 +74,7 @@ async fn validate_here(
                 format!("The connector cannot check its config: {reason}"),
             )]
         };
+
         let problems = match tokio::time::timeout(VALIDATION_TIMEOUT, asked).await {
             Ok(Ok(problems)) => problems,
             Ok(Err(error)) => failure(error.to_string()),
@@ -83,6 +85,7 @@ async fn validate_here(
         };
         problems.into_iter().for_each(|problem| infos.add(problem));
     }
+
     infos.finish(
         &config_for_display(worker, plugins, raw),
         &resolved.redactor,
@@ -154,6 +157,7 @@ impl<'a> Validation<'a> {
                 given.len()
             )));
         }
+
         let plugin = find_connector_plugin(plugins, given)?;
         let AdaptedConfig {
             properties,
@@ -169,6 +173,7 @@ impl<'a> Validation<'a> {
             infos: ConfigInfos::new(&given["connector.class"], plugin),
         };
         this.infos.old_names = old_names;
+
         this.check_all(plugin, resolved);
         remarks
             .into_iter()
@@ -199,6 +204,7 @@ impl<'a> Validation<'a> {
             }
             .problems(),
         );
+
         problems
             .into_iter()
             .for_each(|problem| self.infos.add(problem));
@@ -207,10 +213,12 @@ impl<'a> Validation<'a> {
         parts
             .iter()
             .for_each(|part| self.check_sub_plugin(part, &parts));
+
         match ty {
             PluginType::Sink => self.check_sink(),
             _ => self.check_source(plugin),
         }
+
         let known = common.with_all(&own);
         let owner = KeyOwner {
             config,
@@ -218,6 +226,7 @@ impl<'a> Validation<'a> {
             class: plugin.class,
             definition: &known,
         };
+
         for key in config.keys().filter(|key| {
             !known.has(key) && !parts.iter().any(|part| key.starts_with(&part.prefix))
         }) {
@@ -263,6 +272,7 @@ impl<'a> Validation<'a> {
             info.recommended = classes;
             info.default = Some(default);
         }
+
         for (_, info) in self
             .infos
             .infos
@@ -271,6 +281,7 @@ impl<'a> Validation<'a> {
         {
             info.recommended = vec![PLUGIN_VERSION];
         }
+
         for key in ["transforms", "predicates", "topic.creation.groups"] {
             let count = list_values(self.config, key).count();
             if count > MAX_ALIASES {
@@ -288,6 +299,7 @@ impl<'a> Validation<'a> {
                 );
             }
         }
+
         for (key, least) in [
             ("errors.restart.delay.max.ms", 1),
             ("transaction.boundary.interval.ms", 0),
@@ -307,6 +319,7 @@ impl<'a> Validation<'a> {
                 );
             }
         }
+
         for (key, _) in self
             .config
             .iter()
@@ -326,6 +339,7 @@ impl<'a> Validation<'a> {
     fn check_sub_plugin(&mut self, part: &SubPlugin<'_>, parts: &[SubPlugin<'_>]) {
         let prefix = &part.prefix;
         let settings = part.settings(self.config);
+
         let mut definition = part
             .plugin
             .as_ref()
@@ -346,6 +360,7 @@ impl<'a> Validation<'a> {
                 },
                 part.alias
             );
+
             let mut info =
                 KeyInfo::from_spec(PLUGIN_TYPE_KEY.facts()).placed(group, 0, "LONG", &label);
             info.recommended = self.classes(part.ty);
@@ -355,14 +370,17 @@ impl<'a> Validation<'a> {
                 .or_insert(info);
             definition = definition.with_keys(&[plugin_version_key("plugin.version")]);
         }
+
         let class = match &part.plugin {
             Ok(plugin) => plugin.class,
             Err(error) => return self.add_error(&part.class_key, error.to_string()),
         };
+
         if part.ty == PluginType::Transformation {
             definition = definition.with_keys(TRANSFORM_KEYS);
             self.check_predicate_of(prefix, &settings);
         }
+
         for (order, key) in (1..).zip(definition.keys()) {
             let info = KeyInfo::from_spec(key.facts());
             let name = key.facts().name;
@@ -376,14 +394,17 @@ impl<'a> Validation<'a> {
                 .entry(format!("{prefix}{name}"))
                 .or_insert(info);
         }
+
         let problems = definition.problems(&settings);
         let is_complete = problems.is_empty();
+
         // An alias may begin with another alias and a dot.
         let is_of_another = |key: &str| {
             parts.iter().any(|it| {
                 it.prefix.len() > prefix.len() && format!("{prefix}{key}").starts_with(&it.prefix)
             })
         };
+
         let is_known = |key: &str| {
             definition.has(key)
                 || if group.is_some() {
@@ -392,6 +413,7 @@ impl<'a> Validation<'a> {
                     is_converter_setting(self.plugins, key)
                 }
         };
+
         let owner = KeyOwner {
             config: self.config,
             prefix,
@@ -406,6 +428,7 @@ impl<'a> Validation<'a> {
         remarks
             .into_iter()
             .for_each(|add_diagnostic| self.add_diagnostic(add_diagnostic));
+
         for ConfigProblem { key, message } in problems {
             // The message has to name the key as the user wrote it.
             let message = message.replacen(
@@ -420,6 +443,7 @@ impl<'a> Validation<'a> {
             );
             self.add_error(&format!("{prefix}{key}"), message);
         }
+
         if is_complete && let Err(error) = instantiate_plugin(part, self.config) {
             let blamed = find_key_for_error(&definition, &error.to_string(), group.is_some());
             let key =
@@ -477,6 +501,7 @@ impl<'a> Validation<'a> {
                 .is_some_and(|rest| rest.starts_with('.'))
         });
         let is_source = ty == PluginType::Source;
+
         let add_diagnostic =
             if is_override(key) || (is_source && TopicCreation::is_group_key(self.config, key)) {
                 self.infos.infos.entry(key.to_owned()).or_default();
@@ -550,6 +575,7 @@ impl<'a> Validation<'a> {
         let topics = list_values(self.config, "topics").collect::<Vec<_>>();
         let regex = self.text("topics.regex");
         let dead = self.text("errors.deadletterqueue.topic.name");
+
         if topics.is_empty() == regex.is_empty() {
             let both = "topics and topics.regex are mutually exclusive options, but both are set.";
             for key in ["topics", "topics.regex"] {
@@ -563,6 +589,7 @@ impl<'a> Validation<'a> {
                 );
             }
         }
+
         if let Some(reason) = topics
             .iter()
             .find_map(|topic| topic_name::validate(topic).err())
@@ -572,6 +599,7 @@ impl<'a> Validation<'a> {
                 format!("{reason}. A regular expression belongs in topics.regex."),
             );
         }
+
         if topics.contains(&dead) {
             let listed = format!("the list of topics ('topics=[{}]')", topics.join(", "));
             self.add_error(
@@ -582,6 +610,7 @@ impl<'a> Validation<'a> {
                 ),
             );
         }
+
         if !dead.is_empty()
             && Pattern::whole(regex).is_ok_and(|pattern| pattern.is_match(dead).unwrap_or(false))
         {
@@ -594,11 +623,13 @@ impl<'a> Validation<'a> {
                 ),
             );
         }
+
         let group = Clients {
             worker: self.worker,
             connector: self.config,
         }
         .group();
+
         if self.worker.mode() == Mode::Distributed
             && group == self.worker.values().string("group.id")
         {
@@ -618,9 +649,11 @@ impl<'a> Validation<'a> {
         if let Err(problem) = TopicCreation::parse(self.config) {
             self.infos.add(problem);
         }
+
         let support = "exactly.once.support";
         let boundary = "transaction.boundary";
         let topic = "offsets.storage.topic";
+
         let is_required = self.text(support).eq_ignore_ascii_case("required");
         if is_required && !self.worker.exactly_once() {
             self.add_error(
@@ -628,6 +661,7 @@ impl<'a> Validation<'a> {
                 "This worker does not have exactly-once source support enabled.",
             );
         }
+
         if self.config.contains_key(topic) && !self.infos.has_error(topic) {
             let is_taken = |key| self.worker.values().string(key) == self.text(topic);
             if self.worker.mode() == Mode::Standalone {
@@ -645,11 +679,13 @@ impl<'a> Validation<'a> {
                 );
             }
         }
+
         let (Factory::Source(make), Ok(config)) =
             (&plugin.factory, (plugin.config_def)().parse(self.config))
         else {
             return;
         };
+
         if is_required && !make().supports_exactly_once(&config) {
             self.add_error(
                 support,
@@ -657,6 +693,7 @@ impl<'a> Validation<'a> {
                  configuration.",
             );
         }
+
         if self.text(boundary).eq_ignore_ascii_case("connector")
             && !make().defines_transactions(&config)
         {
@@ -685,6 +722,7 @@ fn find_key_for_error(
         forms.iter().any(|form| message.contains(form))
             || (name.contains('.') && message.contains(name))
     };
+
     let named = keys()
         .map(|key| key.name)
         .filter(|name| is_named(name))

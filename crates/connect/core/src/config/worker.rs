@@ -56,17 +56,20 @@ impl WorkerConfig {
                 .with_prefix("offset.storage.")
                 .with_prefix("status.storage."),
         };
+
         let mut warnings: Vec<String> = drop_reporting_classes(&mut properties)
             .into_iter()
             .map(|warning| warning.message)
             .collect();
         let lacking_providers = adapt_providers(&mut properties);
+
         for name in &lacking_providers {
             warnings.push(format!(
                 "the config provider {name} is a Java class, so a connector that refers to it will \
                  fail"
             ));
         }
+
         warnings.extend(
             properties
                 .keys()
@@ -74,20 +77,24 @@ impl WorkerConfig {
                 .filter_map(|key| ignored_key_warning(&definition, key)),
         );
         properties.retain(|key, _| is_rest_key(key) || ignored_key_reason(key).is_none());
+
         if mode == Mode::Distributed {
             // Otherwise this key would be treated as a topic config for the offsets topic.
             properties.remove(OFFSET_FILE);
         }
+
         // In commands and subject names, `${…}` is not a config provider reference.
         resolve_strictly(&mut properties, |key| {
             !key.ends_with(".command") && !key.contains(".subject.")
         })
         .map_err(ConnectError::config)?;
+
         for (key, default) in KAFKAS_DEFAULTS.into_iter().filter(|_| like_kafka) {
             properties
                 .entry(key.to_owned())
                 .or_insert_with(|| default.to_owned());
         }
+
         let config = WorkerConfig {
             mode,
             like_kafka,
@@ -95,9 +102,11 @@ impl WorkerConfig {
             warnings,
             lacking_providers,
         };
+
         if mode == Mode::Distributed {
             config.check_distributed()?;
         }
+
         Ok(config)
     }
 
@@ -117,6 +126,7 @@ impl WorkerConfig {
         ]
         .concat();
         let signature = values.string("inter.worker.signature.algorithm");
+
         let reason = if config == offset || config == status || offset == status {
             "config.storage.topic, offset.storage.topic and status.storage.topic must name three \
              different topics"
@@ -140,6 +150,7 @@ impl WorkerConfig {
         } else {
             return Ok(());
         };
+
         Err(ConnectError::config(reason))
     }
 
@@ -220,6 +231,7 @@ impl WorkerConfig {
             "offset" => "offset.storage.topic",
             _ => "status.storage.topic",
         };
+
         InternalTopic {
             name: self.values.string(key).to_owned(),
             key,
@@ -260,6 +272,7 @@ fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
     if let Some(reason) = ignored_key_reason(key) {
         return Some(format!("{key} has no effect: {reason}"));
     }
+
     let is_of = |kind| {
         ottla_client::internal::properties(kind)
             .iter()
@@ -273,6 +286,7 @@ fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
     if is_defined || is_security_key(key) || is_of(ClientKind::Admin) {
         return None;
     }
+
     let advice = if key == OFFSET_FILE {
         ", because the worker is distributed".to_owned()
     } else if ConfigDef::new(DISTRIBUTED).has(key) {
@@ -290,5 +304,6 @@ fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
                 .unwrap_or_default()
         )
     };
+
     Some(format!("{key} has no effect{advice}"))
 }

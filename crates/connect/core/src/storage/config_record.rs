@@ -62,6 +62,7 @@ impl ConfigRecord {
                 .find(|(it, _)| *it == state)
                 .map(|(_, name)| *name)
         };
+
         let (key, value) = match self {
             ConfigRecord::Connector(name, config) => (
                 format!("connector-{name}"),
@@ -115,6 +116,7 @@ impl ConfigRecord {
                 Some(json!({"level": level})),
             ),
         };
+
         (
             key.into_bytes(),
             value.map(|value| value.to_string().into_bytes()),
@@ -250,6 +252,7 @@ mod tests {
                     Some(TargetState::Paused)
                 ))
         );
+
         let with_null = decode(b"connector-a", Some(br#"{"properties":{"x":null}}"#));
         assert!(
             with_null
@@ -258,6 +261,7 @@ mod tests {
                     Some(Properties::new())
                 ))
         );
+
         for (key, value) in [
             ("connector-a", "{}"),
             ("target-state-a", r#"{"state":"X"}"#),

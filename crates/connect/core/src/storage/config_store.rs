@@ -67,15 +67,18 @@ impl Reader {
         if record.offset < state.revision {
             return self.notify(ConfigEvent::LostRecords);
         }
+
         let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
         let value = record
             .value
             .as_deref()
             .map_or(Ok(Value::Null), serde_json::from_slice);
+
         // Like Java, advance the revision for every valid JSON record, so that all workers agree.
         if value.is_ok() {
             state.revision = record.offset + 1;
         }
+
         match value
             .ok()
             .and_then(|value| ConfigRecord::decode(&key, &value))
@@ -134,6 +137,7 @@ impl ConfigStore {
                 &[TXN_PRODUCER_CONFIG, &[("transactional.id", id)]].concat(),
             )
         };
+
         let transactional = transactional_id
             .zip(clients.producer.as_ref())
             .map(of_leader)
@@ -151,6 +155,7 @@ impl ConfigStore {
                     .for_each(|record| of_log.read(Arc::make_mut(state), record))
             });
         };
+
         let log = TopicLog::open(topic, clients, Box::new(apply)).await?;
         if log.partition_count() != 1 {
             return Err(ConnectError::config(format!(
@@ -161,8 +166,10 @@ impl ConfigStore {
                 log.partition_count()
             )));
         }
+
         log.read_to_end().await?;
         reader.has_caught_up.store(true, Ordering::Release);
+
         Ok(ConfigStore {
             reader,
             topic: Some(Topic {
@@ -242,6 +249,7 @@ impl Writer {
             producer.init_transactions().await.map_err(failed)?;
             *self.claim = Some((term, producer));
         }
+
         self.store.refresh().await
     }
 

@@ -30,6 +30,7 @@ pub(super) fn encode(entries: &Entries) -> Vec<u8> {
         &number(entries.len()),
     ]
     .concat();
+
     for (index, array) in entries
         .iter()
         .flat_map(|(key, value)| [key, value])
@@ -48,6 +49,7 @@ pub(super) fn encode(entries: &Entries) -> Vec<u8> {
             .concat(),
         );
     }
+
     bytes.extend(END);
     bytes
 }

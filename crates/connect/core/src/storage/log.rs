@@ -110,6 +110,7 @@ impl TopicLog {
         admin
             .entry("request.timeout.ms".to_owned())
             .or_insert_with(|| ADMIN_REQUEST_TIMEOUT_MS.to_owned());
+
         let admin = Admin::connect(&config_with(ClientKind::Admin, &admin, &[])?)
             .await
             .map_err(failed)?;
@@ -121,6 +122,7 @@ impl TopicLog {
             .take(count)
             .map(|partition| TopicPartition::new(name.as_str(), partition))
             .collect();
+
         let producer = match &clients.producer {
             Some(properties) => Some(
                 start_producer(&config_with(
@@ -133,20 +135,24 @@ impl TopicLog {
             ),
             None => None,
         };
+
         let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER_CONFIG)?;
         let consumer = Consumer::new(&consumer)
             .await
             .map_err(|error| read_failure(&name, error))?;
+
         // Use the admin client, because the consumer would log an offset reset for each partition.
         let positions = list_offsets(&admin, &partitions, OffsetSpec::Earliest)
             .await
             .map_err(failed)?;
         consumer.assign(partitions.iter().cloned());
+
         for (partition, position) in partitions.iter().zip(&positions) {
             consumer
                 .seek(partition, *position)
                 .map_err(|error| read_failure(&name, error))?;
         }
+
         let shared = Arc::new(Shared::default());
         shared
             .progress
@@ -158,6 +164,7 @@ impl TopicLog {
             Arc::clone(&shared),
             apply,
         ));
+
         Ok(TopicLog {
             name,
             id,
@@ -195,8 +202,10 @@ impl TopicLog {
                 .zip(&ends)
                 .all(|(position, end)| position >= end)
         };
+
         let mut progress = self.shared.progress.subscribe();
         self.shared.watched.notify_one();
+
         match progress
             .wait_for(|progress| progress.refusal.is_some() || is_at_end(progress))
             .await
@@ -350,6 +359,7 @@ async fn run_consumer_loop(
             polled = consumer.poll(if is_watched { ACTIVE_POLL_TIMEOUT } else { IDLE_POLL_TIMEOUT }) => polled,
             () = shared.watched.notified() => Ok(Vec::new()),
         };
+
         match polled {
             Ok(records) => {
                 if !records.is_empty() {

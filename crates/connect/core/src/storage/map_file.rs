@@ -105,11 +105,13 @@ fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
         .filter(|folder| !folder.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;
+
     let lock = File::options()
         .create(true)
         .append(true)
         .open(path.with_added_extension("lock"))?;
     lock.lock()?;
+
     let mut entries = read(path)?;
     for (key, value) in changes {
         match value {
@@ -117,13 +119,16 @@ fn write(path: &Path, changes: Vec<KeyValue>) -> io::Result<()> {
             None => entries.remove(&key),
         };
     }
+
     let temporary = path.with_added_extension("new");
+
     // Remove a leftover from a crash. If that fails, creating the file reports the error.
     let _ = fs::remove_file(&temporary);
     let mut file = File::create_new(&temporary)?;
     if let Ok(metadata) = fs::metadata(path) {
         file.set_permissions(metadata.permissions())?;
     }
+
     file.write_all(&java_map::encode(&entries))?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;

@@ -125,6 +125,7 @@ impl StatusRecord {
                 snapshot.as_ref().map(Snapshot::to_json),
             ),
         };
+
         (
             key.into_bytes(),
             value.map(|value| value.to_string().into_bytes()),
@@ -142,6 +143,7 @@ impl StatusRecord {
             } else {
                 None
             };
+
             return Some(StatusRecord::Entry(
                 connector,
                 EntryKey {
@@ -153,6 +155,7 @@ impl StatusRecord {
                 entry,
             ));
         }
+
         if let Some(names) = key.strip_prefix("snapshot-") {
             let (connector, id) = serde_json::from_str(names).ok()?;
             let snapshot = if let Some(value) = &value {
@@ -162,6 +165,7 @@ impl StatusRecord {
             };
             return Some(StatusRecord::Snapshot(connector, id, snapshot));
         }
+
         if let Some(names) = key.strip_prefix("status-topic-") {
             let (topic, connector) = names.split_once(":connector-")?;
             let discovery = match value.as_ref().map(|value| &value["topic"]) {
@@ -177,6 +181,7 @@ impl StatusRecord {
                 discovery,
             });
         }
+
         let job = match key.strip_prefix("status-connector-") {
             Some(name) => Job::connector(name),
             None => Job::parse_task(key.strip_prefix("status-task-")?)?,

@@ -208,6 +208,7 @@ impl StatusStore {
                 }
             });
         };
+
         let log = TopicLog::open(topic, clients, Box::new(apply)).await?;
         log.read_to_end().await?;
         Ok(StatusStore {
@@ -301,6 +302,7 @@ impl StatusStore {
                     continue;
                 }
             }
+
             self.unwritten.send_modify(|unwritten| {
                 for (key, value) in &records {
                     if unwritten.get(key) == Some(value) {

@@ -59,6 +59,7 @@ impl InternalTopic {
                 self.key
             )));
         }
+
         let failure = |error: ClientError| {
             client_failure(format_args!("cannot create the topic {name}"), &error)
         };
@@ -73,6 +74,7 @@ impl InternalTopic {
             !["partitions", "replication.factor", "topic"].contains(&key.as_str())
         });
         configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
+
         // With one replica, flush configs so that they survive power loss. Offsets are not flushed,
         // because they could then survive while their records are lost.
         if replicas == 1 && self.key == "config.storage.topic" {
@@ -80,6 +82,7 @@ impl InternalTopic {
                 .entry("flush.messages".to_owned())
                 .or_insert_with(|| "1".to_owned());
         }
+
         let topic = NewTopic {
             name: name.clone(),
             num_partitions: Some(self.partitions).filter(|count| *count > 0),
@@ -87,6 +90,7 @@ impl InternalTopic {
             configs,
             ..NewTopic::default()
         };
+
         match admin.create_topics(&[topic], false).await.remove(name) {
             Some(Err(error)) if error.is(ErrorCode::TopicAlreadyExists) => {
                 self.check(admin).await.map(|()| false)

@@ -63,6 +63,7 @@ impl AppliedSecrets {
             .get(name)
             .filter(|noted| noted.tasks_revision == tasks_revision)
             .and_then(|noted| noted.fingerprint);
+
         if previous
             .map(|(_, previous)| previous)
             .into_iter()

@@ -39,6 +39,7 @@ impl Core {
         may_replace: bool,
     ) -> Result<(bool, ConnectorInfo)> {
         const NOT_LEADER_ERROR: &str = "Only the leader can set connector configs.";
+
         // Validation may wait for an external system, so it runs without the config write lock.
         let (change, stored, config) = loop {
             let stored = self
@@ -48,10 +49,12 @@ impl Core {
                 .connectors
                 .get(name)
                 .cloned();
+
             let mut config = edit(stored.as_ref().map(|stored| &stored.config))?;
             if let Some(stored) = &stored {
                 restore_secrets(self.worker.plugins(), &mut config, &stored.config);
             }
+
             self.validate(name, &config).await?;
             let change = self.begin_change(NOT_LEADER_ERROR).await?;
             if change
@@ -64,15 +67,18 @@ impl Core {
                 break (change, stored, config);
             }
         };
+
         if stored.is_some() && !may_replace {
             return Err(HerderError::AlreadyExists(format!(
                 "Connector {name} already exists"
             )));
         }
+
         let sets_state =
             state.is_some() || (stored.is_none() && change.configs.has_target_state(name));
         let state =
             Vec::from_iter(sets_state.then(|| ConfigRecord::TargetState(name.to_owned(), state)));
+
         // An unchanged config only restarts the connector, as in Java. Writing it would force a
         // rewrite of the task configs, and so restart the tasks.
         let record = match stored
@@ -87,7 +93,9 @@ impl Core {
             false => ConfigRecord::Connector(name.to_owned(), Some(config.clone())),
         };
         change.write(vec![state, vec![record]]).await?;
+
         let _ = timeout(STATUS_WAIT, self.wait_for_status(name)).await;
+
         // As in Java, only a standalone worker answers with the tasks of the new config.
         let counted = if self.cluster.is_some() {
             stored.clone()
@@ -95,6 +103,7 @@ impl Core {
             self.configs.snapshot().connectors.get(name).cloned()
         };
         let task_count = counted.map_or(0, |connector| connector.task_count());
+
         Ok((
             stored.is_none(),
             ConnectorInfo {
@@ -112,12 +121,14 @@ impl Core {
                 "A connector's name may have {MAX_NAME_BYTES} bytes at most"
             )));
         }
+
         if let Some(other) = config.get("name").filter(|other| *other != name) {
             return Err(HerderError::BadRequest(format!(
                 "Connector name configuration ({other}) doesn't match connector name in the URL \
                  ({name})"
             )));
         }
+
         let infos = validate(self.worker.config(), self.worker.plugins(), config)
             .await
             .map_err(HerderError::from_request_error)?;
@@ -142,6 +153,7 @@ impl Core {
             let Some(stored) = known.connectors.get(name) else {
                 return;
             };
+
             if let Some(status) = self.connector_status(&known, name) {
                 let has_tasks = stored.tasks_revision > stored.revision
                     && status.tasks.len() == stored.tasks.len();
@@ -155,6 +167,7 @@ impl Core {
                     return;
                 }
             }
+
             tokio::select! {
                 _ = configs.changed() => {}
                 _ = statuses.changed() => {}
@@ -178,6 +191,7 @@ impl Core {
             .connectors
             .get(name)
             .ok_or_else(|| HerderError::NotFound(format!("Unknown connector {name}")))?;
+
         if change.configs.target_state(name) != TargetState::Stopped || !connector.tasks.is_empty()
         {
             // If the leader dies between these writes, the connector just regenerates its tasks.
@@ -191,6 +205,7 @@ impl Core {
         } else {
             drop(change);
         }
+
         self.settle(&|job| job.connector == name).await;
         Ok(())
     }
@@ -251,6 +266,7 @@ impl Herder {
             }
             Ok(config)
         };
+
         Ok(self
             .core()
             .await?
@@ -320,6 +336,7 @@ impl Herder {
     ) -> Result<String> {
         let core = self.core().await?;
         let connector = core.stopped_connector(name).await?;
+
         // Wait for the tasks to stop, because their final commit would overwrite the new offsets.
         core.settle(&|job| job.connector == name).await;
         let mut membership = core.membership.subscribe();
@@ -333,11 +350,13 @@ impl Herder {
         if self.config.exactly_once() && core.is_source(&connector) {
             core.fence_zombies(name).await?;
         }
+
         // The connector may have been resumed and stopped again meanwhile.
         let latest = core.stopped_connector(name).await?;
         if latest.tasks_revision != connector.tasks_revision {
             return Err(rebalance_error());
         }
+
         core.worker
             .modify_offsets(name, &latest.config, offsets)
             .await
@@ -369,6 +388,7 @@ impl Herder {
                 "A standalone worker takes no requests from other workers.".to_owned(),
             ));
         };
+
         if cluster.needs_signatures() {
             cluster.signing.verify(
                 core.configs.snapshot().session_key.as_ref(),
@@ -376,6 +396,7 @@ impl Herder {
                 signature,
             )?;
         }
+
         // Do not forward: the sender retries once it discovers the new leader.
         let refuse_to_forward = |error| match error {
             HerderError::Forward { reason, .. } => HerderError::RebalanceNeeded(reason.to_owned()),
@@ -384,6 +405,7 @@ impl Herder {
         if call == LeaderCall::Fence {
             return core.fence_zombies(name).await.map_err(refuse_to_forward);
         }
+
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         let configs: Option<Vec<_>> = body
             .as_array()

@@ -40,6 +40,7 @@ impl Core {
         // A concurrent round would fence the tasks that the first round allowed to start.
         let round = self.fencing_lock(name).await;
         let _round = round.lock().await;
+
         let configs = self.begin_change(NOT_LEADER_ERROR).await?.configs;
         let connector = configs
             .connectors
@@ -50,9 +51,11 @@ impl Core {
                 "Connector {name} is not a source connector"
             )));
         }
+
         if is_fenced(&configs, name, connector.tasks_revision) {
             return Ok(());
         }
+
         let before = configs.fenced.get(name).map_or(0, |fenced| fenced.tasks);
         let now = connector.task_count();
         if before > 0 && (before, now) != (1, 1) {
@@ -60,6 +63,7 @@ impl Core {
                 .fence_zombies(name, before, &connector.config)
                 .await?;
         }
+
         let change = self.begin_change(NOT_LEADER_ERROR).await?;
         if change
             .configs
@@ -72,6 +76,7 @@ impl Core {
                     .to_owned(),
             ));
         }
+
         change
             .write(vec![vec![ConfigRecord::TaskCount(name.to_owned(), now)]])
             .await
@@ -110,11 +115,13 @@ impl FencingGate {
             .await
             .map_err(ConnectError::retriable)?;
         let cannot = format!("Cannot start source task {}", self.job);
+
         if configs.revision_of(&self.job) != Some(self.revision) {
             return Err(ConnectError::config(format!(
                 "{cannot} as the connector has already generated a new set of task configs"
             )));
         }
+
         if !self
             .core
             .schedule
@@ -125,6 +132,7 @@ impl FencingGate {
                 "{cannot} as it has already been revoked from this worker"
             )));
         }
+
         let is_member = self.core.membership.borrow().is_member();
         if is_member {
             Ok(configs)
@@ -141,6 +149,7 @@ impl SourceGate for FencingGate {
     async fn fence_zombies(&self) -> Result<(), ConnectError> {
         let name = &self.job.connector;
         let mut pauses = BACKOFFS_MS.into_iter();
+
         // The check also keeps a zombie from starting a producer, which would fence its successor.
         while !is_fenced(&*self.check().await?, name, self.revision) {
             let fenced = match self.core.fence_zombies(name).await {
@@ -151,6 +160,7 @@ impl SourceGate for FencingGate {
                 }
                 fenced => fenced,
             };
+
             match (fenced, pauses.next()) {
                 (Ok(()), _) => return self.check().await.map(drop),
                 (Err(_), Some(pause)) => sleep(Duration::from_millis(pause)).await,
@@ -161,6 +171,7 @@ impl SourceGate for FencingGate {
                 }
             }
         }
+
         Ok(())
     }
 

@@ -17,6 +17,7 @@ pub fn fuzz(bytes: &[u8]) {
             Some(Ok(state))
         );
     }
+
     if let Ok(assignment) = Assignment::decode(Bytes::copy_from_slice(bytes)) {
         assert_eq!(
             assignment
@@ -26,6 +27,7 @@ pub fn fuzz(bytes: &[u8]) {
             Some(Ok(assignment))
         );
     }
+
     let mut configs = ConfigState::default();
     for line in String::from_utf8_lossy(bytes).lines() {
         let (key, value) = line
@@ -35,6 +37,7 @@ pub fn fuzz(bytes: &[u8]) {
             let (key, value) = record.encode();
             assert_eq!(StatusRecord::decode(&key, value.as_deref()), Some(record));
         }
+
         if let Some(record) = value
             .map_or(Ok(Value::Null), serde_json::from_slice)
             .ok()
@@ -43,6 +46,7 @@ pub fn fuzz(bytes: &[u8]) {
             configs.apply(configs.revision + 1, record);
         }
     }
+
     assert!(
         configs
             .jobs()

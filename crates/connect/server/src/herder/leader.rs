@@ -43,6 +43,7 @@ impl Core {
             self.membership.subscribe().wait_for(is_known),
         )
         .await;
+
         let group = self.membership.borrow();
         match &group.leader {
             Leader::This { .. } if is_known(&group) => Ok(()),
@@ -92,11 +93,13 @@ impl Core {
         if !change.configs.connectors.contains_key(name) {
             return Err(HerderError::connector_not_found(name));
         }
+
         if !configs.is_empty() && change.configs.target_state(name) == TargetState::Stopped {
             return Err(HerderError::BadRequest(format!(
                 "Cannot submit non-empty set of task configs for stopped connector {name}"
             )));
         }
+
         let tasks: Vec<_> = (0..)
             .zip(configs)
             .map(|(task, config)| ConfigRecord::Task(name.to_owned(), task, config.clone()))
@@ -121,6 +124,7 @@ impl Core {
                         dedicated.mode.enable.internal.rest=true";
             return Err(HerderError::Failed(text.to_owned()));
         };
+
         // The leader may just have written a new key.
         let signature = self
             .latest_configs(CONFIG_TIMEOUT)
@@ -128,6 +132,7 @@ impl Core {
             .session_key
             .as_ref()
             .map(|key| cluster.signing.sign(key, &body));
+
         let sent = client
             .send(LeaderRequest {
                 leader_url: url,
@@ -137,6 +142,7 @@ impl Core {
                 signature,
             })
             .await;
+
         self.latest_configs(CONFIG_TIMEOUT).await?;
         sent.map_err(|error| {
             HerderError::Failed(format!(
@@ -150,6 +156,7 @@ impl Core {
         let change = self
             .begin_change("Only the leader may write a session key.")
             .await?;
+
         let Some(cluster) = self
             .cluster
             .as_ref()
@@ -157,6 +164,7 @@ impl Core {
         else {
             return Ok(Duration::MAX);
         };
+
         let now = SystemClock::new().now_ms();
         if cluster
             .signing
@@ -169,6 +177,7 @@ impl Core {
                 )]])
                 .await?;
         }
+
         Ok(cluster
             .signing
             .time_left(self.configs.snapshot().session_key.as_ref(), now))

@@ -38,6 +38,7 @@ impl Herder {
         self.connector_info(name).await?;
         let core = self.core().await?;
         core.store(&[]).await?;
+
         let is_meant = |key: &&EntryKey| tables.is_empty() || tables.contains(&key.table.as_str());
         let (count, records) = {
             let stored = core.statuses.read();
@@ -50,6 +51,7 @@ impl Herder {
             let records: Vec<_> = keys
                 .map(|key| StatusRecord::Entry(name.to_owned(), key.clone(), None))
                 .collect();
+
             (
                 stored
                     .ledger_of(name)
@@ -60,6 +62,7 @@ impl Herder {
                 records,
             )
         };
+
         core.store(&records).await.map(|()| count)
     }
 
@@ -71,6 +74,7 @@ impl Herder {
     ) -> Result<Vec<(String, Snapshot)>> {
         let info = self.connector_info(name).await?;
         let core = self.core().await?;
+
         let refuse = |message: String| Err(HerderError::BadRequest(message));
         if self.config.like_kafka() {
             return refuse(
@@ -79,6 +83,7 @@ impl Herder {
                     .to_owned(),
             );
         }
+
         if !core
             .worker
             .reads_tables_again(&info.config)
@@ -90,6 +95,7 @@ impl Herder {
                  log can"
             ));
         }
+
         if tables
             .iter()
             .any(|table| table.trim().is_empty() || table.len() > MAX_TABLE_BYTES)
@@ -98,6 +104,7 @@ impl Herder {
                 "A table name must be 1 to {MAX_TABLE_BYTES} bytes long"
             ));
         }
+
         // Catch up first, to see requests that other workers accepted or that just started.
         core.store(&[]).await?;
         let mut open = core
@@ -108,12 +115,14 @@ impl Herder {
             .cloned()
             .unwrap_or_default();
         open.retain(|_, snapshot| !snapshot.state.has_ended() && !snapshot.is_signal);
+
         if open.len() + tables.len() > MAX_OPEN_SNAPSHOTS {
             return refuse(format!(
                 "A connector may have at most {MAX_OPEN_SNAPSHOTS} pending snapshots; retry when \
                  some are done"
             ));
         }
+
         let timestamp = SystemClock::new().now_ms();
         let unique = RandomState::new().hash_one(name);
         let mut requests = Vec::new();
@@ -126,6 +135,7 @@ impl Herder {
                 || format!("{timestamp:013}-{place:03}-{unique:016x}"),
                 |(id, _)| id.clone(),
             );
+
             let snapshot = open.entry(id.clone()).or_insert_with(|| {
                 let new = Snapshot {
                     table: table.clone(),
@@ -135,6 +145,7 @@ impl Herder {
                     timestamp,
                     is_signal: false,
                 };
+
                 records.push(StatusRecord::Snapshot(
                     name.to_owned(),
                     id.clone(),
@@ -144,6 +155,7 @@ impl Herder {
             });
             requests.push((id, snapshot.clone()));
         }
+
         core.store(&records).await.map(|()| requests)
     }
 
@@ -165,6 +177,7 @@ impl Herder {
             .cloned()
             .unwrap_or_default();
         open.retain(|_, snapshot| !snapshot.state.has_ended());
+
         if let Some(table) = tables
             .iter()
             .find(|table| open.values().all(|snapshot| snapshot.table != **table))
@@ -175,6 +188,7 @@ impl Herder {
             );
             return Err(HerderError::NotFound(message));
         }
+
         open.retain(|_, snapshot| tables.is_empty() || tables.contains(&snapshot.table.as_str()));
         let timestamp = SystemClock::new().now_ms();
         let mut records = Vec::new();
@@ -187,6 +201,7 @@ impl Herder {
                 Some(snapshot.clone()),
             ));
         }
+
         core.store(&records)
             .await
             .map(|()| open.into_iter().collect())

@@ -108,6 +108,7 @@ impl Herder {
             }
         };
         schedule.announce(self.context.announced.clone());
+
         let membership = watch::Sender::new(Membership::new(leader));
         let configs = Arc::new(configs);
         let statuses = Arc::new(statuses);
@@ -118,6 +119,7 @@ impl Herder {
             Arc::clone(&statuses),
             membership.subscribe(),
         ));
+
         let core = Core {
             context: Arc::clone(&self.context),
             cluster: self.cluster.clone(),
@@ -135,6 +137,7 @@ impl Herder {
             membership,
             fencings: Default::default(),
         };
+
         Ok((Arc::new(core), notices, cluster))
     }
 
@@ -171,6 +174,7 @@ impl Herder {
             .values()
             .optional("client.id")
             .map_or_else(|| group.clone(), |id| format!("{group}-{id}"));
+
         let [of_configs, of_statuses] = ["configs", "statuses"].map(|store| {
             let of = |kind| self.client_properties(kind, &format!("{base}-{store}"));
             LogClients {
@@ -179,6 +183,7 @@ impl Herder {
                 producer: Some(of(ClientKind::Producer)),
             }
         });
+
         let transactional_id = self
             .config
             .transactional_leader()
@@ -205,6 +210,7 @@ impl Herder {
         reconciler.spawn(Arc::clone(core).publish_task_configs());
         reconciler.spawn(Arc::clone(core).track_task_secrets());
         self.phase.send_replace(Phase::Running(Arc::clone(core)));
+
         let working = async {
             tokio::select! {
                 error = core.follow_configs(notices) => Err(error),
@@ -216,11 +222,13 @@ impl Herder {
             self.halt(core).await;
             return result;
         };
+
         reconciler.spawn(Arc::clone(&core.statuses).run_write_loop());
         reconciler.spawn(Arc::clone(core).reconcile_statuses());
         reconciler.spawn(Arc::clone(core).run_leader_loop());
         let lease = Lease::new(core, cluster.clone(), &settings.group);
         let mut group = Group::new(cluster, settings.group.clone());
+
         let keeping = async {
             let is_recognizable = self.config.values().optional("client.id").is_none()
                 && self.context.leader_client.is_some();
@@ -232,6 +240,7 @@ impl Herder {
             tokio::join!(lease.keep(), removing, self.warn_unless_joined(settings));
             pending().await
         };
+
         let being_member = async {
             let mut member = Member::new(core, settings, &lease);
             let ended = tokio::select! {
@@ -241,6 +250,7 @@ impl Herder {
             self.halt(core).await;
             ended.unwrap_or_else(|| Err(anyhow!(member.refusal.unwrap_or_default())))
         };
+
         // Keep the lease while tasks stop, so that no other worker starts them too early.
         let result = tokio::select! {
             result = being_member => result,

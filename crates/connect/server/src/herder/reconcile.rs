@@ -117,6 +117,7 @@ impl Core {
                 });
                 configs
             };
+
             for (name, stored) in configs
                 .connectors
                 .iter()
@@ -135,6 +136,7 @@ impl Core {
                     .applied_secrets()
                     .note(name, stored.tasks_revision, fingerprint);
             }
+
             if changes.changed().await.is_err() {
                 return;
             }
@@ -193,10 +195,12 @@ impl Core {
             if is_member {
                 self.reports.repair();
             }
+
             if leads {
                 self.purge_deleted_statuses();
                 self.purge_late_ledger_entries();
             }
+
             tokio::select! {
                 _ = statuses.changed() => {}
                 _ = configs.changed() => {}
@@ -262,6 +266,7 @@ impl Core {
                 }
                 Err(_) => LEADER_RETRY_BACKOFF,
             };
+
             tokio::select! {
                 _ = membership.changed() => {}
                 () = sleep(pause) => {}

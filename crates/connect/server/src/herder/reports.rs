@@ -75,21 +75,25 @@ impl StatusReporter {
             RunState::Stopped => State::Stopped,
             RunState::Failed => State::Failed,
         };
+
         let (status, configs, mut own) = (
             self.status(state, report.trace, report.last_error),
             self.configs.snapshot(),
             self.own.lock(),
         );
+
         match state {
             State::Unassigned => own.remove(&job),
             _ => own.insert(job.clone(), status.clone()),
         };
+
         if configs.revision_of(&job).is_none() {
             if !configs.connectors.contains_key(&job.connector) {
                 self.statuses.reset_topics(&job.connector);
             }
             return self.statuses.put(StatusRecord::Job(job, None));
         }
+
         // An evicted worker learns of its eviction through failures, and then stops its jobs.
         let may_be_stale = state == State::Unassigned || !self.membership.borrow().is_member();
         if !(may_be_stale && self.statuses.read().is_outdated(&job, &status)) {

@@ -39,12 +39,14 @@ impl Core {
         if configs.revision_of(&job).is_none() {
             return Err(HerderError::NotFound(format!("Unknown task: {job}")));
         }
+
         let mut is_here = false;
         self.reschedule(&mut |schedule| is_here = schedule.restart(&job));
         if is_here {
             self.settle(&|stopping| *stopping == job).await;
             return Ok(());
         }
+
         self.require_leader(NOT_LEADER_ERROR).await?;
         let url = self
             .membership
@@ -54,6 +56,7 @@ impl Core {
             .filter(|url| **url != self.context.url)
             .cloned()
             .ok_or_else(rebalance_error)?;
+
         Err(HerderError::Forward {
             url,
             reason: "Cannot restart it since it is not assigned to this member",
@@ -83,6 +86,7 @@ impl Herder {
         if !change.configs.connectors.contains_key(name) {
             return Err(HerderError::unknown_connector(name));
         }
+
         let status = core.connector_status(&change.configs, name);
         let mut info = status.ok_or_else(|| {
             HerderError::NotFound(format!("Status for connector {name} not found"))
@@ -92,6 +96,7 @@ impl Herder {
             include_tasks,
             only_failed,
         };
+
         for (is_task, status) in info
             .tasks
             .iter_mut()
@@ -102,6 +107,7 @@ impl Herder {
                 status.state = State::Restarting;
             }
         }
+
         change
             .write(vec![vec![ConfigRecord::Restart(request)]])
             .await?;

@@ -48,6 +48,7 @@ impl Core {
                 .worker
                 .start_connector(&job.connector, connector.config.clone(), state);
         };
+
         let is_fenced = self.worker.config().exactly_once() && self.is_source(connector);
         let gate = is_fenced.then(|| {
             Arc::new(FencingGate::new(
@@ -56,6 +57,7 @@ impl Core {
                 connector.tasks_revision,
             )) as Arc<dyn SourceGate>
         });
+
         let config = connector.tasks[task as usize].clone();
         self.worker.start_task(
             &TaskId::new(&job.connector, task),
@@ -81,6 +83,7 @@ impl Core {
                         .await
                 }
             }
+
             core.reschedule(&mut |schedule| {
                 let is_restarted = schedule.stopped(&job);
                 if is_restarted {

@@ -131,6 +131,7 @@ impl Schedule {
         wanted.retain(|job| {
             job.task.is_none() || configs.target_state(&job.connector) != TargetState::Stopped
         });
+
         let mut steps = Vec::new();
         for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_stopping) {
             let is_working = slot.target_state == TargetState::Started;
@@ -139,6 +140,7 @@ impl Schedule {
             } else {
                 initial_target_state(job, configs, &self.announced)
             };
+
             if slot.must_restart
                 || !wanted.contains(job)
                 || configs.revision_of(job) != Some(slot.revision)
@@ -149,6 +151,7 @@ impl Schedule {
                 steps.push(JobAction::SetTargetState(job.clone(), target_state));
             }
         }
+
         for job in wanted {
             let Some(revision) = configs
                 .revision_of(&job)
@@ -156,11 +159,13 @@ impl Schedule {
             else {
                 continue;
             };
+
             // All local tasks share one revision, because none starts while an outdated one runs.
             let mut tasks = self
                 .slots
                 .range(Job::connector_range(&job.connector))
                 .filter(|(job, _)| job.task.is_some());
+
             if job.task.is_none()
                 || (revision <= self.assigned_at
                     && tasks
@@ -177,6 +182,7 @@ impl Schedule {
                 steps.push(JobAction::Start(job));
             }
         }
+
         steps
     }
 }
@@ -216,6 +222,7 @@ mod tests {
         log.append([ConfigRecord::Connector("a".into(), Some(config(0)))]);
         log.append(task_records("a", &[config(1), config(1)]));
         assert_eq!(schedule.plan(&log.read()).len(), 3);
+
         log.append(task_records("a", &[config(2)]));
         assert_eq!(
             schedule.plan(&log.read()),
@@ -224,12 +231,14 @@ mod tests {
                 JobAction::Stop(Job::task("a", 1))
             ]
         );
+
         schedule.stopped(&Job::task("a", 0));
         log.append([ConfigRecord::Connector("b".into(), Some(config(0)))]);
         assert_eq!(
             schedule.plan(&log.read()),
             [JobAction::Start(Job::connector("b"))]
         );
+
         schedule.stopped(&Job::task("a", 1));
         assert_eq!(
             schedule.plan(&log.read()),
@@ -248,11 +257,13 @@ mod tests {
             schedule.plan(&log.read()),
             [JobAction::Start(Job::task("a", 0))]
         );
+
         log.append(task_records("a", &[config(2)]));
         assert_eq!(
             schedule.plan(&log.read()),
             [JobAction::Stop(Job::task("a", 0))]
         );
+
         schedule.stopped(&Job::task("a", 0));
         assert!(schedule.plan(&log.read()).is_empty() && schedule.needs_rebalance(&log.read()));
         schedule.assign(Jobs::new(), log.end());

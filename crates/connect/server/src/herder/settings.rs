@@ -62,6 +62,7 @@ impl ClusterSettings {
             !heartbeat.is_zero() && heartbeat < session,
             "heartbeat.interval.ms must be above 0 and below session.timeout.ms"
         );
+
         let zero_unless_set = |key: &str| {
             if values.is_set(key) || config.like_kafka() {
                 values.millis(key)
@@ -69,6 +70,7 @@ impl ClusterSettings {
                 Duration::ZERO
             }
         };
+
         Ok(ClusterSettings {
             group: GroupSettings::new(
                 values.string("group.id").to_owned(),

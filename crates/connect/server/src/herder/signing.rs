@@ -46,6 +46,7 @@ impl RequestSigner {
                 )
             })
         };
+
         let one = |key: &str| find(key, config.string(key));
         let key_algorithm = one("inter.worker.key.generation.algorithm")?;
         let signs_with = one("inter.worker.signature.algorithm")?;
@@ -60,6 +61,7 @@ impl RequestSigner {
             bits.is_none_or(|bits| KEY_BITS.contains(&bits)),
             "inter.worker.key.size must be between 40 and 65536 bits"
         );
+
         let key_bytes = bits.map_or(key_algorithm.2, |bits| (bits as usize).div_ceil(8));
         Ok(RequestSigner {
             key_algorithm,
@@ -127,6 +129,7 @@ impl RequestSigner {
                 signature.algorithm
             )));
         };
+
         let tag = STANDARD
             .decode(&signature.authorization)
             .map_err(|_| HerderError::BadRequest("The signature is not Base64".to_owned()))?;

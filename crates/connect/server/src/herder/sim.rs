@@ -131,6 +131,7 @@ impl SimCluster {
                     .iter()
                     .filter(|(job, _)| is_current(job))
                     .map(|(job, config)| (&job.connector, generate_task_configs(config)));
+
                 if let Some((name, tasks)) =
                     wanted.find(|(name, tasks)| node.configs.needs_task_configs(name, tasks))
                     && self.log.read().connectors.contains_key(name)
@@ -148,6 +149,7 @@ impl SimCluster {
             _ => {
                 self.is_rebalancing |= node.schedule.needs_rebalance(&node.configs)
                     || node.rejoin_at.is_some_and(|due| due <= self.now);
+
                 if self.is_rebalancing && node.joined.is_none() {
                     if self.protocol == Protocol::Eager {
                         node.schedule.revoke_all();
@@ -163,10 +165,12 @@ impl SimCluster {
                 }
             }
         }
+
         node.reschedule();
         if self.nodes.iter().all(|node| node.joined.is_some()) {
             self.rebalance(has_faults);
         }
+
         let mut seen = Jobs::new();
         for job in self.nodes.iter().flat_map(|node| node.running.keys()) {
             assert!(seen.insert(job.clone()), "{job} runs twice");
@@ -182,6 +186,7 @@ impl SimCluster {
                     .unwrap(),
             );
         }
+
         let leader = &mut self.nodes[0];
         if members
             .values()
@@ -189,11 +194,13 @@ impl SimCluster {
         {
             self.log.feed(&mut leader.configs, usize::MAX);
         }
+
         let revision = leader.configs.revision;
         let mut assignments =
             self.assignor
                 .assign(self.protocol, &leader.configs.jobs(), &members, self.now);
         self.is_rebalancing = false;
+
         for node in &mut self.nodes {
             let sent = Assignment {
                 revision,
@@ -208,6 +215,7 @@ impl SimCluster {
                 revision,
                 ..
             } = Assignment::decode(sent).unwrap();
+
             if has_faults && self.random.one_in(8) {
                 self.is_rebalancing = true;
             } else {
@@ -234,12 +242,14 @@ impl SimCluster {
                     .map(|(task, config)| (Job::task(name, task), config)),
             );
         }
+
         let counts = || {
             self.nodes
                 .iter()
                 .map(|node| node.running.keys().filter(|job| job.task.is_some()).count())
         };
         let is_balanced = counts().max() <= counts().min().map(|least| least + 1);
+
         !self.is_rebalancing
             && is_balanced
             && wanted
@@ -263,6 +273,7 @@ fn no_job_runs_twice_or_is_lost_in_any_of_the_histories() {
         let max_delay = Duration::from_secs(5 * random.below(3));
         let log = TestLog::default();
         let assignor = Assignor::new(max_delay);
+
         let mut world = SimCluster {
             random,
             protocol,
@@ -275,10 +286,12 @@ fn no_job_runs_twice_or_is_lost_in_any_of_the_histories() {
             serial: 0,
         };
         world.add_node();
+
         for _ in 0..30 {
             world.inject_random_event();
             (0..world.random.below(40)).for_each(|_| world.step(true));
         }
+
         let mut rounds = 0..200;
         while !world.is_settled() {
             assert!(rounds.next().is_some(), "the cluster does not settle");

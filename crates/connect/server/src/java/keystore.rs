@@ -35,6 +35,7 @@ pub(super) fn new_key() -> anyhow::Result<(Vec<u8>, ClientTls)> {
         &["localhost", HOST],
         Validity::days(VALIDITY_DAYS),
     )?;
+
     let tls = ClientTls::new(&Settings::from_iter([
         ("ssl.truststore.certificates", authority.certificate()),
         (
@@ -43,6 +44,7 @@ pub(super) fn new_key() -> anyhow::Result<(Vec<u8>, ClientTls)> {
         ),
         ("ssl.keystore.key", issued.key.expose()),
     ]))?;
+
     Ok((
         encode_keystore(
             &pem_to_der(issued.key.expose())?,

@@ -129,6 +129,7 @@ pub(super) async fn forward_output(
             _ => debug!("{text}"),
         }
     }
+
     lines.cause
 }
 
@@ -157,6 +158,7 @@ mod tests {
             plugins: &plugins,
             passwords: Some(["pin".to_owned()].into()),
         };
+
         let config = pairs("pin=first-line\nsecond-line db.password=by-its-name table=customers");
         let secrets = Arc::new(LogSecrets::default());
         secrets.add(of_jar.redactor(&worker, &config).await.expect("a redactor"));

@@ -130,11 +130,13 @@ impl JavaClient {
         if let Some(login) = &self.authorization {
             request = request.header(AUTHORIZATION, login);
         }
+
         let request = request.body(if body.is_null() {
             Bytes::new()
         } else {
             body.to_string().into()
         });
+
         let response = self
             .client
             .send(request.map_err(|error| (error.to_string(), false))?)
@@ -150,6 +152,7 @@ impl JavaClient {
                     ),
                 )
             })?;
+
         let (status, json) = (
             response.status(),
             serde_json::from_slice::<Value>(response.body()).unwrap_or_default(),
@@ -159,6 +162,7 @@ impl JavaClient {
         } else {
             json["error_code"].is_number()
         };
+
         match status {
             StatusCode::UNAUTHORIZED => Err((
                 "it refuses the login; check java.user and java.password".to_owned(),

@@ -233,6 +233,7 @@ fn jvm_options(folder: &PrivateDir) -> anyhow::Result<Vec<String>> {
             .filter(|text| !text.trim().is_empty())
     };
     let mut options = log::JVM_LOG_OPTIONS.map(str::to_owned).to_vec();
+
     for (name, option, content) in log::LOG4J_CONFIGS
         .into_iter()
         .filter(|_| variable(LOG_VARIABLE).is_none())
@@ -242,6 +243,7 @@ fn jvm_options(folder: &PrivateDir) -> anyhow::Result<Vec<String>> {
             folder.write(name, content.as_bytes())?.display()
         ));
     }
+
     for (name, default) in ENV_DEFAULTS {
         options.extend(
             variable(name)
@@ -251,5 +253,6 @@ fn jvm_options(folder: &PrivateDir) -> anyhow::Result<Vec<String>> {
                 .map(str::to_owned),
         );
     }
+
     Ok(options)
 }

@@ -43,6 +43,7 @@ pub(super) fn child_properties(
     if !worker.like_kafka() {
         share_credentials(&mut child);
     }
+
     let mut set = |key: &str, value: &str| child.insert(key.to_owned(), value.to_owned());
     set("group.id", &format!("{}-java", values.string("group.id")));
     set("config.storage.topic", config_topic);
@@ -51,12 +52,15 @@ pub(super) fn child_properties(
         "offset.flush.interval.ms",
         &values.integer("offset.flush.interval.ms").to_string(),
     );
+
     // The group has only one worker, so delaying reassignment is pointless.
     set("scheduled.rebalance.max.delay.ms", "0");
+
     for store in ["config", "offset", "status"] {
         // The topics exist already, and Java's default would need three brokers.
         set(&format!("{store}.storage.replication.factor"), "-1");
     }
+
     for (key, value) in given
         .iter()
         .filter_map(|(key, value)| Some((key.strip_prefix(CHILD_PREFIX)?, value)))
@@ -72,6 +76,7 @@ pub(super) fn child_properties(
         }
         set(key, value);
     }
+
     Ok(child)
 }
 
@@ -142,6 +147,7 @@ mod tests {
         );
         let worker = WorkerConfig::new(Mode::Distributed, given.clone(), &|_| false, false)
             .expect("a worker");
+
         let child = child_properties(
             &worker,
             &given,
@@ -150,6 +156,7 @@ mod tests {
             "s-java",
         )
         .expect("properties");
+
         let expected = "group.id=g-java config.storage.topic=c-java offset.storage.topic=o \
                         producer.security.protocol=SSL consumer.security.protocol=PLAINTEXT \
                         value.converter=Avro offset.flush.interval.ms=5000";

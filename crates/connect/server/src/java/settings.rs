@@ -76,12 +76,14 @@ impl JavaSettings {
     ) -> anyhow::Result<Option<JavaSettings>> {
         let resolved = worker.values().originals();
         let libs = text(resolved, LIBS_KEY);
+
         let urls = text(resolved, URL);
         if let Some(key) = resolved.keys().find(|key| {
             urls.is_none() && is_external_worker_key(key) && text(resolved, key).is_some()
         }) {
             bail!("{key} is for the workers that {URL} names; set that key, or remove this one");
         }
+
         Ok(match (libs, urls) {
             (None, None) => None,
             (Some(_), Some(_)) => bail!(
@@ -126,6 +128,7 @@ fn external_worker_client(properties: &Properties, urls: &str) -> anyhow::Result
     if let Some(wrong) = urls.iter().find(|url| !is_url(url)) {
         bail!("{URL} has {wrong:?}; expected a URL such as http://localhost:8084");
     }
+
     let authorization = match (text(properties, USER), text(properties, PASSWORD)) {
         (None, None) => None,
         (Some(user), Some(password)) => Some(format!(
@@ -134,6 +137,7 @@ fn external_worker_client(properties: &Properties, urls: &str) -> anyhow::Result
         )),
         _ => bail!("set {USER} together with {PASSWORD}"),
     };
+
     let of_tls = properties.iter().filter_map(|(key, value)| {
         Some((
             format!("ssl.{}", key.strip_prefix(TLS_PREFIX)?),
@@ -145,6 +149,7 @@ fn external_worker_client(properties: &Properties, urls: &str) -> anyhow::Result
         of_tls.is_empty() || urls.iter().all(|url| url.starts_with("https://")),
         "{TLS_PREFIX}* need a {URL} with https://"
     );
+
     let tls = (!of_tls.is_empty())
         .then(|| ClientTls::new(&of_tls.into_iter().collect()))
         .transpose();
@@ -167,6 +172,7 @@ impl ChildSettings {
             "{LIBS_KEY} needs a distributed worker, because two processes cannot share a file of \
              offsets; use --mode distributed, or {URL}"
         );
+
         let [configs, statuses] = topics_of_child(worker);
         let properties =
             child_properties(worker, given, is_rest_key, &configs.name, &statuses.name)?;
@@ -175,6 +181,7 @@ impl ChildSettings {
             .filter_map(|key| key.strip_prefix(CHILD_PREFIX))
             .map(str::to_owned)
             .collect();
+
         Ok(ChildSettings {
             class_path: class_path(libs)?,
             java: find_java_binary()?,
@@ -214,12 +221,15 @@ fn class_path(given: &Path) -> anyhow::Result<OsString> {
          download",
         libs.display()
     );
+
     let mut path = libs.join("*").into_os_string();
+
     // Kafka's scripts add this variable too.
     if let Some(more) = std::env::var_os("CLASSPATH").filter(|more| !more.is_empty()) {
         path.push(":");
         path.push(more);
     }
+
     Ok(path)
 }
 
@@ -295,10 +305,12 @@ mod tests {
                 "{more}"
             );
         }
+
         assert!(
             settings_error(Mode::Standalone, "java.kafka.libs=src")
                 .is_some_and(|said| said.contains("needs a distributed worker"))
         );
+
         for more in [
             "plugin.path=/plugins",
             "java.kafka.libs= java.url= java.user=",

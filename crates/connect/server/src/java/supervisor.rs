@@ -49,6 +49,7 @@ pub(crate) async fn supervise(
         herder: &herder,
         process: None,
     };
+
     let working = async {
         match &java.settings {
             JavaSettings::Child(settings) => supervisor.run(settings).await,
@@ -164,12 +165,14 @@ impl Supervisor<'_> {
             } else {
                 failures
             };
+
             let pause = Backoff::new(MIN_BACKOFF, MAX_BACKOFF).pause(failures);
             failures = failures.saturating_add(1);
             error!(
                 "Java's worker {what}; starting it again in {} ms",
                 pause.as_millis()
             );
+
             let reason = Unavailable(format!("Java's worker {what}; it is being started again"));
             self.java.count_failure();
             self.java.set_link(if had_started {
@@ -198,15 +201,18 @@ impl Supervisor<'_> {
             Err(error) => return (format!("cannot start: {error:#}"), false),
         };
         info!("started Java's worker as process {}", process.id());
+
         let port = Arc::clone(&process.port);
         let mut had_started = false;
         let serving = async {
             while port.has_started().await.is_err() {
                 sleep(STARTUP_POLL_INTERVAL).await;
             }
+
             had_started = true;
             java.set_link(LinkState::Up(Arc::clone(&port)));
             info!("Java's worker is ready");
+
             let mut answered = Instant::now();
             while answered.elapsed() < LIVENESS_TIMEOUT {
                 if is_responsive(java, &port).await {
@@ -216,6 +222,7 @@ impl Supervisor<'_> {
                 sleep(POLL_INTERVAL).await;
             }
         };
+
         let what = tokio::select! {
             what = process.ended() => what,
             () = serving => format!("has not answered for {} seconds", LIVENESS_TIMEOUT.as_secs()),
@@ -224,6 +231,7 @@ impl Supervisor<'_> {
             Some(process) => process.kill().await,
             None => None,
         };
+
         // Show only startup errors. Later ones may come from a connector and contain secrets.
         match cause.filter(|_| !had_started) {
             Some(cause) => (format!("{what} at its start: {cause}"), false),

@@ -30,10 +30,12 @@ pub(crate) async fn exclude_old_tasks(
     let kind = plugins.connector_type(config);
     let name = config.get("name").map_or("", String::as_str);
     let clients = resolved.clients(worker);
+
     let excluding = async {
         if kind != Some(PluginType::Source) {
             wait_for_empty_group(clients, name).await?;
         }
+
         if kind != Some(PluginType::Sink) && worker.exactly_once() {
             // Also use `tasks.max`, because an already stopped connector reports no tasks.
             let most = config
@@ -46,8 +48,10 @@ pub(crate) async fn exclude_old_tasks(
                 .collect();
             fence(clients, name, &ids).await?;
         }
+
         Ok(())
     };
+
     excluding
         .await
         .map_err(|error: ConnectError| resolved.redactor.redact_error(&error))

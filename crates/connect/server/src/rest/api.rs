@@ -91,6 +91,7 @@ impl Rest {
                 format!("Request timed out.{state}"),
             )
         };
+
         let mut response = match timeout(REQUEST_TIMEOUT, self.route(&call))
             .await
             .map_err(late)?
@@ -98,6 +99,7 @@ impl Rest {
             Err(RestError::Forward(url)) => self.peers.forward(&url, &call).await?,
             response => response?,
         };
+
         // Rewrite `Location`, because the client may not be able to reach the responding worker.
         let location = response
             .headers_mut()
@@ -139,6 +141,7 @@ impl Rest {
             }
             _ => return Err(RestError::from_status(StatusCode::NOT_FOUND)),
         };
+
         let route = match routes::find(method, &path) {
             Ok(route) => route,
             Err(NoRoute::Path) => return Err(RestError::from_status(StatusCode::NOT_FOUND)),
@@ -151,6 +154,7 @@ impl Rest {
                 }));
             }
         };
+
         let herder = &*backend.herder;
         let plugins = &*backend.plugins;
         if let Some(java) = &backend.java {
@@ -171,12 +175,14 @@ impl Rest {
                 return Ok(response);
             }
         }
+
         let connectors = Connectors {
             herder,
             worker: &backend.config,
             plugins,
             call,
         };
+
         match route.handler {
             Route::Root => Ok(root_response(backend).await),
             Route::Health => Ok(health(herder.health())),

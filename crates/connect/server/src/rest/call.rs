@@ -33,6 +33,7 @@ impl<'a> Call<'a> {
         if path.iter().any(String::is_empty) {
             return Err(RestError::from_status(StatusCode::NOT_FOUND));
         }
+
         let mut query = Vec::new();
         for pair in request
             .uri()
@@ -44,6 +45,7 @@ impl<'a> Call<'a> {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             query.push((percent_decode(name)?, percent_decode(value)?));
         }
+
         Ok(Call {
             request,
             path,

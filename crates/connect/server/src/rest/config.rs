@@ -131,16 +131,19 @@ impl RestConfig<'_> {
                 "{RESPONSE_HEADERS} is not supported; remove it, and let a proxy set the headers"
             );
         }
+
         for key in ["", TLS_PREFIX, ADMIN_TLS_PREFIX].map(|prefix| format!("{prefix}{CLIENT_AUTH}"))
         {
             if self.0.contains_key(&key) && self.text(&key).is_none() {
                 bail!("{key} is empty; it takes required, requested or none");
             }
         }
+
         self.warn_of_unknown_tls_keys();
         if self.0.contains_key(PASSWORD_FILE) && self.text(PASSWORD_FILE).is_none() {
             bail!("{PASSWORD_FILE} is empty; name the file of the users, or remove the key");
         }
+
         if let Some(key) = self
             .0
             .keys()
@@ -151,6 +154,7 @@ impl RestConfig<'_> {
                  {EXTENSIONS}={BASIC_AUTH}"
             );
         }
+
         match self
             .list(EXTENSIONS)
             .into_iter()
@@ -214,6 +218,7 @@ impl RestConfig<'_> {
                 TLS_PREFIX,
             )
             .await?;
+
         if self.0.keys().any(|key| key.starts_with(TLS_PREFIX))
             && endpoints
                 .iter()
@@ -224,6 +229,7 @@ impl RestConfig<'_> {
                  with https://"
             );
         }
+
         Ok(endpoints)
     }
 
@@ -270,6 +276,7 @@ impl RestConfig<'_> {
                     .find(|known| known.eq_ignore_ascii_case(scheme))?;
                 Some((scheme, host.to_owned(), port.parse::<u16>().ok()?))
             });
+
             let (scheme, host, port) = parts.with_context(|| {
                 format!("{key} has {given:?}; expected a URL such as http://localhost:8083")
             })?;
@@ -284,6 +291,7 @@ impl RestConfig<'_> {
             tls.iter()
                 .flat_map(|tls| tls.warnings())
                 .for_each(|warning| warn!("{warning}"));
+
             let socket = http_server::bind(&host, port, given).await?;
             let bound = socket.local_addr()?;
             endpoints.push(Endpoint {
@@ -294,6 +302,7 @@ impl RestConfig<'_> {
                 listener: Listener { socket, tls },
             });
         }
+
         Ok(endpoints)
     }
 
@@ -339,6 +348,7 @@ impl RestConfig<'_> {
                 .iter()
                 .find(|endpoint| endpoint.scheme() == scheme)
         };
+
         let scheme = match self
             .text("rest.advertised.listener")
             .map(str::to_ascii_lowercase)
@@ -349,12 +359,14 @@ impl RestConfig<'_> {
             Some("https") => "https",
             Some(other) => bail!("rest.advertised.listener is {other:?}; it takes http or https"),
         };
+
         // No listener may have this scheme if a proxy terminates TLS.
         let own = with(scheme).unwrap_or(&endpoints[0]);
         let port = self.text("rest.advertised.port").map(|port| {
             port.parse()
                 .map_err(|_| anyhow!("rest.advertised.port is not a port"))
         });
+
         let host = match self.text("rest.advertised.host.name") {
             Some(host) => host.trim_matches(['[', ']']).to_owned(),
             None if own.host.is_empty()
@@ -370,6 +382,7 @@ impl RestConfig<'_> {
             }
             None => own.host.clone(),
         };
+
         Ok(url(scheme, &host, port.transpose()?.unwrap_or(own.port)) + "/")
     }
 
@@ -494,6 +507,7 @@ mod tests {
             .map(requires),
             [Some(true); 2]
         );
+
         let open = [
             "",
             "listeners.https.ssl.client.auth=requested",

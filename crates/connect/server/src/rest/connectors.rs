@@ -257,10 +257,12 @@ impl Connectors<'_> {
                 StatusCode::NO_CONTENT,
             );
         }
+
         let mut info = self
             .herder
             .restart_connector_and_tasks(name, include_tasks, only_failed)
             .await?;
+
         // An Apache worker that forwarded this request cannot parse an extra field.
         info.connector.last_error = None;
         info.tasks

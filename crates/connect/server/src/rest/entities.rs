@@ -28,6 +28,7 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
         .map(|(task, it)| status(Some(*task), it))
         .collect();
     let mut json = json!({"name": info.name, "connector": status(None, &info.connector), "tasks": tasks, "type": info.kind});
+
     if !info.ledger.is_empty() {
         json["connector"]["ledger"] = info
             .ledger
@@ -35,6 +36,7 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
             .map(|(key, it)| ledger_entry_json(key, it))
             .collect();
     }
+
     if !info.snapshots.is_empty() {
         json["snapshots"] = info
             .snapshots
@@ -42,6 +44,7 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
             .map(|(id, it)| snapshot(id, it))
             .collect();
     }
+
     json
 }
 
@@ -93,6 +96,7 @@ pub(super) fn status(task: Option<u32>, status: &Status) -> Value {
                 .map(|error| json!({"message": error.message, "timestamp": error.timestamp})),
         ),
     ];
+
     Value::Object(
         fields
             .into_iter()

@@ -46,6 +46,7 @@ impl Peers {
                     .to_owned(),
             ));
         }
+
         self.reject_own_url(url).map_err(conflict)?;
         let uri = call.request.uri();
         let mut query: Vec<&str> = uri
@@ -54,6 +55,7 @@ impl Peers {
             .split_terminator('&')
             .filter(|it| !it.starts_with("forward="))
             .collect();
+
         query.insert(
             0,
             if may_forward.is_none() {
@@ -62,16 +64,19 @@ impl Peers {
                 "forward=false"
             },
         );
+
         let mut builder = request(
             call.request.method(),
             url,
             &format!("/{}?{}", segments(uri.path()).join("/"), query.join("&")),
         );
+
         for name in [AUTHORIZATION.as_str(), SIGNATURE, SIGNATURE_ALGORITHM] {
             if let Some(value) = call.request.headers().get(name) {
                 builder = builder.header(name, value);
             }
         }
+
         let failed = |cause| {
             RestError::Status(
                 StatusCode::INTERNAL_SERVER_ERROR,
@@ -84,11 +89,13 @@ impl Peers {
             .map_err(failed)?
             .into_parts();
         let mut response = empty(head.status).map(|_| body);
+
         for name in [CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE] {
             response
                 .headers_mut()
                 .extend(head.headers.get(&name).map(|value| (name, value.clone())));
         }
+
         Ok(response)
     }
 
@@ -136,17 +143,20 @@ impl LeaderClient for Peers {
             LeaderCall::Fence => (Method::PUT, "fence"),
         };
         self.reject_own_url(call.leader_url)?;
+
         let target = format!(
             "{}/connectors/{}/{resource}?forward=false",
             self.prefix,
             encode_segment(call.connector)
         );
         let mut builder = request(&method, call.leader_url, &target);
+
         if let Some(signature) = &call.signature {
             builder = builder
                 .header(SIGNATURE, &signature.authorization)
                 .header(SIGNATURE_ALGORITHM, &signature.algorithm);
         }
+
         let response = self.exchange(call.leader_url, builder, call.body).await?;
         if response.status().is_success() {
             Ok(())

@@ -96,6 +96,7 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
     let Some(logger) = find(logger).or(logger.starts_with("ottla::").then_some(logger)) else {
         return Vec::new();
     };
+
     let level = if level == "ALL" { "TRACE" } else { level };
     let is_below = |name: &str| {
         logger == ROOT
@@ -105,6 +106,7 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
     };
     let mut known = ALWAYS_LISTED.to_vec();
     known.extend(Some(logger).filter(|logger| *logger != ROOT));
+
     let (mut modified, now) = (level_change_times(), SystemClock::shared().now_ms());
     let mut affected = Vec::new();
     for (name, before) in loggers()
@@ -119,6 +121,7 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
             affected.push(name);
         }
     }
+
     affected
 }
 
@@ -148,16 +151,19 @@ pub(super) async fn put(herder: &Herder, call: &Call<'_>) -> Result<Response<Byt
     let level = level.ok_or_else(|| {
         RestError::bad_request("Desired 'level' parameter was not specified in request.")
     })?;
+
     if !LEVELS.contains(&level.as_str()) && !["OFF", "ALL"].contains(&level.as_str()) {
         return Err(RestError::not_found(format!(
             "invalid log level '{level}'."
         )));
     }
+
     if find(logger).is_none() {
         return Err(RestError::not_found(format!(
             "Logger {logger} not found. The worker's own is ottla::connect."
         )));
     }
+
     match call
         .parameter("scope")
         .unwrap_or("worker")

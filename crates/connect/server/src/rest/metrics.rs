@@ -172,6 +172,7 @@ impl Samples {
         let mut counts = herder.task_counts();
         let connectors_before = self.connector_states.len();
         let tasks_before = self.task_states.len();
+
         for info in herder.known_statuses() {
             let connector = ("connector", info.name.as_str());
             if info.connector.worker_id == worker_id {
@@ -182,6 +183,7 @@ impl Samples {
                     ]),
                     1.0,
                 ));
+
                 for (key, entry) in &info.ledger {
                     let column = key.column.as_deref().unwrap_or_default();
                     let labels = labels(&[
@@ -193,12 +195,14 @@ impl Samples {
                     self.discrepancies.push((labels, entry.cases() as f64));
                 }
             }
+
             for (number, status) in info
                 .tasks
                 .iter()
                 .filter(|(_, status)| status.worker_id == worker_id)
             {
                 let own_counts = counts.remove(&TaskId::new(&info.name, *number));
+
                 // A worker disconnected from the brokers stops its tasks, but cannot update their
                 // statuses.
                 let state = if own_counts.is_none() && status.state == State::Running {
@@ -211,10 +215,12 @@ impl Samples {
                 let task = ("task", task.as_str());
                 self.task_states
                     .push((labels(&[connector, task, ("status", &state)]), 1.0));
+
                 let Some(counts) = own_counts else { continue };
                 let snapshot = counts.progress.snapshot();
                 let mut lags: Vec<_> = snapshot.lags().collect();
                 lags.shared_sort_by_key(|(_, lag)| Reverse(*lag));
+
                 for (partition, lag) in lags.into_iter().take(MAX_PARTITIONS) {
                     let labels = labels(&[
                         connector,
@@ -224,6 +230,7 @@ impl Samples {
                     ]);
                     self.partition_lags.push((labels, lag as f64));
                 }
+
                 self.tasks.push(TaskMetrics {
                     labels: labels(&[connector, task]),
                     kind: info.kind,
@@ -232,6 +239,7 @@ impl Samples {
                 });
             }
         }
+
         self.own_gauges.add(herder, common);
         self.healths
             .push((labels(&[]), f64::from(herder.health() == Health::Healthy)));
@@ -259,6 +267,7 @@ impl Samples {
             "The tasks on this worker.",
             self.task_counts,
         );
+
         out.gauge(
             "kafka_connect_connector_status",
             "1 for the state of each connector on this worker.",
@@ -274,16 +283,19 @@ impl Samples {
             "The occurrence count of each entry in a connector's ledger.",
             self.discrepancies,
         );
+
         out.gauge(
             "kafka_connect_sink_task_partition_lag",
             "The records of a partition that its task has not committed.",
             self.partition_lags,
         );
+
         let of_kind = |only: Option<&'static str>| {
             self.tasks
                 .iter()
                 .filter(move |task| only.is_none_or(|only| only == task.kind))
         };
+
         for (name, help, count, only) in COUNTERS {
             out.counter(
                 name,
@@ -291,6 +303,7 @@ impl Samples {
                 of_kind(only).map(|task| (&task.labels, task.counts.get(count) as f64)),
             );
         }
+
         for (name, help, reading, only) in GAUGES {
             out.gauge(
                 name,

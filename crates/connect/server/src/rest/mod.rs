@@ -63,6 +63,7 @@ impl ListenerGroup {
         users: Option<&Users>,
     ) -> anyhow::Result<ListenerGroup> {
         const KEY: &str = "rest.advertised.host.name";
+
         let own = endpoints
             .iter()
             .map(|endpoint| endpoint.host.as_str())
@@ -75,6 +76,7 @@ impl ListenerGroup {
             ..AllowedHosts::default()
         };
         let limits = Limits::with_fd_fraction(4);
+
         Ok(ListenerGroup {
             endpoints,
             options: Options {
@@ -157,6 +159,7 @@ impl BoundListeners {
             } else {
                 "http"
             };
+
             let is_protected = options.logins.is_some()
                 || matches!(scope, RouteScope::Flows(_) | RouteScope::Admin(_));
             for open in endpoints
@@ -169,6 +172,7 @@ impl BoundListeners {
                     open.url()
                 );
             }
+
             let api = Arc::new(Rest {
                 scope,
                 peers: self.peers.clone(),
@@ -187,6 +191,7 @@ impl BoundListeners {
             ));
             api
         };
+
         let api = match (self.admin, scope) {
             (Some(admin), RouteScope::All(backend)) => {
                 serve(admin, RouteScope::Admin(Arc::clone(&backend)));
@@ -220,6 +225,7 @@ impl RestServer {
             ),
             false => (Method::POST, "/connectors".to_owned(), connector.to_json()),
         };
+
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -229,6 +235,7 @@ impl RestServer {
             .api
             .answer(request.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?)
             .await;
+
         if response.status().is_success() {
             Ok(())
         } else {

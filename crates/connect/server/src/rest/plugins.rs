@@ -55,6 +55,7 @@ pub(super) async fn validate(
                 .to_owned()
         };
         let class_of = |name: &str| plugins.connector(name).ok().map(|plugin| plugin.class);
+
         if !short(class).ends_with(&short(name))
             && (class_of(class).is_none() || class_of(class) != class_of(name))
         {
@@ -63,6 +64,7 @@ pub(super) async fn validate(
             )));
         }
     }
+
     // Restore masked secrets, because UIs validate a fetched config before saving it.
     if let Some(connector) = config
         .get("name")
@@ -72,11 +74,13 @@ pub(super) async fn validate(
     {
         config::restore_secrets(plugins, &mut config, &stored.config);
     }
+
     let mut infos = config::validate(worker, plugins, &config)
         .await
         .map_err(|error| RestError::bad_request(error.to_string()))?;
     if worker.like_kafka() {
         infos.drop_warnings();
     }
+
     Ok(ok(&infos.to_json()))
 }

@@ -49,10 +49,12 @@ pub(super) async fn cluster_progress(
         .await;
         parts.extend(answers.into_iter().flatten());
     }
+
     let mut all = Tasks::new();
     for (connector, tasks) in parts.into_iter().chain([local_progress(herder)]).flatten() {
         all.entry(connector).or_default().extend(tasks);
     }
+
     Ok(ok(&json!(all)))
 }
 

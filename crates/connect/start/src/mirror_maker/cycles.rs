@@ -54,6 +54,7 @@ fn reject_shared_aliases(edges: &[FlowEdge<'_>], file: &Properties) -> anyhow::R
             );
         }
     }
+
     Ok(())
 }
 
@@ -80,6 +81,7 @@ fn reject_growing_names(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
             );
         }
     }
+
     Ok(())
 }
 
@@ -110,6 +112,7 @@ fn reject_hidden_origins(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
             names.join(", ")
         );
     }
+
     Ok(())
 }
 
@@ -128,12 +131,14 @@ fn reject_unknown_prefixes(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
         else {
             continue;
         };
+
         // The reverse flow writes heartbeats to this source, and both policies prefix them.
         let heartbeats = back
             .flow
             .config
             .boolean("emit.heartbeats.enabled")
             .then_some("heartbeats");
+
         for topic in flow
             .config
             .list("topics")
@@ -154,5 +159,6 @@ fn reject_unknown_prefixes(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
             );
         }
     }
+
     Ok(())
 }

@@ -34,11 +34,13 @@ pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
         else {
             continue;
         };
+
         count += 1;
         let (Some(client), source) = (source_client(config, &flow.worker), flow.source.clone())
         else {
             continue;
         };
+
         tries.spawn(async move {
             let error = timeout(TIMEOUT, Admin::connect(&client))
                 .await
@@ -56,15 +58,18 @@ pub(super) async fn check(flows: &[FlowSettings]) -> anyhow::Result<()> {
             ))
         });
     }
+
     let refusals: Vec<(String, String)> = tries.join_all().await.into_iter().flatten().collect();
     let is_hopeless = count > 0 && refusals.len() == count;
     let reasons: Vec<String> = BTreeMap::from_iter(refusals).into_values().collect();
     if is_hopeless {
         bail!("{}", reasons.join("; "));
     }
+
     for reason in reasons {
         error!(target: LOGGER, "{reason}. Flows from this cluster copy nothing, and keep retrying");
     }
+
     Ok(())
 }
 

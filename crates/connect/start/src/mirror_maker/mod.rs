@@ -62,6 +62,7 @@ pub fn command() -> Command {
              ottla mirror-maker mm2.properties\n  \
              ottla mirror-maker mm2.properties --clusters B",
     );
+
     args::with_general_args(command)
 }
 
@@ -83,6 +84,7 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
     if options.has("version") {
         return version(session);
     }
+
     let [path] = options.stray() else {
         return Err(Usage::new("name one properties file, before --clusters").into());
     };
@@ -93,6 +95,7 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
             .ok_or_else(|| Usage::new("--override takes KEY=VALUE"))?;
         properties.insert(key.trim().to_owned(), value.to_owned());
     }
+
     let targets: Vec<&str> = options.values("clusters").into_iter().collect();
     let Plan {
         flows,
@@ -109,11 +112,13 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
     warnings
         .iter()
         .for_each(|warning| warn!(target: LOGGER, "{warning}"));
+
     open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
+
     let result = runtime.block_on(serve(
         flows,
         rest,
@@ -122,6 +127,7 @@ fn run(session: &mut Session, words: Vec<OsString>, plugins: Vec<Plugin>) -> any
         like_kafka,
         options.has("until-stdin-ends"),
     ));
+
     runtime.shutdown_background();
     result.map(|()| Exit::SUCCESS)
 }
@@ -140,6 +146,7 @@ async fn serve(
         checked = logins::check(&settings) => checked?,
         () = stop.received() => return Ok(()),
     }
+
     let mut flows = Flows::start(settings, rest, metrics, plugins, like_kafka).await?;
     let work = async {
         flows.ready().await?;
@@ -152,6 +159,7 @@ async fn serve(
         info!(target: LOGGER, "Kafka MirrorMaker started");
         Err(flows.failed().await)
     };
+
     let result = tokio::select! {
         result = work => result,
         () = stop.received() => Ok(()),
@@ -159,6 +167,7 @@ async fn serve(
     if result.is_ok() {
         info!(target: LOGGER, "Kafka MirrorMaker stopping");
     }
+
     tokio::select! {
         () = flows.stop() => result.inspect(|()| info!(target: LOGGER, "Kafka MirrorMaker stopped.")),
         () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),

@@ -64,6 +64,7 @@ impl Plan {
         {
             bail!("--clusters names {unknown}, which clusters does not list");
         }
+
         let has_rest = file.flag(INTERNAL_REST)?.unwrap_or(false);
         let warning = |key: &String| match file.unused_key_reason(key, has_rest) {
             Some(why) => Some(format!("{key} has no effect: {why}")),
@@ -71,6 +72,7 @@ impl Plan {
         };
         let warnings: Vec<_> = properties.keys().filter_map(warning).collect();
         file.reject_cycles()?;
+
         let chosen = file
             .pairs
             .iter()
@@ -78,6 +80,7 @@ impl Plan {
         let flows = chosen
             .map(|(source, target)| file.settings(source, target))
             .collect::<anyhow::Result<Vec<_>>>()?;
+
         if flows.is_empty() {
             let hint = warnings
                 .iter()
@@ -89,6 +92,7 @@ impl Plan {
                 targets.first().unwrap_or(&"B")
             );
         }
+
         let mut rest = properties.clone();
         rest.retain(|key, _| has_rest && (is_rest_key(key) || key.starts_with("config.providers")));
         resolve_strictly(&mut rest, |_| true)?;
@@ -113,12 +117,14 @@ impl<'a> Mm2Properties<'a> {
             (2..=MAX_CLUSTERS).contains(&clusters.len()),
             "clusters must list from 2 to {MAX_CLUSTERS} aliases, as in clusters=A,B"
         );
+
         let mut file = Mm2Properties {
             properties,
             clusters: clusters.clone(),
             pairs: Vec::new(),
         };
         let has_heartbeats = file.flag("emit.heartbeats.enabled")?.unwrap_or(like_kafka);
+
         for source in &clusters {
             for target in clusters.iter().filter(|target| *target != source) {
                 let flag = |key| file.flag(&format!("{source}->{target}.{key}"));
@@ -129,6 +135,7 @@ impl<'a> Mm2Properties<'a> {
                 }
             }
         }
+
         Ok(file)
     }
 
@@ -176,6 +183,7 @@ impl<'a> Mm2Properties<'a> {
                 "{alias}.bootstrap.servers is missing"
             );
         }
+
         let mut worker = self.cluster(target);
         for (key, value) in worker
             .clone()
@@ -188,11 +196,13 @@ impl<'a> Mm2Properties<'a> {
                     .or_insert_with(|| value.clone());
             }
         }
+
         worker.extend(self.select(&|key| {
             WORKER_PREFIXES
                 .iter()
                 .any(|beginning| key.starts_with(beginning))
         }));
+
         let topic = |kind| format!("mm2-{kind}.{source}.internal");
         for (key, value) in [
             ("client.id", format!("{source}->{target}")),
@@ -206,6 +216,7 @@ impl<'a> Mm2Properties<'a> {
         ] {
             worker.entry(key.to_owned()).or_insert(value);
         }
+
         let connector = |class: &str| {
             let name = class.rsplit('.').next().unwrap_or(class).to_owned();
             let mut config = self.connector(source, target);
@@ -219,6 +230,7 @@ impl<'a> Mm2Properties<'a> {
             }
             (name, config)
         };
+
         let connectors = [SOURCE_CLASS, HEARTBEAT_CLASS, CHECKPOINT_CLASS]
             .map(connector)
             .into();
@@ -236,6 +248,7 @@ impl<'a> Mm2Properties<'a> {
         if !own.contains_key(METRICS) {
             return Ok(None);
         }
+
         resolve_strictly(&mut own, |_| true)?;
         let Some(address) = own
             .remove(METRICS)
@@ -243,6 +256,7 @@ impl<'a> Mm2Properties<'a> {
         else {
             return Ok(None);
         };
+
         let is_guard = |key: &String| {
             ["metrics.username", "metrics.password", "metrics.ssl."]
                 .iter()
@@ -272,6 +286,7 @@ impl<'a> Mm2Properties<'a> {
                     value,
                 );
             }
+
             let key = format!("{side}.cluster.alias");
             config.insert(
                 key.clone(),
@@ -281,6 +296,7 @@ impl<'a> Mm2Properties<'a> {
                     .to_owned(),
             );
         }
+
         config.extend(self.with_prefix(&format!("{source}->{target}.")));
         old_keys::rename(&mut config);
         config.retain(|key, _| unknown_flow_key_reason(key).is_none());
@@ -300,6 +316,7 @@ impl<'a> Mm2Properties<'a> {
                     "a flow needs two different aliases from the clusters property".to_owned(),
                 );
             };
+
             return match own {
                 "enabled" | "emit.heartbeats.enabled" => None,
                 _ if !self.pairs.contains(&(source, target)) => {
@@ -313,15 +330,18 @@ impl<'a> Mm2Properties<'a> {
                 _ => unknown_flow_key_reason(old_keys::replacement_key(own).unwrap_or(own)),
             };
         }
+
         if let Some(why) = old_keys::removal_reason(key) {
             return Some(why.to_owned());
         }
+
         if ["clusters", INTERNAL_REST, METRICS].contains(&key)
             || is_shared_connector_key(key)
             || is_connection_key(key)
         {
             return None;
         }
+
         if let Some((alias, own)) = self.split_alias(key) {
             let is_target = self.pairs.iter().any(|(_, target)| *target == alias);
             return match ROLES.iter().any(|role| own.starts_with(role)) {
@@ -340,15 +360,18 @@ impl<'a> Mm2Properties<'a> {
                 )),
             };
         }
+
         if WORKER_PREFIXES
             .iter()
             .any(|beginning| key.starts_with(beginning))
         {
             return None;
         }
+
         if is_rest_key(key) {
             return (!has_rest).then(|| format!("{INTERNAL_REST} is not true"));
         }
+
         let similar = closest(key, definition().keys().iter().map(|key| key.facts().name))
             .map(|name| format!("did you mean {name}?"));
         Some(similar.unwrap_or_else(|| {
@@ -549,6 +572,7 @@ mod tests {
             )),
             None
         );
+
         // Only the heartbeats form a cycle.
         assert!(is_refused(&format!("{renamed} topics=t")));
         assert_eq!(
@@ -563,6 +587,7 @@ mod tests {
             old_keys::replacement_key("topics.blacklist"),
             Some("topics.exclude")
         );
+
         for (prefix, (old, new)) in ["", "A->B."].into_iter().flat_map(|prefix| {
             old_keys::renamed_key_pairs()
                 .into_iter()
@@ -581,6 +606,7 @@ mod tests {
                     .any(|warning| warning.starts_with(&format!("{prefix}{old} has no effect")))
             );
         }
+
         for (prefix, (old, why)) in ["", "A->B."]
             .into_iter()
             .flat_map(|prefix| old_keys::REMOVED.map(|keys| (prefix, keys)))

@@ -20,6 +20,7 @@ pub(crate) async fn sink_offsets(admin: &Admin, group: &str) -> Result<Vec<(Json
         )
     };
     let mut offsets = Vec::new();
+
     for (partition, found) in admin
         .list_group_offsets(group, None, false)
         .await
@@ -37,6 +38,7 @@ pub(crate) async fn sink_offsets(admin: &Admin, group: &str) -> Result<Vec<(Json
             JsonMap::from_iter([("kafka_offset".to_owned(), json!(committed.offset))]),
         ));
     }
+
     Ok(offsets)
 }
 
@@ -69,6 +71,7 @@ pub(crate) async fn modify_sink_offsets(
             )
         }),
     };
+
     let Some(changes) = changes else {
         return admin
             .delete_groups(&[group.to_owned()])
@@ -76,6 +79,7 @@ pub(crate) async fn modify_sink_offsets(
             .into_values()
             .try_for_each(check);
     };
+
     let mut altered = BTreeMap::new();
     let mut removed = Vec::new();
     for (partition, offset) in &changes {
@@ -86,6 +90,7 @@ pub(crate) async fn modify_sink_offsets(
             (partition, None) => removed.push(partition),
         }
     }
+
     if !altered.is_empty() {
         admin
             .alter_group_offsets(group, &altered)
@@ -93,9 +98,11 @@ pub(crate) async fn modify_sink_offsets(
             .into_values()
             .try_for_each(check)?;
     }
+
     if removed.is_empty() {
         return Ok(());
     }
+
     match admin.delete_group_offsets(group, &removed).await {
         Ok(results) => results.into_values().try_for_each(check),
         Err(error) => check(Err(error)),
@@ -129,6 +136,7 @@ fn parse_partition(fields: &JsonMap) -> Result<TopicPartition> {
               'kafka_partition'"
             .to_owned(),
     };
+
     Err(ConnectError::config(reason))
 }
 

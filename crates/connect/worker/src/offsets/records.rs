@@ -107,6 +107,7 @@ impl StoredOffsets {
                 }
             }
         }
+
         Ok(offsets)
     }
 

@@ -67,9 +67,11 @@ impl OffsetBackend {
                 else {
                     continue;
                 };
+
                 if !places.is_newest(key, record.partition, record.timestamp) {
                     continue;
                 }
+
                 let entries = table.entry(connector).or_default();
                 match &record.value {
                     Some(value) => entries.insert(key.to_vec(), value.to_vec()),
@@ -77,6 +79,7 @@ impl OffsetBackend {
                 };
             }
         };
+
         Ok(OffsetBackend::Topic {
             name: topic.name.clone(),
             log: Box::new(TopicLog::open(topic, clients, Box::new(apply)).await?),
@@ -127,6 +130,7 @@ impl OffsetStore {
             file.read().await?;
             return Ok(OffsetStore(OffsetBackend::File(file)));
         }
+
         let client = |kind| {
             let mut properties = config.client_properties(kind);
             properties.insert(
@@ -135,6 +139,7 @@ impl OffsetStore {
             );
             properties
         };
+
         let clients = LogClients {
             admin: client(ClientKind::Admin),
             consumer: client(ClientKind::Consumer),
@@ -166,6 +171,7 @@ impl OffsetStore {
             );
             let is_elsewhere = clients.admin.get("bootstrap.servers")
                 != config.worker.values().originals().get("bootstrap.servers");
+
             // A transaction cannot span two clusters, so the offsets go where the records go.
             if named.is_some_and(|own| own != name)
                 || (is_elsewhere && (named.is_some() || config.worker.exactly_once()))
@@ -179,6 +185,7 @@ impl OffsetStore {
                 own = Some(OffsetBackend::topic(&topic, &clients).await?);
             }
         }
+
         let connector = config.values.string("name").to_owned();
         let write_limit = config.worker.values().millis("offset.flush.timeout.ms");
         Ok(ConnectorOffsets {

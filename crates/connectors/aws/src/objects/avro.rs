@@ -76,9 +76,11 @@ impl Blocks {
                 out.extend_from_slice(self.marker.insert(Md5::digest(&data).into()));
             }
         }
+
         let Some(marker) = self.marker.filter(|_| count > 0) else {
             return Ok(out);
         };
+
         let data = compress_block(self.codec, data)?;
         write_long(&mut out, count);
         write_bytes(&mut out, &data);

@@ -102,6 +102,7 @@ impl Format {
                     .expect("one of the key's words");
                 let is_enhanced = config.boolean("enhanced.avro.schema.support");
                 let keeps_meta_data = config.boolean("connect.meta.data");
+
                 (
                     Kind::Avro(Avro {
                         codec,
@@ -119,6 +120,7 @@ impl Format {
                 ));
             }
         };
+
         Ok(Format {
             kind,
             gzip,

@@ -57,6 +57,7 @@ impl Layout {
                 format,
             })
         };
+
         let fields = config.list("partition.field.name");
         let duration_ms = config.integer("partition.duration.ms");
         let partitioner = match simple_name(config.string("partitioner.class")) {
@@ -85,6 +86,7 @@ impl Layout {
                 return Err(problem("partitioner.class", KNOWN));
             }
         };
+
         let extractor = match simple_name(config.string("timestamp.extractor"))
             .trim_end_matches("TimestampExtractor")
         {
@@ -98,10 +100,12 @@ impl Layout {
                 ));
             }
         };
+
         let zone = config
             .optional("timezone")
             .map_or(Ok(TimeZone::UTC), TimeZone::get);
         let delimiter = config.string("file.delim").to_owned();
+
         // Without a delimiter, topic `a` partition 11 would collide with topic `a1` partition 1.
         if delimiter.is_empty()
             || delimiter.contains(|character: char| character == '/' || character.is_ascii_digit())
@@ -111,12 +115,14 @@ impl Layout {
                 "expected text without digits and slashes",
             ));
         }
+
         if extension.contains('/') {
             return Err(problem(
                 "format.bytearray.extension",
                 "it must not have a slash",
             ));
         }
+
         Ok(Layout {
             topics_dir: normalize_path(config.string("topics.dir"))
                 .map_err(|reason| problem("topics.dir", reason))?,
@@ -188,6 +194,7 @@ impl Layout {
             self.topics_dir,
             escape_segment(&given.record.topic)
         );
+
         match &self.partitioner {
             Partitioner::Default => {
                 _ = write!(folder, "/partition={}", given.origin.partition.partition)
@@ -224,6 +231,7 @@ impl Layout {
                 .map_err(ConnectError::data)?;
             }
         }
+
         if folder.len() > MAX_FOLDER_BYTES
             || folder
                 .split('/')
@@ -231,6 +239,7 @@ impl Layout {
         {
             return Err(ConnectError::data("the record's folder name is too long"));
         }
+
         Ok(if self.topics_dir.is_empty() {
             folder.split_off(1)
         } else {
@@ -391,6 +400,7 @@ mod tests {
             ),
             "topics/t/partition=3/t+3+0000000042.json"
         );
+
         let pairs = [
             ("partitioner.class", "HourlyPartitioner"),
             ("timestamp.extractor", "RecordField"),
@@ -433,6 +443,7 @@ mod tests {
                 "{line}"
             );
         }
+
         assert_eq!(
             joda_format("YYYY/ww", "").unwrap_err(),
             "Illegal pattern character 'w'"
@@ -472,6 +483,7 @@ mod tests {
     #[test]
     fn a_mistyped_time_field_in_the_schema_is_not_a_data_error() {
         use ottla_connect_api::{Field, SchemaRef, Struct};
+
         let layout = layout(&[
             ("timestamp.extractor", "RecordField"),
             ("timestamp.field", "f"),
@@ -483,6 +495,7 @@ mod tests {
             Schema::new(Type::Float64).with_optional(true),
         )])
         .into();
+
         for (value, kind) in [
             (Value::Float64(1.5), ErrorKind::Failed),
             (Value::Null, ErrorKind::Data),

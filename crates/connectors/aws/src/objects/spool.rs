@@ -74,6 +74,7 @@ impl Spool {
                 .file
                 .insert(Arc::new(tempfile::tempfile_in(directory)?)),
         };
+
         for object in self
             .objects
             .values_mut()
@@ -86,6 +87,7 @@ impl Spool {
             }
             object.spilled.push_back(start..self.file_bytes);
         }
+
         self.memory_bytes = 0;
         Ok(())
     }
@@ -179,6 +181,7 @@ mod tests {
                 spool.spill(&std::env::temp_dir()).unwrap();
             }
         }
+
         let mut found = Vec::new();
         spool.into_objects()[0].2.read_to_end(&mut found).unwrap();
         assert!(found == expected);

@@ -107,18 +107,21 @@ impl ObjectTask {
         let data = &given.record.value;
         let partition = &*given.origin.partition;
         let offset = given.origin.offset;
+
         if data.value.is_null() {
             return self
                 .skips_nulls
                 .then(|| record_skipped_tombstone(given, None, &self.context))
                 .ok_or_else(|| null_value_error("ignore"));
         }
+
         let time_ms = if self.layout.is_time_based() || self.interval_ms.is_some() {
             self.layout.time_of(given, now_ms)?
         } else {
             now_ms
         };
         let folder = self.layout.folder(given, time_ms)?;
+
         let ends_before = |open: &OpenPartition| {
             let is_new_object = !open.spool.has(&folder);
             offset <= open.last_offset
@@ -128,6 +131,7 @@ impl ObjectTask {
                 || (is_new_object
                     && (self.rotates_per_period || open.spool.object_count() >= self.max_objects))
         };
+
         let continued = self.open.get(partition).filter(|open| !ends_before(open));
         let projected = continued
             .filter(|open| self.projects && !is_same_schema(&open.schema, &data.schema))
@@ -138,12 +142,14 @@ impl ObjectTask {
                     project(&data.value, data.schema.as_ref()?, schema, false)?,
                 ))
             });
+
         let data = projected.as_ref().unwrap_or(data);
         bytes.clear();
         self.format.write(data, bytes)?;
         if !continued.is_some_and(|open| is_same_schema(&open.schema, &data.schema)) {
             self.rotate(partition).await?;
         }
+
         if !self.open.contains_key(partition) {
             let scheduled = self
                 .schedule_ms
@@ -159,6 +165,7 @@ impl ObjectTask {
                 .unwrap_or(i64::MAX);
             let spool = Spool::default();
             let schema = data.schema.clone();
+
             let open = OpenPartition {
                 spool,
                 first_offset: offset,
@@ -171,6 +178,7 @@ impl ObjectTask {
             };
             self.open.insert(partition.clone(), open);
         }
+
         let open = self.open.get_mut(partition).expect("it was just added");
         self.memory_bytes += open.spool.append(folder, offset, bytes);
         (open.last_offset, open.records, open.bytes) =
@@ -178,9 +186,11 @@ impl ObjectTask {
         if open.records >= self.flush_size || open.bytes >= MAX_OPEN_BYTES {
             self.rotate(partition).await?;
         }
+
         while self.memory_bytes > MAX_MEMORY_BYTES {
             self.spill().await?;
         }
+
         Ok(())
     }
 
@@ -216,9 +226,11 @@ impl ObjectTask {
         else {
             return Ok(());
         };
+
         self.dropped = Some((partition.clone(), first_offset));
         self.memory_bytes -= spool.memory_bytes();
         self.rotations += 1;
+
         for (folder, first_offset, content) in spool.into_objects() {
             let name = self.layout.name(&folder, partition, first_offset);
             let written = self.write(&name, &schema, content).await;
@@ -233,6 +245,7 @@ impl ObjectTask {
                 fatal(error).context(format!("Cannot write {}", self.store.describe(&name)))
             })?;
         }
+
         self.dropped = None;
         Ok(())
     }
@@ -249,12 +262,15 @@ impl ObjectTask {
         } else {
             Default::default()
         };
+
         if !stored.is_empty() {
             let existing = self.format.decompressed(Box::new(Cursor::new(stored)));
             let mut old = Vec::new();
             let mut new = Vec::new();
+
             // Decompressing a truncated object fails, but only after yielding the available bytes.
             let _ = existing.take(compared as u64).read_to_end(&mut old);
+
             (new, content) = run_blocking(move || {
                 content
                     .by_ref()
@@ -263,6 +279,7 @@ impl ObjectTask {
                     .map(|_| (new, content))
             })
             .await?;
+
             if old.is_empty() || !(old.starts_with(&new) || new.starts_with(&old)) {
                 return Err(ConnectError::failed(
                     "it exists, and holds other records. If the topic was made again or the config \
@@ -272,6 +289,7 @@ impl ObjectTask {
             }
             content = Box::new(Cursor::new(new).chain(content));
         }
+
         self.store
             .write(name, self.format.compressed(content))
             .await
@@ -291,6 +309,7 @@ impl SinkTask for ObjectTask {
             .map(|(key, open)| (open.due_ms, key.clone()))
             .collect();
         due.shared_sort();
+
         for (_, partition) in &due {
             self.rotate(partition).await?;
             // A schedule makes all partitions due at once. The next call rotates the rest.
@@ -298,6 +317,7 @@ impl SinkTask for ObjectTask {
                 break;
             }
         }
+
         let mut bytes = Vec::new();
         let rotations_before = self.rotations;
         for (index, record) in records.iter().enumerate() {
@@ -306,6 +326,7 @@ impl SinkTask for ObjectTask {
                 self.progress.resume_after = Some(Duration::ZERO);
                 return Err(ConnectError::retriable("the time slice has ended"));
             }
+
             match self.add(record, now_ms, &mut bytes).await {
                 Err(error) if error.kind() == ErrorKind::Data => {
                     self.progress.rejections.push(Rejection {
@@ -315,7 +336,9 @@ impl SinkTask for ObjectTask {
                 }
                 added => added?,
             }
+
             self.progress.done.push(true);
+
             // The next task starts at a bad record, so nothing after it may be written.
             if let Some(rejection) = self
                 .progress
@@ -326,6 +349,7 @@ impl SinkTask for ObjectTask {
                 return Err(ConnectError::failed(&rejection.error));
             }
         }
+
         Ok(std::mem::take(&mut self.progress.rejections))
     }
 

@@ -69,6 +69,7 @@ async fn a_timed_out_put_resumes_where_it_stopped() {
         .put(&records)
         .await
         .unwrap();
+
     let mut task = task(
         slow.path(),
         &[
@@ -77,6 +78,7 @@ async fn a_timed_out_put_resumes_where_it_stopped() {
         ],
     )
     .await;
+
     let at = |offset: i64| SinkOffsets::from([(TopicPartition::new("t", 0), offset)]);
     for (start, done, rejections) in [(0, 6, expected), (6, 5, Vec::new())] {
         assert_eq!(
@@ -89,6 +91,7 @@ async fn a_timed_out_put_resumes_where_it_stopped() {
             Some((done, rejections))
         );
     }
+
     task.put(&records[11..]).await.unwrap();
     assert_eq!(task.pre_commit(at(12)).await.unwrap(), at(11));
     assert_eq!(files(slow.path()), files(calm.path()));
@@ -105,6 +108,7 @@ async fn a_task_that_is_killed_at_any_point_leaves_the_same_files() {
         ("behavior.on.null.values", "ignore"),
         ("s3.compression.type", "gzip"),
     ];
+
     let value = |n: i64| {
         if n % 7 == 3 {
             Value::Null
@@ -115,12 +119,14 @@ async fn a_task_that_is_killed_at_any_point_leaves_the_same_files() {
             ])
         }
     };
+
     let records: Vec<SinkRecord> = (0..30)
         .map(|offset| record(0, offset, value(offset)))
         .collect();
     let calm = tempfile::tempdir().unwrap();
     let rough = tempfile::tempdir().unwrap();
     task(calm.path(), &pairs).await.put(&records).await.unwrap();
+
     let mut random = Random::new(1);
     let mut committed = 0;
     let partition = TopicPartition::new("t", 0);
@@ -138,6 +144,7 @@ async fn a_task_that_is_killed_at_any_point_leaves_the_same_files() {
                 .unwrap()[&partition] as usize;
         }
     }
+
     assert!(files(calm.path()).len() > 8);
     assert_eq!(files(rough.path()), files(calm.path()));
 }
@@ -151,6 +158,7 @@ async fn a_recreated_topic_does_not_overwrite_old_files() {
     ] {
         let root = tempfile::tempdir().unwrap();
         let pairs = [("flush.size", "1"), format];
+
         // A replay may end an object earlier.
         task(root.path(), &[("flush.size", "2"), format])
             .await
@@ -162,6 +170,7 @@ async fn a_recreated_topic_does_not_overwrite_old_files() {
             .put(&[record(0, 0, "old")])
             .await
             .unwrap();
+
         let before = files(root.path());
         let error = task(root.path(), &pairs)
             .await

@@ -169,10 +169,12 @@ impl<R: Reader> Chunks<R> {
         {
             active.last_progress = now;
         }
+
         self.next_poll = now + POLL_INTERVAL;
         self.snapshots.take_requests();
         self.select_job(log, now);
         self.collect(log, now);
+
         match std::mem::replace(&mut self.stage, Stage::Idle) {
             Stage::Waiting(read) if log.has_passed(&read.mark) => self.finish(read, log, now, out),
             // A new command should not wait for a lagging stream, and this read is cheap to repeat.
@@ -190,6 +192,7 @@ impl<R: Reader> Chunks<R> {
             }
             stage => self.stage = stage,
         }
+
         if matches!(self.stage, Stage::Idle) {
             log.events().window.close();
             self.select_job(log, now);
@@ -214,6 +217,7 @@ impl<R: Reader> Chunks<R> {
                 if !matches!(self.stage, Stage::Listing(..)) {
                     self.stage = Stage::Idle;
                 }
+
                 self.active = current.map(|(table, job)| ActiveTable {
                     job,
                     table,
@@ -222,6 +226,7 @@ impl<R: Reader> Chunks<R> {
                     last_progress: now,
                     unmatched: 0,
                 });
+
                 if let Some(ActiveTable { table, job, .. }) = &self.active {
                     self.warn_of_query_override(table, job, log.events());
                 }
@@ -252,8 +257,10 @@ impl<R: Reader> Chunks<R> {
         if now < self.not_before {
             return;
         }
+
         let orders = self.snapshots.orders();
         self.since = now;
+
         if !orders.is_empty() || !self.has_checked_signal_table {
             let mut reader = self.reader.take().unwrap_or_else(|| log.reader());
             self.stage = Stage::Listing(
@@ -275,6 +282,7 @@ impl<R: Reader> Chunks<R> {
                     .window
                     .open(plan.table.clone(), plan.identity.clone());
             }
+
             let mut reader = self.reader.take().unwrap_or_else(|| log.reader());
             let floor = log.floor();
             let limit = self.snapshots.config().count(CHUNK_SIZE).min(*room);
@@ -330,6 +338,7 @@ impl<R: Reader> Chunks<R> {
                 Some(Err(error)) => return self.fail(&error),
             },
         };
+
         self.stage = Stage::Idle;
         match &mut self.active {
             // A smaller chunk may avoid the lock or the timeout.
@@ -352,6 +361,7 @@ impl<R: Reader> Chunks<R> {
         let Some(wanted) = self.snapshots.signal_table().filter(|_| !is_checked) else {
             return;
         };
+
         let problem = match tables.iter().find(|table| {
             table
                 .id
@@ -418,16 +428,19 @@ impl<R: Reader> Chunks<R> {
         let Some(plan) = active.plan.clone() else {
             return Ok(());
         };
+
         active.room = chunk.room;
         if let Some(spoiled) = window.spoiled {
             return self.read_again(spoiled, log, now);
         }
+
         let ConvertedRows {
             table,
             rows,
             source,
         } = log.convert(&active.table, described, &plan.columns, chunk.rows)?;
         let rows = window.reconcile(rows);
+
         if self
             .snapshots
             .advance(&active.job.id, rows.len(), chunk.cursor)
@@ -443,6 +456,7 @@ impl<R: Reader> Chunks<R> {
             active.unmatched = 0;
             self.failures = 0;
         }
+
         Ok(())
     }
 
@@ -455,6 +469,7 @@ impl<R: Reader> Chunks<R> {
         let Some(active) = &mut self.active else {
             return Ok(());
         };
+
         let reason = match spoiled {
             RereadReason::Replaced => "the table is truncated or altered during each query",
             RereadReason::TooManyChanges => "too many rows change during each query",
@@ -466,9 +481,11 @@ impl<R: Reader> Chunks<R> {
                  it a primary key, or retry when it is idle"
             }
         };
+
         if spoiled != RereadReason::TooManyChanges {
             active.plan = None;
         }
+
         active.unmatched += u32::from(matches!(
             spoiled,
             RereadReason::OtherColumns | RereadReason::Unidentified
@@ -476,6 +493,7 @@ impl<R: Reader> Chunks<R> {
         if active.unmatched >= MAX_READ_ATTEMPTS {
             return Err(ConnectError::failed(reason));
         }
+
         self.report_stall(log, now, reason);
         Ok(())
     }

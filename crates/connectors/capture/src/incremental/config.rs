@@ -126,6 +126,7 @@ pub(crate) fn problems(config: &Config) -> Vec<ConfigProblem> {
             ),
         );
     }
+
     if config
         .optional(TABLE)
         .is_some_and(|name| !name.contains('.') || name.contains(','))
@@ -135,6 +136,7 @@ pub(crate) fn problems(config: &Config) -> Vec<ConfigProblem> {
             format!("{TABLE} takes one table, with its schema or database, as in public.signals."),
         );
     }
+
     if signal_table(config).is_some()
         && config
             .list("skipped.operations")
@@ -148,12 +150,14 @@ pub(crate) fn problems(config: &Config) -> Vec<ConfigProblem> {
                 .to_owned(),
         );
     }
+
     if config.optional("signal.kafka.topic").is_some() && !has_channel(config, "kafka") {
         refuse(
             CHANNELS,
             format!("Add kafka to {CHANNELS}, or signal.kafka.topic has no effect."),
         );
     }
+
     let known = properties(ClientKind::Consumer);
     for key in config.with_prefix(CONSUMER_PREFIX).into_keys() {
         if !known.iter().any(|(name, _)| *name == key)
@@ -166,5 +170,6 @@ pub(crate) fn problems(config: &Config) -> Vec<ConfigProblem> {
             );
         }
     }
+
     problems
 }

@@ -70,8 +70,10 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
         .map(|name| TableNamePattern::new(name))
         .collect();
     let mut resolved = ResolvedJobs::default();
+
     let mut taken = HashSet::new();
     let mut names = Vec::new();
+
     let mut numbers = 1..;
     let mut request = |table: &str| {
         let id = if order.is_signal {
@@ -84,6 +86,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
             table: table.to_owned(),
         }
     };
+
     for wanted in &order.names {
         let found = find(wanted, order.is_signal, &tables).unwrap_or_else(|problem| {
             resolved.failures.push((request(wanted), problem));
@@ -91,6 +94,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
         });
         for (name, table) in found {
             names.push(name);
+
             // An expression may match a table and its partitions.
             let parts = table.parts.iter().filter(|part| taken.insert(*part));
             let parts: Vec<_> = parts
@@ -99,6 +103,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
             if parts.is_empty() {
                 continue;
             }
+
             let request = request(if order.is_signal { name } else { wanted });
             if stopped.iter().any(|stop| stop.matches(name)) {
                 resolved
@@ -106,6 +111,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
                     .push((request, "a signal has stopped it".to_owned()));
                 continue;
             }
+
             let condition = conditions
                 .iter()
                 .find(|(tables, _)| tables.matches(name))
@@ -113,6 +119,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
             let id = request.id;
             let name = request.table;
             let surrogate_key = order.surrogate_key.clone();
+
             resolved.jobs.push(Job {
                 id,
                 name,
@@ -123,6 +130,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
             });
         }
     }
+
     // Reject a condition that matches no table, or the snapshot would emit unfiltered rows.
     if let Some((_, idle)) = conditions
         .iter()
@@ -140,6 +148,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
                 .map(|job| (job.request(), problem.clone())),
         );
     }
+
     resolved
 }
 
@@ -158,21 +167,25 @@ fn find<'a, 'b>(
     };
     let plain = strip_quotes(wanted);
     let mut found = all(&|(name, _)| name == wanted || *name == plain);
+
     if found.is_empty() && is_signal {
         let pattern = TableNamePattern::new(wanted);
         found = all(&|(name, _)| pattern.matches(name));
     } else if found.is_empty() {
         found = all(&|(_, table)| table.id.name == wanted);
     }
+
     if found.len() > 1 && !is_signal {
         return Err(format!(
             "several captured tables have that name: write {}",
             format_table_list(&found)
         ));
     }
+
     if !found.is_empty() {
         return Ok(found);
     }
+
     let bare = plain.rsplit('.').next().unwrap_or_default().to_lowercase();
     let mut others = all(&|_| true);
     others.shared_sort_by_key(|(name, _)| !name.to_lowercase().contains(&bare));
@@ -220,6 +233,7 @@ mod tests {
             ("a.log1", "a.log1"),
             ("a.log2", "a.log2"),
         ];
+
         let readable = |(name, parts): (&str, &str)| CapturedTable {
             id: id(name),
             parts: parts.split(' ').map(id).collect(),
@@ -233,6 +247,7 @@ mod tests {
                 .collect::<Vec<_>>()
                 .join("+")
         };
+
         let jobs = jobs
             .iter()
             .map(|job| parts(job) + job.condition.as_deref().unwrap_or(""));
@@ -279,6 +294,7 @@ mod tests {
             describe_resolution(&signal),
             ["a.t", "a.log1+a.log2", "b.t"]
         );
+
         signal.conditions.push(Condition {
             tables: "B.T".to_owned(),
             filter: " if".to_owned(),
@@ -288,6 +304,7 @@ mod tests {
             describe_resolution(&signal),
             ["a.t", "b.t if", "a signal has stopped it"]
         );
+
         signal.conditions[0].tables = "t".to_owned();
         assert_eq!(
             describe_resolution(&signal)

@@ -59,6 +59,7 @@ impl Plan {
                     table.id
                 ))
             })?;
+
             // Break ties by key, or a chunk could end between two rows with the same value.
             order.retain(|&column| column != place && !definition.columns[place].is_unique);
             order.insert(0, place);
@@ -66,6 +67,7 @@ impl Plan {
         } else if order.is_empty() {
             order = table.key_columns.clone();
         }
+
         // Prefer the table's own key, because `message.key.columns` need not be unique.
         let checked = if definition.key.is_empty() {
             &order
@@ -83,6 +85,7 @@ impl Plan {
         let columns = (0..table.columns.len())
             .filter(|&column| table.needs(column))
             .collect();
+
         Ok(Plan {
             definition,
             table: Arc::new(table),

@@ -145,6 +145,7 @@ impl Queue {
                 tables: ".*".to_owned(),
                 filter,
             });
+
             queue.orders.push(SnapshotCommand {
                 id: format!("debezium-{number:04}"),
                 names: vec![field("id")?],
@@ -154,6 +155,7 @@ impl Queue {
                 stopped: Vec::new(),
             });
         }
+
         Some(queue)
     }
 

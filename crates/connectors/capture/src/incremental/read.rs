@@ -158,6 +158,7 @@ async fn read_keyless_table<R: Reader>(
             limit: MAX_KEYLESS_ROWS + 1,
         })
         .await?;
+
     if piece.is_cut || piece.rows.len() > MAX_KEYLESS_ROWS {
         let problem = format!(
             "{} has no key, and more than {MAX_KEYLESS_ROWS} rows or {} MiB",
@@ -168,6 +169,7 @@ async fn read_keyless_table<R: Reader>(
             "{problem}: give it a primary key, or name unique columns in message.key.columns"
         )));
     }
+
     Ok(Chunk {
         room: piece.room(),
         rows: piece.rows,
@@ -188,6 +190,7 @@ async fn read_next_chunk<R: Reader>(
                 .iter()
                 .all(|it| it.len() == plan.order.len())
     };
+
     let (after, last) = match job.cursor.as_ref().filter(is_usable) {
         Some(cursor) => (Some(&cursor.after), cursor.last.clone()),
         None => {
@@ -202,6 +205,7 @@ async fn read_next_chunk<R: Reader>(
             (None, last)
         }
     };
+
     let condition = job.condition.as_deref();
     let piece = reader
         .scan(&Scan {
@@ -213,14 +217,17 @@ async fn read_next_chunk<R: Reader>(
             limit,
         })
         .await?;
+
     let has_more = (piece.is_cut || piece.rows.len() >= limit) && piece.key != last;
     let room = piece.room();
+
     if has_more && after == Some(&piece.key) {
         let problem = format!("the server's comparison and sort order disagree for {order}");
         return Err(ConnectError::failed(format!(
             "{problem}: send a signal with another column as its surrogate-key"
         )));
     }
+
     Ok(Chunk {
         rows: piece.rows,
         cursor: has_more.then_some(Cursor {
@@ -248,6 +255,7 @@ async fn check_sort_key<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
     } else {
         return Ok(());
     };
+
     let names = plan
         .sort_columns()
         .map(|column| column.name.as_str())

@@ -56,10 +56,13 @@ impl Signal {
         if !is_signal || !is(event.get("op"), "c") {
             return None;
         }
+
         let Value::Struct(row) = event.get("after")? else {
             return None;
         };
+
         let millis = source.get("ts_ms").and_then(Value::as_i64).unwrap_or(0);
+
         // As in Debezium, columns are matched by position, not by name.
         Some(match row.values() {
             [
@@ -100,6 +103,7 @@ impl Signal {
                 };
             }
         };
+
         let id = message
             .get("id")
             .and_then(Json::as_str)
@@ -133,6 +137,7 @@ fn parse_action(kind: &str, data: Json) -> Result<Action, String> {
         Json::Null => JsonMap::new(),
         _ => return Err("its data is not a JSON object".to_owned()),
     };
+
     match kind.trim() {
         "execute-snapshot" => parse_execute_snapshot(&data),
         "stop-snapshot" => check_type(&data)
@@ -155,12 +160,14 @@ fn parse_execute_snapshot(data: &JsonMap) -> Result<Action, String> {
     check_type(data)?;
     let names = parse_table_names(data)?;
     let mut conditions = Vec::new();
+
     if names.is_empty() {
         return Err(
             r#"its data names no table, as {"data-collections": ["public.orders"]} does"#
                 .to_owned(),
         );
     }
+
     for entry in list_field(data, "additional-conditions")? {
         let field = |name| {
             entry
@@ -175,12 +182,14 @@ fn parse_execute_snapshot(data: &JsonMap) -> Result<Action, String> {
         };
         conditions.push(Condition { tables, filter });
     }
+
     conditions.extend(
         string_field(data, "additional-condition")?.map(|filter| Condition {
             tables: ".*".to_owned(),
             filter,
         }),
     );
+
     let order = SnapshotCommand {
         names,
         conditions,
@@ -188,6 +197,7 @@ fn parse_execute_snapshot(data: &JsonMap) -> Result<Action, String> {
         is_signal: true,
         ..SnapshotCommand::default()
     };
+
     Ok(Action::Execute(
         order,
         data.keys()
@@ -257,6 +267,7 @@ mod tests {
         )) else {
             panic!()
         };
+
         let conditions: Vec<_> = order
             .conditions
             .iter()
@@ -302,6 +313,7 @@ mod tests {
                 "data-collection and filter",
             ),
         ];
+
         for (message, wanted) in cases {
             assert!(
                 read(&message).is_err_and(|problem| problem.contains(wanted)),

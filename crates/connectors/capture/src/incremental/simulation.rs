@@ -244,11 +244,13 @@ impl Stream {
                 placeholder: PLACEHOLDER.into(),
             },
         );
+
         let snapshots = Snapshots::open(config, &context, stored).unwrap();
         let position = stored.get(&partition()).unwrap()["pos"].as_u64();
         let world = world.clone();
         let events = events.unwrap();
         let position = position.unwrap() as usize;
+
         (
             Stream {
                 world,
@@ -302,6 +304,7 @@ impl Stream {
         let Some(entry) = database.log.get(self.position) else {
             return;
         };
+
         self.position += 1;
         let row = |id: i64, place: usize| values(id, &database.states[place].0[&id]);
         let change = match *entry {
@@ -324,6 +327,7 @@ impl Stream {
             Entry::Truncate => Change::Truncate,
             Entry::Migration => return,
         };
+
         let table = self.table.take().unwrap_or_else(|| self.table().into());
         let source = self.source();
         self.events
@@ -474,10 +478,12 @@ async fn simulate(seed: u64) {
         partition(),
         JsonMap::from_iter([("pos".to_owned(), 0.into())]),
     );
+
     let (mut stream, mut chunks) = Stream::start(&world, &config, &stored, has_placeholders);
     for round in 0.. {
         assert!(round < 100_000, "seed {seed}: the snapshot does not end");
         now += Duration::from_millis(20);
+
         let is_over = world.lock().outcome.is_some();
         match random.below(300) {
             0 => {
@@ -528,12 +534,14 @@ async fn simulate(seed: u64) {
         .filter(|record| op(record) == "r")
         .map(|record| row_of(record).0)
         .collect();
+
     let table = &database.states[database.log.len()].0;
     let copy = replay_into_sink(&topic);
     match skips_updates {
         true => assert!(copy.keys().eq(table.keys()), "seed {seed}: {copy:?}"),
         false => assert_eq!(&copy, table, "seed {seed}"),
     }
+
     if is_exactly_once {
         assert_eq!(
             read.iter().collect::<BTreeSet<_>>().len(),

@@ -57,9 +57,11 @@ impl Snapshots {
         if !has_channel(config, "kafka") {
             queue.signals.clear();
         }
+
         for job in queue.jobs.iter().filter(|job| !job.is_done()) {
             context.report_snapshot(&job.request(), SnapshotProgress::Running(job.rows));
         }
+
         let snapshots = Snapshots(Arc::new(Shared {
             config: config.clone(),
             context: context.clone(),
@@ -97,6 +99,7 @@ impl Snapshots {
                 self.apply_signal(&mut self.lock(), signal);
             }
         }
+
         let mut state = self.lock();
         if state.entry.is_none() && !state.is_dirty {
             return;
@@ -104,11 +107,14 @@ impl Snapshots {
         let Some(mut offset) = batch.offsets.get(&self.0.partition).cloned() else {
             return;
         };
+
         if std::mem::take(&mut state.is_dirty) {
             state.entry = state.queue.to_entry();
         }
+
         offset.extend(state.entry.clone());
         batch.offsets.insert(self.0.partition.clone(), offset);
+
         if !state.signals_taken.is_empty() && state.signals_taken != state.signals_stored {
             batch.offsets.insert(
                 self.0.signals_partition.clone(),
@@ -156,6 +162,7 @@ impl Snapshots {
                         .report_snapshot(&job.request(), SnapshotProgress::Done(job.rows));
                 }
             }
+
             if !queue.signals.is_empty()
                 && queue.signals != state.signals_taken
                 && !state.queue.signals.is_empty()
@@ -164,6 +171,7 @@ impl Snapshots {
                 state.is_dirty = true;
             }
         }
+
         if let Some(positions) = offsets
             .get(&self.0.signals_partition)
             .and_then(|offset| parse_signal_offsets(offset).ok())
@@ -213,6 +221,7 @@ impl Snapshots {
             .jobs
             .retain(|job| !ended.contains(&job.id) || is_open(&job.id));
         ended.retain(is_open);
+
         for request in &requests {
             if !ended.contains(&request.id) && !queue.has(&request.id) {
                 queue.orders.push(SnapshotCommand {
@@ -252,17 +261,21 @@ impl Snapshots {
                     continue;
                 }
             };
+
             let first = state.queue.jobs.len();
             state.queue.jobs.extend(resolved.jobs);
+
             if let Err(reason) = state.queue.check_size() {
                 state.queue.jobs.truncate(first);
                 self.report_failure(&mut state, &order.request(), &reason);
             }
+
             for job in &state.queue.jobs[first..] {
                 self.0
                     .context
                     .report_snapshot(&job.request(), SnapshotProgress::Running(0));
             }
+
             for (request, reason) in resolved.failures {
                 self.report_failure(&mut state, &request, &reason);
             }
@@ -345,10 +358,12 @@ impl Snapshots {
                         unknown.join(", ")
                     ));
                 }
+
                 let mut order = SnapshotCommand {
                     id: format!("{millis:013}-signal-{id}"),
                     ..order
                 };
+
                 // The ids of signals need not be unique.
                 while state.queue.has(&order.id)
                     || state
@@ -359,6 +374,7 @@ impl Snapshots {
                 {
                     order.id.push('+');
                 }
+
                 state.queue.orders.push(order);
                 if let Err(reason) = state.queue.check_size() {
                     state.queue.orders.pop();
@@ -374,6 +390,7 @@ impl Snapshots {
                 }
             }
         }
+
         state.is_dirty = true;
     }
 
@@ -403,11 +420,13 @@ impl Snapshots {
                 .extract_if(.., |_| names.is_empty())
                 .map(|order| order.request()),
         );
+
         state
             .queue
             .orders
             .iter_mut()
             .for_each(|order| order.stopped.extend_from_slice(names));
+
         for request in &stopped {
             self.report_failure(
                 state,
@@ -415,6 +434,7 @@ impl Snapshots {
                 &format!("the signal {signal} has stopped it"),
             );
         }
+
         !stopped.is_empty() || !state.queue.orders.is_empty()
     }
 }

@@ -69,6 +69,7 @@ impl Listener {
             .map_err(ConnectError::failed)?;
         let mut positions = self.snapshots.signal_positions();
         let mut assigned = 0;
+
         loop {
             let count = consumer
                 .partitions_for(&self.topic)
@@ -76,6 +77,7 @@ impl Listener {
                 .map_err(ConnectError::failed)?
                 .partitions
                 .len();
+
             if std::mem::replace(&mut assigned, count) != count {
                 let partitions: Vec<_> = (0..count as i32)
                     .map(|number| TopicPartition::new(self.topic.clone(), number))
@@ -90,6 +92,7 @@ impl Listener {
                         .map_err(ConnectError::failed)?;
                 }
             }
+
             for record in consumer
                 .poll(INTERVAL)
                 .await

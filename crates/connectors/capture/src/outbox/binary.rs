@@ -40,6 +40,7 @@ fn delegate(class: &str, config: &Config, is_key: bool) -> Result<Box<dyn Conver
             .filter(|plugin| matches!(plugin.factory, Factory::Converter(_)))
     };
     let is_named = |plugin: &&PluginSpec| plugin.class == class || plugin.aliases.contains(&class);
+
     let Some(PluginSpec {
         config_def,
         factory: Factory::Converter(make),
@@ -54,8 +55,10 @@ fn delegate(class: &str, config: &Config, is_key: bool) -> Result<Box<dyn Conver
             "{DELEGATE} names no converter. The classes are: {classes}"
         )));
     };
+
     let definition = config_def();
     let settings = config.with_prefix(DELEGATE_PREFIX);
+
     // Like the worker, tolerate keys left over from a different converter class.
     if let Some(key) = settings
         .keys()
@@ -63,6 +66,7 @@ fn delegate(class: &str, config: &Config, is_key: bool) -> Result<Box<dyn Conver
     {
         return Err(ConnectError::config(definition.unknown(key).message).context(DELEGATE));
     }
+
     definition
         .parse(&settings)
         .and_then(|config| make(&config, is_key))

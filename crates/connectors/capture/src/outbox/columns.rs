@@ -40,6 +40,7 @@ impl AdditionalField {
             [column, placement, alias] => (column, placement, alias),
             _ => return Err(invalid()),
         };
+
         let placement = match placement.to_ascii_lowercase().as_str() {
             "header" => Placement::Header,
             "envelope" => Placement::Envelope,
@@ -82,6 +83,7 @@ impl Columns {
             .map(|entry| AdditionalField::parse(entry))
             .collect::<Result<Vec<_>>>()?;
         let mut names = vec!["payload"];
+
         for AdditionalField { alias, .. } in additional
             .iter()
             .filter(|it| it.placement == Placement::Envelope)
@@ -93,6 +95,7 @@ impl Columns {
             }
             names.push(alias);
         }
+
         Ok(Columns {
             config: config.clone(),
             additional,
@@ -111,6 +114,7 @@ impl Columns {
                 ))
             })
         };
+
         let required = |key: &str| find(config.string(key), key);
         let optional = |key: &str| {
             config
@@ -122,6 +126,7 @@ impl Columns {
             .additional
             .iter()
             .any(|it| it.placement == Placement::Envelope);
+
         let mut layout = Layout {
             payload: required(PAYLOAD)?,
             id: required(ID)?,
@@ -137,11 +142,13 @@ impl Columns {
             headers: Vec::new(),
             envelope: has_envelope.then(Vec::new),
         };
+
         let may_lack = if config.is_set(ON_MISSING_KEY) {
             config.string(ON_MISSING_KEY) == "ignore"
         } else {
             !config.boolean(LEGACY_ON_MISSING_KEY)
         };
+
         for AdditionalField {
             column,
             placement,
@@ -163,6 +170,7 @@ impl Columns {
                 }
             }
         }
+
         layout.check_types(row, table).map(|()| layout)
     }
 }
@@ -277,6 +285,7 @@ impl Row<'_> {
                 .map(jiff::Timestamp::as_millisecond),
             _ => None,
         };
+
         millis
             .filter(|millis| *millis >= 0)
             .map(Some)

@@ -84,6 +84,7 @@ impl<'a> InferredType<'a> {
                 Json::Object(_) => InferredType::Object(IndexMap::new()),
             };
         }
+
         match (self, json) {
             (_, Json::Null)
             | (InferredType::Boolean, Json::Bool(_))
@@ -144,6 +145,7 @@ impl Expander {
         if !matches!(json, Json::Object(_) | Json::Array(_)) {
             return Err("it is neither an object nor an array");
         }
+
         let mut shape = InferredType::Unseen;
         shape.add(&json)?;
         let mut expansion = Expansion {
@@ -221,6 +223,7 @@ impl Expansion {
             self.losses.insert(loss);
             false
         });
+
         let mut fields = Vec::with_capacity(members.len());
         for (member, shape) in members {
             let name = self.rules.names.field(member);
@@ -229,12 +232,14 @@ impl Expansion {
             self.charge_size_budget(path.as_ref().map_or(0, String::len))?;
             fields.push(Field::new(name, self.schema(shape, path.as_deref())?));
         }
+
         let mut names = HashSet::new();
         if self.rules.names != NameAdjustment::None
             && !fields.iter().all(|field| names.insert(field.name.clone()))
         {
             return Err("field.name.adjustment.mode gives two of its fields one name");
         }
+
         Ok(fields)
     }
 

@@ -247,16 +247,19 @@ impl ValueBuilder {
         if is_empty && self.makes_tombstones {
             return Ok(Data::default());
         }
+
         let payload = self.expanded(payload, row.table, row.name(layout.payload), discrepancies);
         let (Some(additional), Some(schema)) = (&layout.envelope, &payload.schema) else {
             return Ok(payload);
         };
+
         let fields = [Field::new("payload", schema.clone())]
             .into_iter()
             .chain(additional.iter().map(|(_, field)| field.clone()));
         let mut schema = Schema::structure(fields.collect())
             .with_name(envelope_name(row.fields.schema(), row.route(layout.route)?));
         schema.version = row.number(layout.version)?;
+
         let schema = self.envelopes.share(schema.into());
         let values = [payload.value].into_iter().chain(
             additional
@@ -332,6 +335,7 @@ fn loss_discrepancy(loss: ExpansionLoss, table: &str) -> Discrepancy {
             format!("set {EMPTY_ARRAYS}=optional_string"),
         ),
     };
+
     Discrepancy::new(
         kind,
         table,
@@ -417,6 +421,7 @@ impl Transformation for EventRouter {
             Value::Struct(event) if is_envelope(event.schema()) => {}
             _ => return Ok(Some(record)),
         }
+
         let event = std::mem::take(&mut record.value).value;
         let table = table_or_topic_name(&event, &record.topic);
         match event.get("op").and_then(Value::as_str) {
@@ -428,6 +433,7 @@ impl Transformation for EventRouter {
             }
             _ => {}
         }
+
         let fields = extract_row(&event).ok_or_else(|| {
             ConnectError::data(format!("a change event of {table} has no new row"))
         })?;
@@ -443,6 +449,7 @@ impl Transformation for EventRouter {
         record.timestamp = row
             .millis(layout.timestamp)?
             .or_else(|| event.get("ts_ms")?.as_i64());
+
         record.key = layout.key.map(|place| row.data(place)).unwrap_or_default();
         record.headers.push(Header {
             key: "id".to_owned(),

@@ -83,6 +83,7 @@ fn event_of(snapshot: &str, op: &str, columns: Vec<(&str, Data)>) -> Record {
     ];
     row.retain(|(name, _)| columns.iter().all(|(given, _)| given != name));
     row.extend(columns);
+
     let source = struct_data(
         "Source",
         vec![
@@ -91,6 +92,7 @@ fn event_of(snapshot: &str, op: &str, columns: Vec<(&str, Data)>) -> Record {
             ("snapshot", text(snapshot)),
         ],
     );
+
     let time = Data::new(Schema::shared(Type::Int64, true), 77_i64);
     let fields = vec![
         ("after", struct_data("p.s.outbox.Value", row)),
@@ -257,6 +259,7 @@ fn further_columns_go_into_headers_the_envelope_and_the_partition() {
         ];
         router.apply(event("c", columns), None).unwrap().unwrap()
     };
+
     let first = apply("order");
     let other = apply("user");
     let second = apply("order");
@@ -268,6 +271,7 @@ fn further_columns_go_into_headers_the_envelope_and_the_partition() {
         json(&first.value),
         r#"{"payload":"{}","type":"Paid","eventId":"e1"}"#
     );
+
     let [first, other, second] = [first, other, second].map(|record| record.value.schema.unwrap());
     assert_eq!(
         (first.name.as_deref(), first.version),
@@ -286,6 +290,7 @@ fn a_missing_or_mistyped_column_fails_with_the_config_key() {
         "table.fields.additional.placement=gone:header",
         "table.fields.additional.placement=id:partition",
     ];
+
     for setting in keys
         .iter()
         .map(String::as_str)
@@ -302,6 +307,7 @@ fn a_missing_or_mistyped_column_fails_with_the_config_key() {
             "{error}"
         );
     }
+
     for setting in [
         "table.field.additional.missing=ignore",
         "table.fields.additional.error.on.missing=false",
@@ -351,6 +357,7 @@ fn each_form_of_a_timestamp_gives_milliseconds() {
         ("MicroTimestamp", Value::Int64(-1), None),
         ("ZonedTimestamp", "infinity".into(), None),
     ];
+
     for (name, value, wanted) in cases {
         let schema = Schema::new(if name == "ZonedTimestamp" {
             Type::String
@@ -424,6 +431,7 @@ fn an_expanded_payload_has_debeziums_schema() {
         .map(|it| it.schema.ty.name())
         .collect();
     assert_eq!(types, ["INT32", "INT64", "FLOAT64", "STRUCT", "ARRAY"]);
+
     let Type::Array(item) = &schema.fields()[4].schema.ty else {
         panic!("a is an array")
     };
@@ -484,6 +492,7 @@ fn lossy_expansion_is_recorded_in_the_ledger() {
             "",
         ),
     ];
+
     for (keys, payload, wanted, kinds) in cases {
         assert_eq!(
             expand_payload(&mut router(keys).unwrap(), payload),
@@ -509,6 +518,7 @@ fn a_payload_that_cannot_be_expanded_stays_text_and_goes_to_the_ledger() {
             .map(|n| format!(r#""f{n}":{{}},"#))
             .collect::<String>()
     );
+
     let small = [
         "",
         "7",
@@ -519,6 +529,7 @@ fn a_payload_that_cannot_be_expanded_stays_text_and_goes_to_the_ledger() {
         "[1e999]",
         r#"{"a-b":1,"a_b":2}"#,
     ];
+
     for payload in small.into_iter().chain([&*deep, &*sparse, &*long_paths]) {
         let result = expand_payload(
             &mut router(&format!("{EXPAND} field.name.adjustment.mode=avro")).unwrap(),
@@ -551,11 +562,13 @@ fn bytes_pass_the_converter_and_other_data_needs_its_delegate() {
             None
         );
     }
+
     assert_eq!(json(&text("a")), r#""a""#);
     assert_eq!(
         encoded("", &text("a")).unwrap_err().kind(),
         ErrorKind::Config
     );
+
     for keys in [
         "delegate.converter.type=com.example.Other".to_owned(),
         format!("{TO_JSON} delegate.converter.type.schema.enable=false"),
@@ -579,6 +592,7 @@ fn documents() -> impl Strategy<Value = String> {
                 .collect::<Vec<_>>()
                 .join(",")
         };
+
         prop_oneof![
             (inner.clone(), 0..3_usize)
                 .prop_map(|(item, count)| format!("[{}]", vec![item; count].join(","))),

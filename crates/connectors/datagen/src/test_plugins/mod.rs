@@ -17,6 +17,7 @@ pub(crate) fn plugins() -> Vec<Plugin> {
     if std::env::var_os(ENABLE_ENV_VAR).is_none_or(|value| value != "1") {
         return Vec::new();
     }
+
     vec![
         Plugin::source(
             "org.apache.kafka.connect.tools.VerifiableSourceConnector",

@@ -140,6 +140,7 @@ impl SourceTask for Task {
         if self.due() < BATCH_RECORDS {
             sleep(POLL_WAIT).await;
         }
+
         let mut batch = SourceBatch::default();
         let mut sent = Vec::new();
         let time_ms = events::now_ms();
@@ -148,6 +149,7 @@ impl SourceTask for Task {
             batch.records.push(self.record(seqno, time_ms));
             sent.push(json!({"name": self.name, "task": self.id, "topic": &*self.topic, "time_ms": time_ms, SEQNO: seqno}));
         }
+
         if end > self.next {
             batch.offsets.insert(
                 partition(self.id),
@@ -155,6 +157,7 @@ impl SourceTask for Task {
             );
             self.next = end;
         }
+
         events::print(&sent).await?;
         self.in_flight.extend(sent);
         Ok(batch)

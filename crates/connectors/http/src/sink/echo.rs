@@ -39,6 +39,7 @@ pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> St
         path.split('/')
             .filter(|segment| segment.len() >= MIN_SEGMENT_BYTES),
     );
+
     for (name, value) in headers {
         if *name != ACCEPT && *name != CONTENT_TYPE {
             // A server may echo a token without its scheme, such as `Bearer`.
@@ -46,6 +47,7 @@ pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> St
             secrets.extend([value, value.rsplit(' ').next().unwrap_or_default()]);
         }
     }
+
     secrets.retain(|secret| secret.len() >= MIN_SECRET_BYTES);
     let mut secrets: Vec<String> = secrets.into_iter().flat_map(encoded_variants).collect();
     secrets.shared_sort_by_key(|secret| Reverse(secret.len()));
@@ -65,6 +67,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert(AUTHORIZATION, HeaderValue::from_static("Bearer abcdefgh"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+
         for (body, shown) in [
             ("authorization=Bearer abcdefgh", "authorization=[hidden]"),
             (
@@ -102,6 +105,7 @@ mod tests {
             AUTHORIZATION,
             HeaderValue::from_static("Basic dTpz/WNyZXQ="),
         );
+
         let url = "https://host/messages/0123456789abcdef?sig=abc%2Bdefg%3D";
         for (body, shown) in [
             (

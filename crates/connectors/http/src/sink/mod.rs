@@ -76,6 +76,7 @@ impl SinkConnector for HttpSink {
             reports,
             ..
         } = settings;
+
         let batches = BatchSettings {
             records: batch_size,
             bytes: MAX_BATCH_BYTES,
@@ -84,6 +85,7 @@ impl SinkConnector for HttpSink {
             has_dead_letter_queue: has_dead_letter_queue(config),
             reports,
         };
+
         Ok(Box::new(BatchTask::new(
             Box::new(Endpoint {
                 settings,
@@ -112,6 +114,7 @@ impl Endpoint {
             oauth,
             ..
         } = &mut self.settings;
+
         let mut may_renew = true;
         loop {
             let mut headers = headers.clone();
@@ -124,9 +127,11 @@ impl Endpoint {
                         .map_err(|error| error.context("Cannot get a token"))?,
                 );
             }
+
             if body.is_none() {
                 headers.remove(CONTENT_TYPE);
             }
+
             let method = body.map_or(Method::DELETE, |_| method.clone());
             let mut reply = client
                 .send(
@@ -136,9 +141,11 @@ impl Endpoint {
                     body.cloned().unwrap_or_default(),
                 )
                 .await?;
+
             if !reply.status.is_success() {
                 reply.body = Bytes::from(echo::redact_request(reply.text(), url, &headers));
             }
+
             match oauth {
                 Some(oauth) if reply.status == StatusCode::UNAUTHORIZED && may_renew => {
                     oauth.forget()
@@ -206,6 +213,7 @@ impl BatchDestination for Endpoint {
                 Some(json)
             }
         };
+
         let group = settings
             .batch_key
             .as_ref()
@@ -231,11 +239,13 @@ impl BatchDestination for Endpoint {
             bodies.map(|bodies| Bytes::from([prefix, &bodies.join(separator), suffix].concat()));
         let reply = self.request(&items[0].url, body.as_ref()).await?;
         let status = reply.status.as_u16();
+
         // A retried DELETE finds the resource already gone.
         if reply.status.is_success() || (body.is_none() && matches!(status, 404 | 410)) {
             self.has_succeeded = true;
             return Ok(reply.body);
         }
+
         let listed = self.settings.retried_statuses.as_ref();
         let is_retried = listed.map_or(is_transient(status), |ranges| {
             ranges.iter().any(|range| range.contains(&status))
@@ -252,9 +262,11 @@ impl BatchDestination for Endpoint {
             403 | 404 | 502 => self.has_succeeded,
             _ => true,
         };
+
         if failure.cause == Cause::Server && may_be_of_record {
             failure.cause = Cause::Unknown;
         }
+
         Err(failure)
     }
 }

@@ -37,23 +37,27 @@ impl Oauth {
         let id = needed("oauth2.client.id")?;
         let secret = needed("oauth2.client.secret")?;
         url::parse(url).map_err(|reason| problem(keys.url, reason))?;
+
         let mut headers = HeaderMap::new();
         headers.insert(
             CONTENT_TYPE,
             HeaderValue::from_static("application/x-www-form-urlencoded"),
         );
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
+
         let mut fields = vec![("grant_type", "client_credentials")];
         fields.extend(
             config
                 .optional("oauth2.client.scope")
                 .map(|scope| ("scope", scope)),
         );
+
         if config.string(keys.mode) == "header" {
             headers.insert(AUTHORIZATION, basic_auth(id, secret));
         } else {
             fields.extend([("client_id", id), ("client_secret", secret)]);
         }
+
         Ok(Oauth {
             url: url.to_owned(),
             headers,
@@ -75,6 +79,7 @@ impl Oauth {
         {
             return Ok(token.clone());
         }
+
         let reply = client
             .send(
                 Method::POST,
@@ -83,6 +88,7 @@ impl Oauth {
                 self.form.clone().into(),
             )
             .await?;
+
         let json = reply.json();
         if !reply.status.is_success() {
             // Report only `error`, because the rest of the body may echo the client secret.
@@ -96,6 +102,7 @@ impl Oauth {
                 error
             });
         }
+
         let missing = || {
             ConnectError::failed(format!(
                 "the response of {} has no string {}",

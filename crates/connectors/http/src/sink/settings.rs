@@ -265,6 +265,7 @@ impl Settings {
                     .split(config.optional("header.separator").unwrap_or("|")),
             )?;
         }
+
         let format = if config.string("request.body.format") == "json" {
             Format::Json
         } else {
@@ -278,6 +279,7 @@ impl Settings {
         headers
             .entry(CONTENT_TYPE)
             .or_insert(HeaderValue::from_static(content_type));
+
         let login = config.string("auth.type");
         match (login, config.optional("connection.user")) {
             ("BASIC", Some(user)) => {
@@ -289,11 +291,13 @@ impl Settings {
             ("BASIC", None) => return Err(problem("connection.user", "auth.type=BASIC needs it")),
             _ => {}
         }
+
         let oauth = OauthKeys {
             url: "oauth2.token.url",
             mode: "oauth2.client.auth.mode",
             property: "oauth2.token.property",
         };
+
         let [mut prefix, mut separator, mut suffix] = batch_delimiters(config, ["", ",", ""]);
         if format == Format::Json && config.boolean("batch.json.as.array") {
             if separator.trim() != "," {
@@ -309,6 +313,7 @@ impl Settings {
             }
             separator = ",".to_owned();
         }
+
         let any_name = [("ssl.endpoint.identification.algorithm", "")];
         let tls = client_tls(
             config,
@@ -319,6 +324,7 @@ impl Settings {
                 &any_name
             },
         )?;
+
         let batch_key = config
             .optional("batch.key.pattern")
             .map(Template::parse)
@@ -371,6 +377,7 @@ impl Settings {
             "http.headers.additional",
             &mut config.string("http.headers.additional").split(','),
         )?;
+
         let login = config.string("http.authorization.type");
         if (login == "static") != config.optional("http.headers.authorization").is_some() {
             return Err(problem(
@@ -378,6 +385,7 @@ impl Settings {
                 "set it together with http.authorization.type=static",
             ));
         }
+
         for (name, key) in [
             (AUTHORIZATION, "http.headers.authorization"),
             (CONTENT_TYPE, "http.headers.content.type"),
@@ -390,6 +398,7 @@ impl Settings {
                 );
             }
         }
+
         let oauth = OauthKeys {
             url: "oauth2.access.token.url",
             mode: "oauth2.client.authorization.mode",
@@ -397,6 +406,7 @@ impl Settings {
         };
         let is_batching = config.boolean("batching.enabled");
         let timeout = Duration::from_secs(config.count("http.timeout") as u64);
+
         Ok(Settings {
             client: Client::new(
                 PROXY.read(config)?,
@@ -469,12 +479,14 @@ fn add_headers(
             .split_once(':')
             .and_then(parse)
             .ok_or_else(|| problem(key, &format!("header {number} is not NAME:VALUE")))?;
+
         if line.contains("${") {
             return Err(problem(
                 key,
                 &format!("the header {name} has a variable, which only the URL may have"),
             ));
         }
+
         if matches!(
             name.as_str(),
             "host" | "content-length" | "transfer-encoding"
@@ -484,10 +496,12 @@ fn add_headers(
                 &format!("the connector sets the header {name} itself"),
             ));
         }
+
         headers
             .try_append(name, value)
             .map_err(|_| problem(key, "there are too many headers"))?;
     }
+
     Ok(())
 }
 

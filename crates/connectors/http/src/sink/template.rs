@@ -113,6 +113,7 @@ fn resolve_variable(name: &str, record: &Record) -> Result<String> {
                 .or_else(|| name.split('.').try_fold(whole, Value::get)),
         ),
     };
+
     let absent = || format!("the record has no value for ${{{name}}}");
     match value {
         None => Err(missing_field(data, name, absent())),
@@ -219,6 +220,7 @@ mod tests {
     #[test]
     fn a_variable_that_the_schema_cannot_fill_is_not_a_data_error() {
         use ottla_connect_api::{ErrorKind, Field, Schema, SchemaRef, Struct, Type};
+
         let inner =
             Schema::structure(vec![Field::new("b", Schema::new(Type::Int32))]).with_optional(true);
         let schema: SchemaRef = Schema::structure(vec![Field::new("a", inner)]).into();

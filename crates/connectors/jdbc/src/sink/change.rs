@@ -85,12 +85,14 @@ impl<'a> Change<'a> {
             Kind::Update => ON_UPDATE,
             _ => ON_DELETE,
         };
+
         let is_from_cdc = event.is_captured
             || sunk
                 .record
                 .headers
                 .iter()
                 .any(|header| header.key.starts_with("__debezium."));
+
         let change = |operation, entries, key_count| {
             Ok(Change {
                 operation,
@@ -108,6 +110,7 @@ impl<'a> Change<'a> {
                 origin: &sunk.origin,
             })
         };
+
         if event.kind == Kind::Truncate {
             return change(Operation::Truncate, Vec::new(), 0);
         } else if event.kind == Kind::Tombstone && !settings.deletes {
@@ -116,12 +119,14 @@ impl<'a> Change<'a> {
                  Filter transform",
             ));
         }
+
         let record = &sunk.record;
         let row = KeyOrValue {
             name: "value",
             value: event.row,
             schema: event.schema,
         };
+
         let mut entries = match settings.pk_mode {
             PkMode::None => Vec::new(),
             PkMode::Kafka => kafka_coordinates(sunk, settings),
@@ -134,16 +139,19 @@ impl<'a> Change<'a> {
             PkMode::RecordValue => row.key(record, settings)?,
             PkMode::RecordHeader => headers(record, settings)?,
         };
+
         if let Some(entry) = entries.iter().find(|entry| entry.value.is_null()) {
             return Err(ConnectError::data(format!(
                 "the field {} of the primary key is null",
                 entry.name
             )));
         }
+
         let key_count = entries.len();
         if matches!(event.kind, Kind::Delete | Kind::Tombstone) {
             return change(Operation::Delete, entries, key_count);
         }
+
         let fields =
             match (row.fields(settings)?, &settings.string_column) {
                 (Some(fields), _) => fields,
@@ -154,9 +162,11 @@ impl<'a> Change<'a> {
                     "the value has no fields; check value.converter, or wrap it with HoistField",
                 )),
             };
+
         let hides_id = is_whole
             && settings.fields.includes(&record.topic, "id")
             && have_different_ids(&entries, &fields);
+
         for mut field in fields {
             if settings.fields.includes(&record.topic, field.name)
                 && !entries[..key_count]
@@ -171,12 +181,14 @@ impl<'a> Change<'a> {
                 entries.push(field);
             }
         }
+
         if entries.is_empty() {
             return Err(row.shape_error(&format!(
                 "the value has no field to write; check {}",
                 settings.words.field_list
             )));
         }
+
         Ok(Change {
             hides_id,
             ..change(settings.operation, entries, key_count)?
@@ -250,6 +262,7 @@ impl<'a> KeyOrValue<'a> {
                                 )
                             }
                         });
+
                 Ok(Some(entries.collect()))
             }
             Value::Map(pairs) => {
@@ -269,11 +282,13 @@ impl<'a> KeyOrValue<'a> {
         let part = self.name;
         let pk_mode = settings.words.pk_mode;
         let pk_fields = settings.words.pk_fields;
+
         if self.value.is_null() {
             return Err(ConnectError::data(format!(
                 "the record has no {part}, which {pk_mode}=record_{part} needs"
             )));
         }
+
         let Some(mut fields) = self.fields(settings)? else {
             return match (&settings.pk_fields[..], settings.pk_mode) {
                 ([name], PkMode::RecordKey) => Ok(vec![Entry::new(name, self.schema, self.value)]),
@@ -286,11 +301,13 @@ impl<'a> KeyOrValue<'a> {
                 ))),
             };
         };
+
         if fields.is_empty() {
             return Err(self.shape_error(&format!(
                 "the {part} is empty, so the row has no primary key"
             )));
         }
+
         if !settings.pk_fields.is_empty() {
             return select_key_fields(fields, settings).map_err(|name| {
                 self.shape_error(&format!(
@@ -298,9 +315,11 @@ impl<'a> KeyOrValue<'a> {
                 ))
             });
         }
+
         if settings.original == Flavor::Debezium {
             let is_wanted = |field: &Entry| settings.fields.includes(&record.topic, field.name);
             let list = settings.words.field_list;
+
             // Debezium would drop the field from the key, and so merge distinct rows.
             if let Some(field) = fields
                 .iter()
@@ -314,6 +333,7 @@ impl<'a> KeyOrValue<'a> {
             }
             fields.retain(is_wanted);
         }
+
         Ok(fields)
     }
 }
@@ -338,6 +358,7 @@ fn headers<'a>(record: &'a Record, settings: &'a Settings) -> Result<Vec<Entry<'
     let all: Vec<Entry> = own
         .map(|it| Entry::new(&it.key, it.data.schema.as_deref(), &it.data.value))
         .collect();
+
     if all.is_empty() {
         Err(ConnectError::data(
             "the record has no headers, which primary.key.mode=record_header needs",

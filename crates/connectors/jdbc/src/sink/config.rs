@@ -159,6 +159,7 @@ pub(super) fn read(
         let settings = Settings::from_confluent(config, database.dialect())?;
         return Ok((database, settings));
     }
+
     let mut parameters = config.with_prefix("connection.");
     parameters.retain(|name, _| {
         IGNORED_TUNING_KEYS
@@ -168,6 +169,7 @@ pub(super) fn read(
     if let Some(user) = parameters.remove("username") {
         parameters.insert("user".to_owned(), user);
     }
+
     let zone_key = new_or_legacy_key(config, "use.time.zone", "database.time_zone");
     let database = Database::with_parameters(
         drivers,
@@ -198,6 +200,7 @@ impl Settings {
                 format!("write {entry} as TOPIC:TABLE"),
             )),
         };
+
         let tables = config
             .list("topics.to.tables.mapping")
             .iter()
@@ -210,6 +213,7 @@ impl Settings {
         let quotes = config.string("quote.sql.identifiers") == "always"
             && config.boolean("sql.quote.identifiers");
         let (operation, pk_mode, pk_fields) = write_mode(config, &CONFLUENT_NAMES)?;
+
         Ok(Settings {
             original: Flavor::Confluent,
             words: &CONFLUENT_NAMES,
@@ -256,6 +260,7 @@ impl Settings {
             "collection.naming.strategy",
             "table.naming.strategy",
         )) == PASSTHROUGH;
+
         let (operation, pk_mode, pk_fields) = write_mode(config, &DEBEZIUM_NAMES)?;
         if config.boolean("use.reduction.buffer")
             && operation == Operation::Insert
@@ -266,6 +271,7 @@ impl Settings {
                 "the sink writes every change, so set insert.mode=upsert",
             ));
         }
+
         let evolves = config.string("schema.evolution") == "basic";
         Ok(Settings {
             original: Flavor::Debezium,
@@ -327,6 +333,7 @@ fn write_mode(
         "record_header" => PkMode::RecordHeader,
         _ => PkMode::None,
     };
+
     if pk_mode == PkMode::None && operation != Operation::Insert {
         let message = format!(
             "insert.mode={} needs a key; choose record_key, record_value or kafka",
@@ -334,12 +341,14 @@ fn write_mode(
         );
         return Err(ConfigProblem::new(words.pk_mode, message));
     }
+
     if config.boolean("delete.enabled") && pk_mode != PkMode::RecordKey {
         return Err(ConfigProblem::new(
             words.pk_mode,
             "delete.enabled=true needs record_key, because a tombstone has only its key",
         ));
     }
+
     let mut pk_fields = config.list(words.pk_fields).to_vec();
     if pk_mode == PkMode::Kafka && pk_fields.is_empty() {
         pk_fields = ["__connect_topic", "__connect_partition", "__connect_offset"]
@@ -352,5 +361,6 @@ fn write_mode(
         );
         return Err(ConfigProblem::new(words.pk_fields, message));
     }
+
     Ok((operation, pk_mode, pk_fields))
 }

@@ -92,11 +92,13 @@ impl Conflicts {
         if has_expired || is_full {
             return false;
         }
+
         let earlier = self
             .rows
             .remove(&key)
             .map(|row| row.first)
             .filter(|(first, _)| first.partition == origin.partition);
+
         let row = DeferredRow {
             record: record.clone(),
             values: change

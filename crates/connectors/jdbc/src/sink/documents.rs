@@ -52,6 +52,7 @@ pub(super) fn detect_loss(value: &Value, ty: &SqlType, is_key: bool) -> Option<L
             | SqlType::Float64
             | SqlType::Boolean
     );
+
     let has_other_type = match value {
         Value::String(_) => is_number_column,
         Value::Int32(_) | Value::Int64(_) | Value::Float64(_) | Value::Boolean(_) => {
@@ -59,6 +60,7 @@ pub(super) fn detect_loss(value: &Value, ty: &SqlType, is_key: bool) -> Option<L
         }
         _ => false,
     };
+
     if is_key && has_other_type {
         Some(Loss::ConvertedKey)
     } else {
@@ -109,6 +111,7 @@ mod tests {
             (1.into(), SqlType::Text(None), true, converted),
             (1.into(), int(), true, None),
         ];
+
         for (value, ty, is_key, expected) in cases {
             assert_eq!(
                 detect_loss(&value, &ty, is_key),

@@ -34,12 +34,14 @@ impl<'a> Event<'a> {
         let record = &sunk.record;
         let value = &record.value.value;
         let schema = record.value.schema.as_deref();
+
         // The Protobuf converter usually omits the namespace from schema names.
         let is_named = |schema: Option<&Schema>, end: &str| {
             schema
                 .and_then(|schema| schema.name.as_deref())
                 .is_some_and(|name| name.ends_with(end) || end.strip_prefix('.') == Some(name))
         };
+
         let flat = |kind| {
             Ok(Event {
                 kind,
@@ -49,6 +51,7 @@ impl<'a> Event<'a> {
                 is_captured: is_unwrapped_cdc_row(sunk),
             })
         };
+
         if value.is_null() {
             return flat(Kind::Tombstone);
         } else if original == Flavor::Confluent {
@@ -60,6 +63,7 @@ impl<'a> Event<'a> {
                 "the sink does not read CloudEvents; give the source another value.converter",
             ));
         }
+
         let may_be_whole =
             is_named(schema, ".Envelope") || schema.is_none_or(|schema| schema.name.is_none());
         let (true, Some(Value::String(op)), Some(row), Some(source)) = (
@@ -70,18 +74,21 @@ impl<'a> Event<'a> {
         ) else {
             return flat(Kind::Row);
         };
+
         if schema.is_none() {
             let reason = "a change event without its schema cannot be mapped to column types";
             return Err(ConnectError::failed(format!(
                 "{reason}; set value.converter.schemas.enable=true here and in the source"
             )));
         }
+
         if value.get("updateDescription").is_some() {
             let advice = "add the transform io.debezium.connector.mongodb.transforms.ExtractNewDocumentState";
             return Err(ConnectError::failed(format!(
                 "a MongoDB event carries its document as a JSON string; {advice}"
             )));
         }
+
         let kind = match op.as_str() {
             "c" | "r" => Kind::Row,
             "u" => Kind::Update,
@@ -93,6 +100,7 @@ impl<'a> Event<'a> {
                 ));
             }
         };
+
         let schema = if let Value::Struct(row) = row {
             Some(&**row.schema())
         } else {
@@ -118,12 +126,14 @@ fn is_unwrapped_cdc_row(SinkRecord { record, origin, .. }: &SinkRecord) -> bool 
             && stem.len() == topic.len()
             && stem.chars().zip(topic.chars()).all(is_adjusted)
     };
+
     [(&record.value, ".Value"), (&record.key, ".Key")]
         .into_iter()
         .any(|(data, end)| {
             let Some(schema) = data.schema.as_deref() else {
                 return false;
             };
+
             // The Protobuf converter usually omits the namespace from schema names.
             let is_bare = schema.name.as_deref() == end.strip_prefix('.');
             schema
@@ -227,6 +237,7 @@ mod tests {
                 true,
             ),
         ];
+
         for (name, topic, logical, header, expected) in cases {
             let field = Field::new("n", Schema::new(Type::Int32).with_name(logical));
             let schema = SchemaRef::new(Schema::structure(vec![field]).with_name(name));
@@ -239,6 +250,7 @@ mod tests {
                 key: header.to_owned(),
                 data: Data::default(),
             });
+
             let sunk = SinkRecord {
                 record,
                 origin: Origin::new(TopicPartition::new(topic, 0), 0),

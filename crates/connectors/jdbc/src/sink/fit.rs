@@ -100,6 +100,7 @@ impl ValueConverter<'_> {
                     }
                     _ => return Err(SUBSECONDS_LOST),
                 };
+
                 let (cell, _) = self.fit(entry, &finest, is_captured, is_in_utc)?;
                 let (whole, rest) = cell
                     .as_text()
@@ -148,6 +149,7 @@ impl ValueConverter<'_> {
             }
             (ty, _) => self.cell(schema, value, ty)?,
         };
+
         let has_encoded_text = || is_captured && self.encoding.is_none() && holds_text(schema);
         let loss = match (&column.ty, &cell) {
             (_, Cell::Integer(number))
@@ -187,6 +189,7 @@ impl ValueConverter<'_> {
             }
             _ => None,
         };
+
         Ok((cell, loss))
     }
 
@@ -205,6 +208,7 @@ impl ValueConverter<'_> {
             }
             _ => {}
         }
+
         let datum = Datum::from_value(schema, value).ok_or(OUT_OF_RANGE)?;
         let is_sqlite = self.dialect == Dialect::Sqlite;
         if is_sqlite
@@ -213,6 +217,7 @@ impl ValueConverter<'_> {
         {
             return ms.map(Cell::Integer);
         }
+
         match ty {
             SqlType::Boolean => boolean(&datum),
             SqlType::Integer(_) => self.integer(&datum),
@@ -351,6 +356,7 @@ impl ValueConverter<'_> {
         if let Some(convert_non_finite) = self.convert_non_finite(datum) {
             return convert_non_finite;
         }
+
         let mut number = to_exact_decimal(datum)?;
         if let Some((_, scale)) =
             limits.filter(|(_, scale)| number.fractional_digit_count() > (*scale).into())
@@ -361,9 +367,11 @@ impl ValueConverter<'_> {
             }
             number = Cow::Owned(shorter);
         }
+
         if self.dialect != Dialect::Sqlite {
             return Ok(Cell::Text(number.to_plain_string()));
         }
+
         // SQLite has only integers and floats.
         match number.to_i64().filter(|_| number.is_integer()) {
             Some(whole) => Ok(Cell::Integer(whole)),
@@ -397,6 +405,7 @@ impl ValueConverter<'_> {
             };
             return check_digits(time.subsec_nanos(), *digits).map(|()| format_time(time));
         }
+
         let moment = match datum {
             Datum::Date(date) => Moment::Local((*date).into()),
             Datum::Far(since) => return self.convert_extended_year(*since, ty),
@@ -422,6 +431,7 @@ impl ValueConverter<'_> {
             }
             _ => return Err(ConvertError::Type(datum.noun())),
         };
+
         let (local, suffix) = match ty {
             SqlType::ZonedTimestamp(_) => (
                 utc(moment.instant(self.zone))?,
@@ -433,6 +443,7 @@ impl ValueConverter<'_> {
             ),
             _ => (moment.local(self.zone).ok_or(OUT_OF_RANGE)?, ""),
         };
+
         let text = match ty {
             SqlType::Timestamp(digits) | SqlType::ZonedTimestamp(digits) => {
                 check_digits(local.subsec_nanosecond(), *digits).map(|()| sql_text(local) + suffix)
@@ -440,6 +451,7 @@ impl ValueConverter<'_> {
             _ if local.time() == Time::midnight() => Ok(local.date().to_string()),
             _ => Err(TIME_PART_LOST),
         }?;
+
         Ok(if self.dialect == Dialect::Postgres {
             with_era(text, local.year())
         } else {
@@ -501,6 +513,7 @@ impl ValueConverter<'_> {
         if value.is_null() {
             return Ok("null".to_owned());
         }
+
         let (open, close, parts): (char, char, Result<Vec<String>, ConvertError>) =
             match Datum::from_value(schema, value).ok_or(OUT_OF_RANGE)? {
                 Datum::Nested(Value::Array(items)) => (
@@ -533,6 +546,7 @@ impl ValueConverter<'_> {
                 }
                 datum => return Ok(string(&self.text(schema, &datum)?)),
             };
+
         Ok(format!("{open}{}{close}", parts?.join(",")))
     }
 
@@ -562,11 +576,13 @@ impl ValueConverter<'_> {
                 Cell::Bytes(bytes) => format!("\"\\\\x{}\"", hex::encode(&bytes)),
             }),
         };
+
         let delimiter = if *element == SqlType::Rectangle {
             ";"
         } else {
             ","
         };
+
         Ok(format!(
             "{{{}}}",
             items
@@ -600,11 +616,13 @@ pub(super) fn check_numeric_text(value: &Value, ty: &SqlType) -> Result<(), Conv
     else {
         return Ok(());
     };
+
     let digits = text.trim_start_matches('-').as_bytes();
     let is_plain = digits
         .iter()
         .all(|byte| byte.is_ascii_digit() || *byte == b'.')
         && !matches!(digits, [b'0', b'0'..=b'9', ..]);
+
     if is_plain || !is_number(text) {
         Ok(())
     } else {
@@ -653,6 +671,7 @@ fn to_exact_decimal<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, Convert
             text.trim().parse().map_err(|_| NOT_A_NUMBER)
         }
     };
+
     let number: Cow<BigDecimal> = match datum {
         Datum::Decimal(number) => Cow::Borrowed(number),
         Datum::Boolean(value) => Cow::Owned(u8::from(*value).into()),
@@ -669,6 +688,7 @@ fn to_exact_decimal<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, Convert
         ),
         _ => return Err(ConvertError::Type(datum.noun())),
     };
+
     let (digits, scale) = number.as_bigint_and_scale();
     let is_huge = scale.unsigned_abs() > MAX_DIGITS as u64 || digits.bits() > 4 * MAX_DIGITS as u64;
     if is_huge {

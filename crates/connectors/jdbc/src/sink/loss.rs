@@ -218,6 +218,7 @@ impl Loss {
                 ),
             ),
         };
+
         Discrepancy {
             column: column.map(str::to_owned),
             ..Discrepancy::new(kind, table, problem, suggested_fix)

@@ -78,6 +78,7 @@ impl SinkConnector for JdbcSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let (database, settings) =
             config::read(self.drivers, config, self.original).map_err(config_error)?;
+
         // Connect now, so that a wrong password fails at startup.
         let connection = Some(database.connect(&context).await?);
         let tolerates_errors = config
@@ -86,6 +87,7 @@ impl SinkConnector for JdbcSink {
             .is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
         let truncates = Truncates::new(config);
         let (tables, conflicts, after_delete) = Default::default();
+
         Ok(Box::new(Task {
             database,
             settings,
@@ -166,6 +168,7 @@ impl Task {
                     self.database.connect(&self.context).await?
                 }
             };
+
             let written = self
                 .write_or_bypass(&mut connection, records, attempt)
                 .await;
@@ -180,6 +183,7 @@ impl Task {
                 self.connection = Some(connection);
                 break;
             };
+
             match error.kind() {
                 ErrorKind::Retriable if retries < self.settings.retries => retries += 1,
                 // Do not retry: the commit may have succeeded and its response been lost.
@@ -195,6 +199,7 @@ impl Task {
                 }
                 _ => return Err(error),
             }
+
             drop(connection);
             self.context.warn(&format!(
                 "{error} (retry {retries} of {})",
@@ -202,6 +207,7 @@ impl Task {
             ));
             tokio::time::sleep(self.settings.backoff).await;
         }
+
         Ok(())
     }
 
@@ -246,6 +252,7 @@ impl Task {
         let id = settings.naming.table_of(&sunk.record.topic, event.source)?;
         let mut change = Change::from_record(sunk, &event, settings)?;
         let has_equal_keys = error.to_string().contains(EQUAL_KEYS);
+
         if has_equal_keys && !change.is_from_cdc {
             // An application may rely on this, as for email addresses.
             self.context.record(
@@ -257,6 +264,7 @@ impl Task {
                 .write(connection, std::slice::from_ref(sunk), Attempt::First)
                 .await;
         }
+
         let error = match has_equal_keys {
             true => ConnectError::failed(format!(
                 "{error}; {}",
@@ -268,12 +276,14 @@ impl Task {
             )),
             false => error,
         };
+
         // Plain records may well be duplicates, and if those are tolerated, a replay passes anyway.
         let may_wait = matches!(change.operation, Operation::Upsert | Operation::Update)
             && (change.is_from_cdc || !self.tolerates_errors);
         let key = row_key(&id, &change);
         self.conflicts
             .complete(&key, &mut change, &settings.placeholder);
+
         if !may_wait
             || settings.conflict_timeout.is_zero()
             || !self.conflicts.defer(key, sunk, &change)
@@ -282,6 +292,7 @@ impl Task {
         } else if has_equal_keys {
             self.context.warn(&error.to_string());
         }
+
         Ok(())
     }
 
@@ -291,6 +302,7 @@ impl Task {
         if tables.is_empty() {
             return Ok(());
         }
+
         let ignore_rejection = |error: ConnectError| {
             if error.kind() == ErrorKind::Data {
                 Ok(())
@@ -298,11 +310,13 @@ impl Task {
                 Err(error)
             }
         };
+
         for sunk in tables.into_iter().flatten().collect::<Vec<_>>() {
             self.transact(&[sunk], Attempt::Retry)
                 .await
                 .or_else(ignore_rejection)?;
         }
+
         for records in self.conflicts.due() {
             if records.len() > 1
                 && self.settings.deletes
@@ -313,6 +327,7 @@ impl Task {
                     .or_else(ignore_rejection)?;
             }
         }
+
         self.conflicts
             .finish_retries(began, self.settings.conflict_timeout, is_idle);
         Ok(())
@@ -336,6 +351,7 @@ impl Task {
             after_delete,
             ..
         } = self;
+
         let settings = &*settings;
         let context = &*context;
         let fitter = &ValueConverter {
@@ -348,6 +364,7 @@ impl Task {
         let mut deleting = after_delete.clone();
         let mut written_keys = BTreeSet::new();
         let mut replacements = Vec::new();
+
         for sunk in records {
             let topic = &*sunk.record.topic;
             let origin = &sunk.origin;
@@ -365,17 +382,20 @@ impl Task {
                     );
                 }
             }
+
             // The preceding delete event has removed the row, and only it names the table.
             if event.kind == Kind::Definition
                 || event.kind == Kind::Tombstone && settings.naming.uses_source
             {
                 continue;
             }
+
             named.take_if(|(last, _)| *last != topic || settings.naming.uses_source);
             let (_, id) = match &mut named {
                 Some(known) => known,
                 none => none.insert((topic, settings.naming.table_of(topic, event.source)?)),
             };
+
             if settings.truncates
                 && event.kind != Kind::Tombstone
                 && truncates.see(id, origin, event.source)
@@ -385,6 +405,7 @@ impl Task {
                     origin,
                 );
             }
+
             let skipped = match event.kind {
                 Kind::Delete | Kind::Tombstone
                     if !settings.deletes && settings.original == Flavor::Debezium =>
@@ -407,15 +428,18 @@ impl Task {
                 plan.losses.add(loss, id, None, origin);
                 continue;
             }
+
             if event.kind == Kind::Truncate {
                 truncates.mark_truncated(id);
             } else if event.kind == Kind::Update && settings.operation == Operation::Insert {
                 plan.losses.add(Loss::UpdateInserted, id, None, origin);
             }
+
             let mut change = Change::from_record(sunk, &event, settings)?;
             if !conflicts.is_empty() && written_keys.insert(row_key(id, &change)) {
                 conflicts.complete(&row_key(id, &change), &mut change, &settings.placeholder);
             }
+
             if attempt == Attempt::Reinsert {
                 if plan.can_replace(connection, id, &change).await? {
                     plan.add(
@@ -433,21 +457,26 @@ impl Task {
                     )
                     .await?;
                 }
+
                 replacements.push((topic, id.clone(), change));
                 continue;
             }
+
             plan.add(connection, topic, id, change)
                 .await
                 .map_err(|error| add_table_context(id, error))?;
         }
+
         for (topic, id, change) in replacements {
             plan.add(connection, topic, &id, change).await?;
         }
+
         plan.commit(connection).await?;
         written_keys.iter().for_each(|key| conflicts.resolve(key));
         if attempt == Attempt::First {
             *after_delete = deleting;
         }
+
         Ok(())
     }
 }

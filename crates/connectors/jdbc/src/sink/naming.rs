@@ -71,6 +71,7 @@ impl Naming {
                         "topics.to.tables.mapping has no table for the topic {topic}"
                     ))
                 };
+
                 TableId::parse(
                     &tables
                         .iter()
@@ -101,6 +102,7 @@ impl Naming {
                     .map_err(unusable)?
             }
         };
+
         let id = TableId::from_parts(parts.iter().map(|part| self.fold_case(part)).collect());
         if id.parts().len()
             > if self.dialect == Dialect::Postgres {
@@ -114,6 +116,7 @@ impl Naming {
                 self.advice_for_dots()
             )));
         }
+
         id.parts()
             .iter()
             .try_for_each(|part| self.dialect.check_name(part))
@@ -176,6 +179,7 @@ mod tests {
                 .ok()
                 .map(|id| id.parts().join("/"))
         };
+
         assert_eq!(
             name("${topic}", false, false).as_deref(),
             Some("shop_orders")

@@ -69,6 +69,7 @@ impl<'a> TransactionPlan<'a> {
             fitter,
             ..
         } = *self;
+
         if change.is_whole {
             // A null does not show its field's type, so the column waits for a value.
             let table = describe(&mut self.tables, connection, id).await?;
@@ -77,12 +78,14 @@ impl<'a> TransactionPlan<'a> {
                 .entries
                 .retain(|it| !it.value.is_null() || find_column(columns, it.name).is_some());
         }
+
         let (change, is_whole) = (&change, change.is_whole);
         if let Some(run) = self.runs.last_mut().filter(|run| run.takes(id, change))
             && run.push(change, fitter, &mut self.losses).is_ok()
         {
             return Ok(());
         }
+
         let table = describe(&mut self.tables, connection, id).await?;
         let prepared = SchemaEvolver {
             connection,
@@ -93,6 +96,7 @@ impl<'a> TransactionPlan<'a> {
         }
         .prepare(table, change)
         .await;
+
         if let Err(error) = prepared {
             let has_dots = table.is_none()
                 && error.kind() == ErrorKind::Failed
@@ -104,6 +108,7 @@ impl<'a> TransactionPlan<'a> {
                 error
             });
         }
+
         let Some(table) = table else { return Ok(()) };
         let TableHistory {
             documents,
@@ -113,6 +118,7 @@ impl<'a> TransactionPlan<'a> {
         if is_whole {
             documents.see(id, table, change);
         }
+
         let is_delete = matches!(change.operation, Operation::Delete | Operation::Truncate);
         let rules = replica
             .decide(
@@ -123,8 +129,10 @@ impl<'a> TransactionPlan<'a> {
                 context,
             )
             .await?;
+
         let keeps_keys_apart = change.is_from_cdc
             || change.operation != Operation::Delete && !merging_keys.contains(id);
+
         // This ends, because `widen` fails unless the column has changed.
         loop {
             let mut run = ChangeRun::new(topic, id, table, change, keeps_keys_apart, settings)?;
@@ -133,6 +141,7 @@ impl<'a> TransactionPlan<'a> {
                 self.runs.push(run);
                 return Ok(());
             };
+
             SchemaEvolver {
                 connection,
                 id,
@@ -167,6 +176,7 @@ impl<'a> TransactionPlan<'a> {
             )
             .await;
         decided.map_err(|error| add_table_context(id, error))?;
+
         Ok(table.may_have_rules
             && self
                 .history

@@ -248,6 +248,7 @@ async fn related(
     dialect: Dialect,
 ) -> Result<Vec<Related>> {
     let name = dialect.string(id.name());
+
     // Each row has a digit for `cascades`, one for `is_itself`, and the quoted name.
     let query = match dialect {
         Dialect::Postgres => {
@@ -287,6 +288,7 @@ async fn related(
              WHERE p.foreign_keys AND t.type = 'table' AND k.`table` = {name} COLLATE NOCASE"
         ),
     };
+
     let table = |row: &String| {
         let (digits, name) = row.split_at_checked(2)?;
         Some(Related {
@@ -295,6 +297,7 @@ async fn related(
             is_itself: digits.ends_with('1'),
         })
     };
+
     let rows = connection.texts(&query, 0).await?;
     Ok(rows.iter().filter_map(table).collect())
 }

@@ -21,6 +21,7 @@ pub(super) fn wider_type(
 ) -> Option<String> {
     let is_mysql = dialect == Dialect::Mysql;
     let datum = Datum::from_value(entry.schema, &entry.value)?;
+
     let decimal = |whole_digits: i64, old_scale: i32| {
         // The scale does not depend on the value, so that no task narrows what another has widened.
         let scale = i64::from(entry.schema?.scale().unwrap_or(30).max(old_scale));
@@ -30,6 +31,7 @@ pub(super) fn wider_type(
             Some("DECIMAL".to_owned())
         }
     };
+
     let name = match (&column.ty, &datum) {
         (SqlType::Integer(_), Datum::Integer(_)) => "BIGINT",
         (SqlType::Integer(_), Datum::Decimal(_)) => return decimal(20, 0),
@@ -70,6 +72,7 @@ pub(super) fn wider_type(
         (SqlType::ZonedTimestamp(..6), _) => "TIMESTAMPTZ(6)",
         _ => return None,
     };
+
     Some(name.to_owned())
 }
 
@@ -98,6 +101,7 @@ pub(super) async fn alter_sql(
         };
         return Ok(format!("ALTER TABLE {table} ALTER {name} TYPE {ty}"));
     }
+
     // MODIFY drops every attribute that it does not repeat.
     let created = connection
         .texts(&format!("SHOW CREATE TABLE {table}"), 1)
@@ -135,6 +139,7 @@ fn redefine(old: &str, how: &Alteration) -> String {
         Alteration::Widen(ty) | Alteration::Convert(ty) => (*ty).to_owned(),
         Alteration::Collate(clause) => format!("{old_type}{clause}"),
     }];
+
     while let Some(word) = words.next() {
         match (word, how) {
             ("unsigned" | "zerofill", _) | ("AUTO_INCREMENT", Alteration::Convert(_)) => {}
@@ -157,5 +162,6 @@ fn redefine(old: &str, how: &Alteration) -> String {
             _ => parts.push(word.to_owned()),
         }
     }
+
     parts.join(" ")
 }

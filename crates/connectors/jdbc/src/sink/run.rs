@@ -55,6 +55,7 @@ impl<'a> ChangeRun<'a> {
                 column,
             })
         };
+
         let targets: Vec<TargetColumn> = change
             .entries
             .iter()
@@ -62,6 +63,7 @@ impl<'a> ChangeRun<'a> {
             .filter_map(target)
             .collect();
         let has_schema = change.entries.iter().all(|entry| entry.schema.is_some());
+
         // Fields that differ only in case may map to one column, and SQLite would drop one value.
         let mut columns = HashSet::new();
         if let Some(TargetColumn { column, .. }) =
@@ -77,6 +79,7 @@ impl<'a> ChangeRun<'a> {
                 ConnectError::data(message)
             });
         }
+
         let needs_value = |column: &&Column| {
             has_schema && !column.nullable && !column.has_default && !column.auto_increment
         };
@@ -85,6 +88,7 @@ impl<'a> ChangeRun<'a> {
             .iter()
             .filter(needs_value)
             .filter(|column| !columns.contains(&column.name));
+
         // Never clear a column that the database fills or that the config excludes.
         let is_filled = |column: &Column| {
             column.has_default || column.auto_increment || column.is_computed || column.is_identity
@@ -96,12 +100,14 @@ impl<'a> ChangeRun<'a> {
                 && !is_filled(column)
                 && settings.fields.includes_column(topic, &column.name)
         };
+
         let cleared = table
             .columns
             .iter()
             .filter(is_left)
             .map(|column| column.name.clone())
             .collect();
+
         Ok(ChangeRun {
             settings,
             operation: change.operation,
@@ -214,6 +220,7 @@ impl<'a> ChangeRun<'a> {
                 }
                 ColumnRole::Given => fitter.fit(entry, column, change.is_captured, self.is_in_utc),
             };
+
             let (cell, mut loss) = fitted.map_err(|misfit| (at, misfit))?;
             if change.is_whole && *role == ColumnRole::Given {
                 loss = loss.or_else(|| {
@@ -224,17 +231,21 @@ impl<'a> ChangeRun<'a> {
             {
                 loss = Some(adjusts.then_some(Loss::RespelledText).ok_or((at, misfit))?);
             }
+
             if let Some(loss) = entry.was_null.then_some(Loss::NullReplaced).or(loss) {
                 losses.add(loss, self.table(), Some(&column.name), change.origin);
             }
             row.push(cell);
         }
+
         if change.hides_id {
             losses.add(Loss::HiddenId, self.table(), Some("id"), change.origin);
         }
+
         if self.rules.skipped & change.events != 0 {
             losses.add(Loss::SkippedRule, self.table(), None, change.origin);
         }
+
         self.rows.push(row);
         self.origins.push(change.origin);
         Ok(())
@@ -297,6 +308,7 @@ impl<'a> ChangeRun<'a> {
                 .map(drop)
                 .map_err(to_fatal_error);
         }
+
         let with_role = |role| layout.targets.iter().filter(move |it| it.role == role);
         let updates = |rows: &[Row], clears_labels| {
             rows.iter()
@@ -309,6 +321,7 @@ impl<'a> ChangeRun<'a> {
             Vec::new()
         };
         let mut origins = self.origins.clone();
+
         // Avoid an upsert: it needs a value for each placeholder, which could violate constraints.
         let has_placeholder = with_role(ColumnRole::Unavailable).next().is_some();
         if layout.can_update()
@@ -324,6 +337,7 @@ impl<'a> ChangeRun<'a> {
                 .map(|(pair, _)| pair)
                 .unzip();
         }
+
         if self.operation == Operation::Update {
             for origin in origins
                 .into_iter()
@@ -339,6 +353,7 @@ impl<'a> ChangeRun<'a> {
                 });
             }
         }
+
         execute(connection, clearing).await.map(drop)
     }
 
@@ -352,6 +367,7 @@ impl<'a> ChangeRun<'a> {
         .await?
         .iter()
         .sum();
+
         let has_skipped = self.operation == Operation::Upsert
             && self.settings.dialect != Dialect::Mysql
             && written < expected;
@@ -378,6 +394,7 @@ impl<'a> ChangeRun<'a> {
                 .split(|it: char| "\"'.".contains(it))
                 .any(|word| word.trim() == name.as_str())
         };
+
         if error.kind() != ErrorKind::Data {
             error
         } else if self.operation == Operation::Upsert

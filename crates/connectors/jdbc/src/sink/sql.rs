@@ -179,6 +179,7 @@ impl StatementLayout<'_> {
                 batch_rows
             },
         );
+
         let statement = |rows| {
             if is_delete {
                 self.delete(rows)
@@ -186,12 +187,14 @@ impl StatementLayout<'_> {
                 self.insert(rows, operation)
             }
         };
+
         // PostgreSQL rejects an upsert that contains the same key twice.
         let needs_distinct = self.dialect == Dialect::Postgres && operation == Operation::Upsert;
         let mut statements = Vec::new();
         let mut batch = Vec::new();
         let mut keys = HashSet::new();
         let mut size_bytes = 0;
+
         for row in rows {
             let key = needs_distinct.then(|| format!("{:?}", &row[..self.key_count]));
             let row_bytes: usize = row.iter().map(Cell::size_bytes).sum();
@@ -204,13 +207,16 @@ impl StatementLayout<'_> {
                 keys.clear();
                 size_bytes = 0;
             }
+
             keys.insert(key);
             size_bytes += row_bytes;
             batch.push(row);
         }
+
         if !batch.is_empty() {
             statements.push(statement(batch));
         }
+
         statements
     }
 
@@ -239,10 +245,12 @@ impl StatementLayout<'_> {
                     sql.add(&format!("){close}"));
                 }
             });
+
             for (at, _) in self.loose_keys() {
                 rows.iter_mut().for_each(|row| row.push(row[at].clone()));
             }
         }
+
         Statement {
             sql: sql.text,
             parameters: rows.into_iter().flatten().collect(),
@@ -269,10 +277,12 @@ impl StatementLayout<'_> {
         sql.each(0..rows.len(), "),(", |sql, _| {
             sql.each(&names, ",", |sql, _| sql.parameter())
         });
+
         sql.add(")");
         if operation == Operation::Upsert {
             sql.add(&self.on_conflict());
         }
+
         let inserted = |row: Row| {
             row.into_iter()
                 .zip(&self.targets)
@@ -296,6 +306,7 @@ impl StatementLayout<'_> {
             .iter()
             .filter(|it| it.is_assigned())
             .map(|it| self.name(it));
+
         if self.dialect == Dialect::Mysql {
             // MySQL's upsert also overwrites a different row that collides on any unique index. No
             // SQL function raises an error, so force an integer overflow in that case.
@@ -306,6 +317,7 @@ impl StatementLayout<'_> {
                 .map(|it| self.name(it));
             let guards =
                 keys.map(|key| format!("{key}=IF(~0+(({key}<=>VALUES({key}))=0),{key},{key})"));
+
             // A floating-point overflow marks keys that only the collation makes equal.
             let exact = |key| {
                 format!(
@@ -319,6 +331,7 @@ impl StatementLayout<'_> {
                 .collect();
             return format!(" ON DUPLICATE KEY UPDATE {}", assignments.join(","));
         }
+
         let keys: Vec<String> = self.keys().iter().map(|it| self.name(it)).collect();
         let assignments: Vec<String> = changed
             .chain(loose_keys().filter(|_| !self.can_update()))
@@ -328,6 +341,7 @@ impl StatementLayout<'_> {
         if assignments.is_empty() {
             return format!(" ON CONFLICT ({}) DO NOTHING", keys.join(","));
         }
+
         let mut text = format!(
             " ON CONFLICT ({}) DO UPDATE SET {}",
             keys.join(","),
@@ -339,6 +353,7 @@ impl StatementLayout<'_> {
             .map(|column| format!("{table}.{0}=EXCLUDED.{0}", self.dialect.quote(&column.name)));
         let exact = loose_keys()
             .map(|key| format!("{open}{table}.{key}{close}={open}EXCLUDED.{key}{close}"));
+
         for (at, condition) in unchanged.chain(exact).enumerate() {
             let _ = write!(
                 text,
@@ -346,6 +361,7 @@ impl StatementLayout<'_> {
                 if at == 0 { "WHERE" } else { "AND" }
             );
         }
+
         text
     }
 
@@ -372,12 +388,14 @@ impl StatementLayout<'_> {
             sql.add(&format!("{}=", self.name(it)));
             sql.parameter();
         });
+
         let mut is_bare = sql.parameters == 0;
         for clearing in self.clear_assignments() {
             sql.add(if is_bare { "" } else { "," });
             sql.add(&clearing);
             is_bare = false;
         }
+
         // A row with only a key and a placeholder must still be checked for existence.
         if let Some(kept) = self
             .non_key_columns()
@@ -387,6 +405,7 @@ impl StatementLayout<'_> {
         {
             sql.add(&format!("{0}={0}", self.name(kept)));
         }
+
         sql.add(" WHERE ");
         sql.each(push_comparison_param(), " AND ", |sql, (it, _)| {
             sql.equals(&it.column)
@@ -398,6 +417,7 @@ impl StatementLayout<'_> {
                 cell.clone()
             }
         };
+
         Statement {
             sql: sql.text,
             parameters: assigned()
@@ -531,6 +551,7 @@ mod tests {
         let upsert = |dialect| statements(&clearing(dialect, 1), Operation::Upsert, &[1]).remove(0);
         assert!(upsert(Dialect::Postgres).ends_with(r#"DO UPDATE SET "x"=NULL,"y"=NULL"#));
         assert!(upsert(Dialect::Mysql).ends_with("),`x`=NULL,`y`=NULL"));
+
         let update = |width| {
             clearing(Dialect::Postgres, width)
                 .update(&vec![Cell::Null; width], false)

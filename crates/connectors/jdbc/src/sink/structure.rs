@@ -56,6 +56,7 @@ impl SchemaEvolver<'_> {
             }
             None => table.insert(self.create(change).await?),
         };
+
         if !settings.kinds.contains(&table.kind) {
             return Err(ConnectError::failed(format!(
                 "it is a {}, which table.types does not list",
@@ -66,6 +67,7 @@ impl SchemaEvolver<'_> {
                 "its engine cannot roll back a failed write; convert the table with ENGINE=InnoDB",
             ));
         }
+
         for (at, entry) in change.entries.iter().enumerate() {
             if find_column(&table.columns, entry.name).is_none() {
                 *table = self
@@ -73,6 +75,7 @@ impl SchemaEvolver<'_> {
                     .await?;
             }
         }
+
         let is_key = |column: &String| {
             change.entries[..change.key_count]
                 .iter()
@@ -82,12 +85,14 @@ impl SchemaEvolver<'_> {
             .unique_keys
             .as_ref()
             .is_some_and(|indexes| !indexes.iter().any(|columns| columns.iter().all(is_key)));
+
         if change.operation == Operation::Upsert && lacks_index {
             return Err(ConnectError::failed(format!(
                 "an upsert needs a primary key or unique index on the columns of {pk_fields}; add \
                  one"
             )));
         }
+
         Ok(())
     }
 
@@ -103,6 +108,7 @@ impl SchemaEvolver<'_> {
         let entry = &change.entries[at];
         let dialect = self.settings.dialect;
         let is_key = at < change.key_count;
+
         let column = find_column(&table.columns, entry.name)
             .cloned()
             .ok_or_else(|| ConnectError::retriable("a column was dropped"))?;
@@ -114,6 +120,7 @@ impl SchemaEvolver<'_> {
                 format!("the type of the column {} cannot hold {noun}", column.name)
             }
         };
+
         let can_alter =
             dialect != Dialect::Sqlite && table.kind != TableKind::View && entry.schema.is_some();
         if let Some(ty) = wider_type(entry, &column, change.is_whole, dialect)
@@ -126,6 +133,7 @@ impl SchemaEvolver<'_> {
                 Alteration::Widen(&ty)
             };
             let sql = alter_sql(self.connection, self.id, &column.name, how, dialect).await?;
+
             if self.settings.evolves && (change.is_captured || change.is_whole) {
                 match self
                     .alter(&sql, |table| {
@@ -141,6 +149,7 @@ impl SchemaEvolver<'_> {
                     Err(error) => message += &format!(", and widening it failed: {error}"),
                 }
             }
+
             message += &format!("; run: {sql}; then restart the task");
         } else if change.is_whole {
             message += WIDEN_COLUMN_HINT;
@@ -160,9 +169,11 @@ impl SchemaEvolver<'_> {
                 "; if its type has changed in the source, run: {sql}; then restart the task"
             );
         }
+
         if misfit.is_adjustable() && !is_key && !self.settings.adjusts_values {
             message += "; to accept the loss, set inexact.value.handling.mode=adjust";
         }
+
         // With a schema, later records have the same type. Documents can vary.
         let is_fatal =
             matches!(misfit, ConvertError::Type(_)) && entry.schema.is_some() && !change.is_whole;
@@ -179,6 +190,7 @@ impl SchemaEvolver<'_> {
         let (keys, others) = change.entries.split_at(change.key_count);
         let mut parts = Vec::new();
         let key_bytes = bytes_per_key_column(keys);
+
         for key in keys {
             let (ty, column) = self.column(key, Some(key_bytes)).await?;
             parts.push(format!(
@@ -190,12 +202,14 @@ impl SchemaEvolver<'_> {
                 }
             ));
         }
+
         for entry in others {
             parts.push(
                 self.definition(entry, !change.is_captured, !change.is_captured)
                     .await?,
             );
         }
+
         if !keys.is_empty() {
             parts.push(format!(
                 "PRIMARY KEY ({})",
@@ -205,11 +219,13 @@ impl SchemaEvolver<'_> {
                     .join(", ")
             ));
         }
+
         let options = if dialect == Dialect::Mysql {
             " DEFAULT CHARSET=utf8mb4"
         } else {
             ""
         };
+
         self.alter(
             &format!(
                 "CREATE TABLE {} ({}){options}",
@@ -239,6 +255,7 @@ impl SchemaEvolver<'_> {
                 entry.name
             )))
         };
+
         let schema = match entry.schema {
             _ if is_key => {
                 return missing(&format!(
@@ -259,6 +276,7 @@ impl SchemaEvolver<'_> {
             }
             Some(schema) => schema,
         };
+
         // The source's ledger has an entry if its existing rows got any other value.
         let has_default = schema
             .default
@@ -315,10 +333,12 @@ impl SchemaEvolver<'_> {
                 "{reason}; create the table yourself, or use a converter with schemas"
             )));
         };
+
         self.settings
             .dialect
             .check_name(entry.name)
             .map_err(ConnectError::failed)?;
+
         let (mut ty, mut type_name) = column_type(schema, key_bytes, self.settings.dialect);
         let is_untyped =
             matches!(&*entry.value, Value::Array(items) if items.iter().all(Value::is_null));
@@ -326,6 +346,7 @@ impl SchemaEvolver<'_> {
             ty = SqlType::Json;
             type_name = "JSONB".to_owned();
         }
+
         let spatial = debezium_name(schema).and_then(|name| name.strip_prefix("data.geometry."));
         if let (Dialect::Postgres, Some(name @ ("Geometry" | "Geography"))) =
             (self.settings.dialect, spatial)
@@ -340,6 +361,7 @@ impl SchemaEvolver<'_> {
                 type_name = found;
             }
         }
+
         Ok((ty, format!("{} {type_name}", self.quoted(entry))))
     }
 
@@ -355,6 +377,7 @@ impl SchemaEvolver<'_> {
         if takes_not_null && entry.schema.is_some_and(|schema| !schema.optional) {
             sql.push_str(" NOT NULL");
         }
+
         let Some(default) = entry
             .schema
             .and_then(|schema| schema.default.as_ref())
@@ -362,6 +385,7 @@ impl SchemaEvolver<'_> {
         else {
             return Ok(sql);
         };
+
         let unusable = |_| {
             ConnectError::failed(format!(
                 "the default of the field {} does not fit the column {sql}",
@@ -370,6 +394,7 @@ impl SchemaEvolver<'_> {
         };
         let cell = self.fitter.cell(entry.schema, default, &ty);
         let literal = literal(&cell.map_err(unusable)?, dialect);
+
         // MySQL accepts defaults for large types such as TEXT and JSON only as expressions.
         let is_expression = dialect == Dialect::Mysql
             && matches!(ty, SqlType::Text(_) | SqlType::Json | SqlType::Bytes);
@@ -412,6 +437,7 @@ pub(super) async fn collation_advice(
     if dialect == Dialect::Sqlite {
         return Ok("create the table without COLLATE on its key".to_owned());
     }
+
     let collation = key_collation(connection, dialect).await?;
     let mut statements = Vec::new();
     let columns = connection
@@ -419,6 +445,7 @@ pub(super) async fn collation_advice(
         .await?
         .map(|table| table.columns)
         .unwrap_or_default();
+
     for key in &change.entries[..change.key_count] {
         if let Some(Column {
             name,
@@ -438,6 +465,7 @@ pub(super) async fn collation_advice(
             );
         }
     }
+
     Ok(format!("run: {}", statements.join("; ")))
 }
 
@@ -468,6 +496,7 @@ fn column_type(schema: &Schema, key_bytes: Option<usize>, dialect: Dialect) -> (
             )
         })
         .unzip();
+
     let (ty, [postgres, mysql, sqlite]) = match (
         schema.logical(),
         debezium_name(schema).unwrap_or_default(),
@@ -548,6 +577,7 @@ fn column_type(schema: &Schema, key_bytes: Option<usize>, dialect: Dialect) -> (
             ["BYTEA", key_binary.as_deref().unwrap_or("LONGBLOB"), "BLOB"],
         ),
     };
+
     let name = match dialect {
         Dialect::Postgres => postgres,
         Dialect::Mysql => mysql,

@@ -124,6 +124,7 @@ impl Truncates {
     ) -> Option<Loss> {
         let name = table.to_string();
         let [topic, connector, database, schema, source_table] = feed;
+
         // If this source does not route, the names of its other topics give their `source` fields.
         let source_of = |other: &str| {
             let (namespace, table) = other
@@ -143,6 +144,7 @@ impl Truncates {
                 ("schema", namespace),
                 ("table", table),
             ];
+
             (!table.contains('.')).then(|| {
                 Value::Map(
                     fields
@@ -152,7 +154,9 @@ impl Truncates {
                 )
             })
         };
+
         let table_of = |other: &String| naming.table_of(other, source_of(other).as_ref());
+
         // The topic with the source's own name has only schema changes.
         let topics_name_tables = !self.has_transforms
             && (!naming.uses_source
@@ -163,6 +167,7 @@ impl Truncates {
             table_of(other).is_ok_and(|it| it.to_string().eq_ignore_ascii_case(&name))
         };
         let has_several_feeds = self.seen.get(table).is_some_and(|seen| seen.feed.is_none());
+
         if has_several_feeds || (topics_name_tables && others.iter().any(leads_here)) {
             return Some(Loss::TruncateOfSharedTable);
         } else if self
@@ -172,6 +177,7 @@ impl Truncates {
         {
             return None;
         }
+
         let is_own_topic = topic
             == [
                 connector,
@@ -292,6 +298,7 @@ mod tests {
                 None,
             ),
         ];
+
         let source = Value::Map(vec![("table".into(), "orders".into())]);
         for (format, keys, topic, other, expected) in cases {
             let naming = Naming::new(

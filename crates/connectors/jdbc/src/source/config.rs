@@ -230,6 +230,7 @@ impl ColumnChoice {
                 columns,
             ))
         };
+
         Ok(ColumnChoice {
             key,
             everywhere,
@@ -304,6 +305,7 @@ impl Settings {
             "timestamp.columns.mapping",
         )?)
         .filter(|_| mode.contains("timestamp"));
+
         let query = config.optional("query").or(config.optional("query.masked"));
         let suffix = config.string("query.suffix");
         let limits = suffix
@@ -315,6 +317,7 @@ impl Settings {
             "table.include.list",
             "table.exclude.list",
         ];
+
         let rules = [
             (
                 timestamps.as_ref().is_some_and(ColumnChoice::is_empty),
@@ -353,11 +356,13 @@ impl Settings {
         if let Some((_, key, message)) = rules.into_iter().find(|(is_broken, ..)| *is_broken) {
             return Err(ConfigProblem::new(key, message));
         }
+
         let older_mapping = if config.boolean("numeric.precision.mapping") {
             "precision_only"
         } else {
             "none"
         };
+
         Ok(Settings {
             dialect,
             zone: database.zone.clone(),

@@ -69,6 +69,7 @@ impl Connector for JdbcSource {
         if settings.query.is_some() {
             return Ok(vec![Properties::new()]);
         }
+
         match async { database.connect_once().await?.tables().await }.await {
             Ok(entries) => {
                 let (tables, missing) = filter.choose(entries)?;
@@ -90,6 +91,7 @@ impl Connector for JdbcSource {
             }
             Err(error) => return Err(error),
         }
+
         let tables = self.tables.as_deref().unwrap_or_default();
         let count = tables.len().min(max_tasks);
         let share = |task: usize| {
@@ -136,11 +138,13 @@ impl SourceConnector for JdbcSource {
                 .map(|name| Some(TableId::parse(name)))
                 .collect()
         };
+
         let inputs = tables
             .into_iter()
             .map(|table| PollTarget::new(table, &settings, &offsets))
             .collect::<Result<_>>()?;
         let (sender, batches) = mpsc::channel(1);
+
         let reader = tokio::spawn(
             Reader {
                 database,

@@ -18,6 +18,7 @@ pub(super) struct Position {
 impl Position {
     pub(super) fn from_offset(offset: &JsonMap) -> Result<Position> {
         const KEYS: [&str; 3] = ["incrementing", "timestamp", "timestamp_nanos"];
+
         let is_valid = |(key, value): (&String, &serde_json::Value)| {
             KEYS.contains(&key.as_str()) && (value.is_i64() || value.is_null())
         };
@@ -30,6 +31,7 @@ impl Position {
                  timestamp_nanos",
             ));
         }
+
         // The nanoseconds replace the whole fraction of the second.
         let instant = |ms: i64| match nanos {
             Some(nanos) => {

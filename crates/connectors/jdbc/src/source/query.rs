@@ -40,11 +40,13 @@ impl Query {
     ) -> Result<Query> {
         let dialect = settings.dialect;
         let query = settings.query.as_deref().unwrap_or_default();
+
         // The newline terminates any trailing SQL comment in the query.
         let from = table.map_or_else(
             || format!("({query}\n) t"),
             |id| format!("{} t", id.quoted(dialect)),
         );
+
         let declared = match table {
             Some(id) => {
                 connection
@@ -62,6 +64,7 @@ impl Query {
                 columns
             }
         };
+
         if settings.is_bulk() {
             let select = if table.is_some() {
                 format!("SELECT * FROM {from}")
@@ -76,6 +79,7 @@ impl Query {
                 dialect,
             });
         }
+
         let name = table.map_or_else(|| "query".to_owned(), TableId::to_string);
         let refuses_nulls = settings.refuses_nulls && table.is_some();
         let timestamp = (settings.timestamps.as_ref())
@@ -92,6 +96,7 @@ impl Query {
                 |last| format!("{id} > {last}"),
             )
         });
+
         let condition = match &timestamp {
             None => later_id.unwrap_or_default(),
             Some(TimestampSql {
@@ -106,6 +111,7 @@ impl Query {
                     literal(end, settings)?,
                     unless_later_seconds(time, &from, end, settings)
                 );
+
                 match later_id {
                     Some(later) => format!(
                         "{time} >= {begin} AND {before_end} AND ({time} > {begin} OR \
@@ -115,6 +121,7 @@ impl Query {
                 }
             }
         };
+
         let has_timestamp = timestamp.is_some();
         let has_id = id.is_some();
         let order = timestamp
@@ -199,7 +206,9 @@ fn id_sql(
             .find(|column| column.auto_increment)
             .ok_or("the table has no auto-increment column; set incrementing.column.name")?,
     };
+
     use SqlType::{Any, Decimal, Integer, Numeric, ScaledFloat, Unsigned, Year};
+
     if !matches!(
         column.ty,
         Integer(_)
@@ -238,6 +247,7 @@ fn timestamp_sql(
         .iter()
         .map(|name| column(columns, name))
         .collect::<Result<Vec<_>, _>>()?;
+
     let is_temporal = |ty: &SqlType| {
         matches!(
             ty,
@@ -247,6 +257,7 @@ fn timestamp_sql(
                 | SqlType::Date
         )
     };
+
     if let Some(column) = columns
         .iter()
         .find(|column| dialect != Dialect::Sqlite && !is_temporal(&column.ty))
@@ -258,6 +269,7 @@ fn timestamp_sql(
     } else if refuses_nulls && columns.iter().all(|column| column.nullable) {
         return Err(nullable_column_error(&names.join(" and ")));
     }
+
     let quoted: Vec<String> = columns
         .iter()
         .map(|column| format!("t.{}", dialect.quote(&column.name)))
@@ -268,6 +280,7 @@ fn timestamp_sql(
         format!("COALESCE({})", quoted.join(", "))
     };
     let has_date = columns.iter().any(|column| column.ty == SqlType::Date);
+
     if dialect != Dialect::Sqlite {
         return Ok(TimestampSql {
             time: first,
@@ -275,6 +288,7 @@ fn timestamp_sql(
             has_date,
         });
     }
+
     let time = sqlite_millis(&first);
     let or_unreadable = format!(" OR ({first} IS NOT NULL AND {time} IS NULL)");
     Ok(TimestampSql {

@@ -53,6 +53,7 @@ impl PollTarget {
         let timestamp = stored
             .timestamp
             .or(first_ms.map(|ms| Moment::Instant(SignedDuration::from_millis(ms))));
+
         Ok(PollTarget {
             topic: format!(
                 "{}{}",
@@ -84,6 +85,7 @@ impl Reader {
     /// Polls until the task stops. A fatal error is sent to the task.
     pub(super) async fn run(self, mut inputs: Vec<PollTarget>) {
         let mut connection = None;
+
         // Initial offsets are stored immediately only if they precede all rows, so they go first.
         while let Some(input) = inputs
             .iter_mut()
@@ -95,10 +97,12 @@ impl Reader {
             if !only_starts || result.is_err() {
                 input.due = Instant::now() + self.settings.interval;
             }
+
             let Err(error) = result else {
                 input.failures = 0;
                 continue;
             };
+
             connection = None;
             input.failures += 1;
             let error = if self.settings.is_masked {
@@ -113,7 +117,9 @@ impl Reader {
                     .as_ref()
                     .map_or("the query".into(), TableId::to_string)
             ));
+
             let is_retriable = error.kind() == ErrorKind::Retriable;
+
             // A new query would repeat rows, so the task fails, which aborts its transaction.
             if !is_retriable
                 || input.is_midway
@@ -132,9 +138,11 @@ impl Reader {
                     .await;
                 return;
             }
+
             self.context
                 .warn(&format!("{error}; the next poll tries again"));
         }
+
         self.batches.closed().await;
     }
 
@@ -153,6 +161,7 @@ impl Reader {
             Some(connection) => connection,
             None => self.connect().await?,
         };
+
         if input.starts_now {
             // The offset is stored at once, or else a restart would skip the rows in between.
             let start = Position {
@@ -164,6 +173,7 @@ impl Reader {
             *idle = Some(connection);
             return Ok(());
         }
+
         let query = Query::from_position(
             input.position,
             input.table.as_ref(),
@@ -171,8 +181,10 @@ impl Reader {
             &mut connection,
         )
         .await?;
+
         let mut columns = connection.query(&query.sql).await?;
         columns.truncate(columns.len().saturating_sub(query.added()));
+
         for column in &mut columns {
             column.nullable = query
                 .declared
@@ -180,11 +192,13 @@ impl Reader {
                 .find(|declared| declared.name == column.name)
                 .is_none_or(|declared| declared.nullable);
         }
+
         let mut rows = RowReader::new(input.table.as_ref().map(TableId::name), columns, settings)?;
         let mut batcher = Batcher::new(settings.batch_rows);
         while let Some(mut row) = connection.next_row().await? {
             let position = query.take_position(&mut row)?;
             let size_bytes = row.iter().map(Cell::size_bytes).sum();
+
             let value =
                 rows.read(row)
                     .map_err(|error| match position.to_offset(&settings.zone) {
@@ -193,10 +207,12 @@ impl Reader {
                             error.context(format_args!("at {}", serde_json::Value::Object(offset)))
                         }
                     })?;
+
             let record = Record::new(input.topic.clone(), Data::default(), value);
             let Some(cut) = batcher.push(record, size_bytes, position) else {
                 continue;
             };
+
             if cut.1.is_some()
                 && tokio::time::timeout(IDLE_QUERY_TIMEOUT, self.batches.reserve())
                     .await
@@ -208,10 +224,12 @@ impl Reader {
             }
             self.send(input, cut).await;
         }
+
         *idle = Some(connection);
         if let Some(cut) = batcher.finish() {
             self.send(input, cut).await;
         }
+
         Ok(())
     }
 

@@ -46,6 +46,7 @@ impl<'a> RowReader<'a> {
                 field_schema(&column.ty, settings).with_optional(column.nullable),
             ));
         }
+
         let mut schema = Schema::structure(fields);
         schema.name = name.map(str::to_owned);
         Ok(RowReader {
@@ -74,6 +75,7 @@ impl<'a> RowReader<'a> {
                 value(cell, &column.ty, &field.schema, self.settings).ok_or_else(unreadable)?,
             );
         }
+
         Ok(Data::new(
             self.schema.clone(),
             Struct::new(self.schema.clone(), values),
@@ -134,6 +136,7 @@ fn decimal_schema(limits: Option<(u32, i32)>, mapping: &str) -> Schema {
             Schema::decimal(UNSPECIFIED_SCALE)
         };
     };
+
     let digits = precision + scale.min(0).unsigned_abs();
     Schema::new(match (mapping, scale, digits) {
         ("precision_only", 0, ..19) | ("best_fit" | "best_fit_eager_double", ..=0, ..19) => {
@@ -156,6 +159,7 @@ fn value(cell: Cell, ty: &SqlType, schema: &Schema, settings: &Settings) -> Opti
     if cell == Cell::Null {
         return schema.optional.then_some(Value::Null);
     }
+
     match ty {
         SqlType::Date => {
             return match cell.as_text() {
@@ -185,6 +189,7 @@ fn value(cell: Cell, ty: &SqlType, schema: &Schema, settings: &Settings) -> Opti
         SqlType::Timestamp(_) | SqlType::ZonedTimestamp(_) => return timestamp(&cell, settings),
         _ => {}
     }
+
     let integer = |cell: &Cell| match cell {
         Cell::Integer(number) => Some(*number),
         _ => cell
@@ -192,6 +197,7 @@ fn value(cell: Cell, ty: &SqlType, schema: &Schema, settings: &Settings) -> Opti
             .and_then(|text| text.parse().ok())
             .or_else(|| decimal(cell).filter(BigDecimal::is_integer)?.to_i64()),
     };
+
     Some(match (&schema.ty, cell) {
         (Type::Bytes, cell) if matches!(ty, SqlType::Decimal(_)) => {
             let number = decimal(&cell)?;
@@ -256,6 +262,7 @@ fn timestamp(cell: &Cell, settings: &Settings) -> Option<Value> {
         Some("-infinity") => Some(MINUS_INFINITY),
         _ => to_units(moment(cell)?.instant(&settings.zone), unit_ns),
     };
+
     Some(match form {
         "logical" => Value::Timestamp(counted()?),
         "long" => Value::Int64(counted()?),

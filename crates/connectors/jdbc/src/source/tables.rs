@@ -42,6 +42,7 @@ impl TableFilter {
                 .map(|text| pattern(key, text))
                 .collect::<Result<Vec<_>, _>>()
         };
+
         let names = |key| {
             config
                 .list(key)
@@ -49,6 +50,7 @@ impl TableFilter {
                 .map(|text| TableId::parse(text))
                 .collect()
         };
+
         Ok(TableFilter {
             kinds: table_kinds(config)?,
             // As in Java, ignore the pattern if the database has no catalogs or schemas.
@@ -74,6 +76,7 @@ impl TableFilter {
             .filter(|name| !entries.iter().any(|entry| matches_table(name, entry)))
             .map(TableId::to_string)
             .collect();
+
         let mut ids: Vec<TableId> = entries
             .into_iter()
             .map(|it| {
@@ -86,6 +89,7 @@ impl TableFilter {
             .collect();
         ids.shared_sort_by(|one, other| (one.name(), one).cmp(&(other.name(), other)));
         ids.dedup();
+
         match ids.windows(2).find(|pair| pair[0].name() == pair[1].name()) {
             Some(pair) => Err(ConnectError::failed(format!(
                 "the tables {} and {} would share a topic; name one of them in table.whitelist, or \
@@ -110,6 +114,7 @@ impl TableFilter {
         let is_wanted = is_listed
             || self.included.iter().any(finds)
             || is_near && self.whitelist.is_empty() && self.included.is_empty();
+
         is_wanted
             && self.kinds.contains(&entry.kind)
             && self
@@ -155,6 +160,7 @@ mod tests {
     fn selected_tables(dialect: Dialect, key: &str, value: &str) -> Result<String> {
         let properties = [("connection.url", "-"), ("mode", "bulk"), (key, value)]
             .map(|(key, value)| (key.to_owned(), value.to_owned()));
+
         let entry = |name| {
             let id = TableId::parse(name);
             let catalog = if dialect == Dialect::Mysql {
@@ -170,6 +176,7 @@ mod tests {
                 catalog,
             }
         };
+
         let filter = TableFilter::new(&config_def().parse(&properties.into())?, dialect).unwrap();
         let (ids, missing) = filter.choose(
             ["shop.orders", "shop.users", "old.orders"]

@@ -25,11 +25,13 @@ pub(super) async fn commit(
         Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(error),
         _ => {}
     }
+
     let mut committed = match target.list_group_offsets(group, None, true).await {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
         result => result?,
     };
     let mut offsets = BTreeMap::new();
+
     for Checkpoint {
         partition,
         offsets: pair,
@@ -53,9 +55,11 @@ pub(super) async fn commit(
             );
         }
     }
+
     if offsets.is_empty() {
         return Ok(());
     }
+
     // The coordinator rejects the commit if a member has joined meanwhile.
     let mut errors = target
         .alter_group_offsets(group, &offsets)

@@ -48,6 +48,7 @@ impl LogComparer {
         let walk = async {
             self.source.seek(partitions[0], Some(pair.upstream))?;
             self.target.seek(partitions[1], Some(pair.downstream))?;
+
             let source_end = offset.min(self.source.last_stable_offset().await?);
             let target_end = self.target.last_stable_offset().await?;
             while let Some(original) = self.source.next(source_end).await? {
@@ -64,8 +65,10 @@ impl LogComparer {
                     downstream: copy.offset + 1,
                 };
             }
+
             Ok(())
         };
+
         match timeout(TIMEOUT, walk).await {
             // Retention has deleted the records on one side.
             Ok(Ok(()) | Err(ConsumerError::OffsetOutOfRange { .. })) => Ok(false),

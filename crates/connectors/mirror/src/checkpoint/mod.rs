@@ -65,8 +65,10 @@ impl Connector for MirrorCheckpoint {
         if !is_active(config) {
             return Ok(Vec::new());
         }
+
         let flow = Flow::new(config, &context.admin)?;
         let source = flow.admin(Side::Source).await?;
+
         let target = flow.admin(Side::Target).await?;
         ensure_compacted(
             &flow,
@@ -76,6 +78,7 @@ impl Connector for MirrorCheckpoint {
             "checkpoints.topic.replication.factor",
         )
         .await?;
+
         ensure_offset_syncs(&flow, &source, &target).await?;
         let listed = source.list_groups(&ListGroupsFilter::default()).await;
         let listed =
@@ -91,6 +94,7 @@ impl Connector for MirrorCheckpoint {
                     .to_string(),
             );
         }
+
         let is_chosen = |it: &GroupListing| {
             ["", "consumer", "streams"].contains(&it.protocol.as_str())
                 && flow.selects_group(&it.group_id)
@@ -102,6 +106,7 @@ impl Connector for MirrorCheckpoint {
             .map(|group| group.group_id)
             .collect_set();
         let mut groups = Vec::new();
+
         for group in names {
             // Keep the group on error, so that its task reports the problem.
             let offsets = source.list_group_offsets(&group, None, false).await;
@@ -120,6 +125,7 @@ impl Connector for MirrorCheckpoint {
             }
             groups.push(group);
         }
+
         let shares = groups.chunks(groups.len().div_ceil(max_tasks).max(1));
         let task = |(index, share): (usize, &[String])| {
             [
@@ -151,6 +157,7 @@ impl SourceConnector for MirrorCheckpoint {
             .flat_map(|all| all.split(','))
             .map(str::to_owned)
             .collect_set();
+
         let topic = flow.checkpoints_topic();
         let (sender, checkpoints) = mpsc::channel(1);
         let mut rounds = JoinSet::new();
@@ -192,6 +199,7 @@ struct Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
+
         // Poll briefly while records are in flight, because acks are reported only between polls.
         let longest = if self.in_flight.is_empty() {
             MAX_POLL_WAIT
@@ -201,6 +209,7 @@ impl SourceTask for Task {
         let Ok(received) = timeout(longest, self.checkpoints.recv()).await else {
             return Ok(batch);
         };
+
         let Some(checkpoints) = received else {
             self.rounds
                 .join_next()
@@ -212,6 +221,7 @@ impl SourceTask for Task {
                 "the checkpoint loop has stopped; restart the connector",
             ));
         };
+
         self.in_flight.push_back((
             Instant::now(),
             checkpoints
@@ -219,6 +229,7 @@ impl SourceTask for Task {
                 .map(|it| (it.group.clone(), it.partition.clone()))
                 .collect(),
         ));
+
         for checkpoint in checkpoints {
             batch.records.push(checkpoint.record(&self.topic));
             let Checkpoint {
@@ -231,6 +242,7 @@ impl SourceTask for Task {
             ]);
             batch.offsets.insert(key, json_map(&[("offset", 0.into())]));
         }
+
         Ok(batch)
     }
 

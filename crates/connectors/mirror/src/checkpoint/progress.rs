@@ -102,6 +102,7 @@ impl Gauges for Progress {
                 (now - group.translated_at).as_millis() as f64,
             );
             report(UNTRANSLATED, &of_group, group.untranslated as f64);
+
             for (partition, latency) in &group.latencies {
                 let number = partition.partition.to_string();
                 let of_partition: [(&str, &str); 2] =

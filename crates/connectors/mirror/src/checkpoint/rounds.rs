@@ -105,16 +105,19 @@ impl CheckpointLoop {
         let Some(interval) = self.flow.interval("emit.checkpoints") else {
             return Ok(());
         };
+
         if let Err(error) = self.read_checkpoints().await {
             self.context
                 .warn(&format!("{error}; checkpoints may move backwards"));
         }
+
         let commit_interval = self.flow.interval("sync.group.offsets");
         let mut next_checkpoints = Instant::now();
         let mut next_commits = commit_interval.map(|_| Instant::now());
         loop {
             sleep_until(next_commits.map_or(next_checkpoints, |next| next.min(next_checkpoints)))
                 .await;
+
             let now = Instant::now();
             let emits = now >= next_checkpoints;
             let commits = next_commits.is_some_and(|next| now >= next);
@@ -143,10 +146,12 @@ impl CheckpointLoop {
                     );
                     has_error = true;
                 }
+
                 // A round that only emits checkpoints does not show that offset commits work.
                 if !has_error && (commits || commit_interval.is_none()) {
                     progress.record_round(&group, now, untranslated);
                 }
+
                 checkpoints.retain(|it| {
                     emits
                         && self
@@ -154,10 +159,12 @@ impl CheckpointLoop {
                             .insert((group.clone(), it.partition.clone()), it.offsets)
                             != Some(it.offsets)
                 });
+
                 if !checkpoints.is_empty() && sender.send(checkpoints).await.is_err() {
                     return Ok(());
                 }
             }
+
             next_checkpoints = if emits {
                 now + interval
             } else {
@@ -206,6 +213,7 @@ impl CheckpointLoop {
                 let Some((partition, new)) = read_sync(key, value, &record.headers) else {
                     return;
                 };
+
                 // Ignore a zombie task's syncs. They point at late duplicates, so translating with
                 // them would skip records that the new task has already mirrored.
                 if is_from_zombie(
@@ -215,10 +223,12 @@ impl CheckpointLoop {
                 ) {
                     return;
                 }
+
                 if !self.runs.contains_key(&partition) && (self.runs.len() + 1).is_power_of_two() {
                     let limit = MAX_RUNS / (self.runs.len() + 1);
                     self.runs.values_mut().for_each(|runs| runs.limit(limit));
                 }
+
                 let limit = MAX_RUNS / (self.runs.len() + 1);
                 let runs = self.runs.entry(partition).or_default();
                 new.into_iter().for_each(|run| runs.add(run, limit));
@@ -230,12 +240,14 @@ impl CheckpointLoop {
     /// Runs one translation round, skipping groups whose offsets cannot be read.
     async fn round(&mut self) -> Result<Vec<(String, GroupResult)>> {
         let positions = self.positions().await;
+
         // The syncs are read after the offsets, so that they cover as many of them as possible.
         self.read_syncs().await?;
         let committed = || positions.iter().flat_map(|(_, offsets)| offsets);
         let of_target: BTreeSet<_> = committed()
             .map(|(partition, _)| self.flow.remote_partition(partition))
             .collect_set();
+
         // Query as few source partitions as possible: a leaderless one would stall the round.
         let uncovered =
             committed().filter(|(partition, it)| !self.has_sync_before(partition, it.offset));
@@ -246,6 +258,7 @@ impl CheckpointLoop {
         let originals = fetch_offset_ranges(&self.source, of_source).await;
         self.searches = [HashMap::new(), std::mem::take(&mut self.searches[0])];
         self.comparing_time = Duration::ZERO;
+
         let mut all = Vec::new();
         for (group, offsets) in positions {
             let outcome = self
@@ -253,6 +266,7 @@ impl CheckpointLoop {
                 .await;
             all.push((group, outcome));
         }
+
         self.comparison = None;
         Ok(all)
     }
@@ -296,10 +310,12 @@ impl CheckpointLoop {
                 }
                 None => continue,
             };
+
             let last = self
                 .written
                 .get(&(group.to_owned(), partition.clone()))
                 .copied();
+
             // An offset past the log end refers to a remote topic that has since been deleted.
             let translated = self
                 .translate(group, [&original, &partition], offset)
@@ -308,6 +324,7 @@ impl CheckpointLoop {
             let source_start = originals
                 .get(&original)
                 .and_then(|extent| Some(extent.as_ref().ok()?.start));
+
             match target_offset(translated, offset, source_start, copy, last) {
                 Some(downstream) => {
                     let offsets = OffsetPair {
@@ -327,6 +344,7 @@ impl CheckpointLoop {
                 }
             }
         }
+
         outcome
     }
 
@@ -362,6 +380,7 @@ impl CheckpointLoop {
                 }
             }
         }
+
         all
     }
 
@@ -376,6 +395,7 @@ impl CheckpointLoop {
             Translation::Exact(downstream) => return Some(downstream),
             Translation::Between { before, after } => (before, after),
         };
+
         // The last checkpoint remains usable after compaction has removed its syncs.
         let last = self
             .written
@@ -397,6 +417,7 @@ impl CheckpointLoop {
             reached: start,
             is_over: start.upstream == offset,
         });
+
         // A busy group is usually a little ahead of the last sync, and the next one will cover it.
         if (after.is_some() || known.is_some())
             && !search.is_over
@@ -413,6 +434,7 @@ impl CheckpointLoop {
             };
             search.is_over = !result.inspect_err(warn).unwrap_or(false);
         }
+
         self.searches[0].insert(key, search);
         Some(
             search
@@ -523,6 +545,7 @@ mod tests {
                 downstream,
             })
         };
+
         // The remote topic is empty: it is new, expired by retention, or re-created.
         assert_eq!(target_offset(None, 0, Some(0), &(0..0), None), Some(0));
         assert_eq!(target_offset(None, 50, None, &(7..7), None), Some(7));
@@ -530,6 +553,7 @@ mod tests {
             target_offset(None, 50, Some(0), &(0..0), last(50, 50)),
             Some(0)
         );
+
         // The first records have no sync, or the source has only records that the group has not
         // read.
         assert_eq!(target_offset(None, 0, Some(0), &(0..3), None), Some(0));

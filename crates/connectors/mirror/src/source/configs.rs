@@ -98,6 +98,7 @@ impl ConfigHistory {
                 }
             }
         }
+
         keep_tiered(&mut wanted, source, copy);
         wanted
     }
@@ -118,6 +119,7 @@ impl ConfigHistory {
             else {
                 continue;
             };
+
             if of_copy != of_source
                 && !self.values.contains_key(&entry.name)
                 && self.reported.insert(entry.name.clone())
@@ -129,6 +131,7 @@ impl ConfigHistory {
                 });
             }
         }
+
         divergent_configs
     }
 }
@@ -202,6 +205,7 @@ mod tests {
             followed.wanted(&flow, &short, None)["retention.ms"].as_deref(),
             Some("60")
         );
+
         // The first attempt to remove it may fail.
         for _ in 0..2 {
             assert_eq!(
@@ -210,12 +214,14 @@ mod tests {
             );
             assert_eq!(followed.divergent_configs(&flow, &of_broker, &short), []);
         }
+
         let of_user = retention("-1", DynamicTopicConfig);
         assert!(
             followed
                 .wanted(&flow, &of_broker, Some(&of_user))
                 .is_empty()
         );
+
         let stray = DivergentConfig {
             name: "retention.ms".to_owned(),
             of_copy: "-1".to_owned(),

@@ -112,6 +112,7 @@ impl Connector for MirrorSource {
         if !config.boolean("enabled") {
             return Ok(Vec::new());
         }
+
         let flow = Flow::new(config, &context.admin)?;
         let clusters = Clusters::connect(&flow).await?;
         if self.topics.is_none() {
@@ -124,6 +125,7 @@ impl Connector for MirrorSource {
                 ));
             }
         }
+
         if self.is_due(&flow, TOPICS) || self.topics.is_none() {
             let began = Instant::now();
             let selected = clusters.selected_topics().await?;
@@ -138,19 +140,23 @@ impl Connector for MirrorSource {
             // A failed refresh stays due, so it is retried before it counts as a stall.
             self.began.insert(TOPICS, began);
         }
+
         let has_configs = self.begin_if_due(&flow, CONFIGS);
         let has_acls = self.begin_if_due(&flow, ACLS);
+
         let topics = self.topics.get_or_insert_default();
         if has_configs {
             clusters
                 .sync_configs(topics, &mut self.memory, context)
                 .await;
         }
+
         if has_acls && let Err(error) = clusters.sync_acls().await {
             context.warn(&format!(
                 "{error}; grant the right, or set {ACLS}.enabled=false"
             ));
         }
+
         let partitions = topics.iter().flat_map(|(topic, count)| {
             (0..*count).map(move |index| TopicPartition::new(topic.as_str(), index))
         });
@@ -161,6 +167,7 @@ impl Connector for MirrorSource {
                 None => shares.push(vec![partition.to_string()]),
             }
         }
+
         let task = |(index, share): (usize, &Vec<String>)| {
             [
                 (ASSIGNED_PARTITIONS_KEY.to_owned(), share.join(",")),

@@ -222,8 +222,10 @@ async fn poll_end_offsets(
         .iter()
         .map(|partition| (partition.clone(), OffsetSpec::Latest))
         .collect_map();
+
     loop {
         let asked_at = Instant::now();
+
         // Use `read_uncommitted`, so that records blocked by an open transaction count as lag.
         let ends = source
             .list_offsets(&latest, IsolationLevel::ReadUncommitted)
@@ -231,11 +233,13 @@ async fn poll_end_offsets(
         let Some(progress) = progress.upgrade() else {
             return;
         };
+
         for (lane, partition) in progress.lanes().iter_mut().zip(&partitions) {
             if let Some(Ok(end)) = ends.get(partition) {
                 lane.record_end_offset(end.offset, asked_at);
             }
         }
+
         drop(progress);
         sleep(WATCH_INTERVAL).await;
     }
@@ -262,6 +266,7 @@ impl Gauges for Progress {
             if let Some(lag) = lane.lag() {
                 report(LAG, labels, lag as f64);
             }
+
             if let Some(ms) = lane.last_commit_ms {
                 report(LAST_COMMIT, labels, ms as f64 / 1000.0);
             }

@@ -72,6 +72,7 @@ impl OffsetSyncWriter {
         let producer = Producer::connect(&config)
             .await
             .map_err(|error| flow.failure(side, "connect", &error))?;
+
         let partitions = partitions
             .iter()
             .map(|it| Partition {
@@ -80,6 +81,7 @@ impl OffsetSyncWriter {
                 unsynced: 0,
             })
             .collect();
+
         let max_lag = flow.config.integer("offset.lag.max").max(1);
         let now = Instant::now();
         let (failure, failures) = mpsc::channel(1);
@@ -119,11 +121,13 @@ impl OffsetSyncWriter {
         let Some((value, header)) = sync_value(&partition.runs) else {
             return;
         };
+
         partition.runs.drain(..partition.runs.len() - 1);
         partition.unsynced = 0;
         if Instant::now() < self.resumes {
             return;
         }
+
         let key = Some(&partition.key[..]);
         let headers = &[header, self.target.clone(), self.start.clone()];
         let record = ProducerRecord {
@@ -134,6 +138,7 @@ impl OffsetSyncWriter {
             value: Some(&value),
             headers,
         };
+
         let failure = self.failure.clone();
         let keep = move |result: Result<_, ClientError>| {
             drop(result.map_err(|error| failure.try_send(error)))

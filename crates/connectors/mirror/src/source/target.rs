@@ -52,6 +52,7 @@ impl<'a> Clusters<'a> {
         let Some(config) = config.ok().filter(|_| !is_redirected) else {
             return Ok(());
         };
+
         match Admin::connect(&config).await {
             Ok(worker) if cluster_id(&worker) != cluster_id(&self.target) => {
                 Err(ConnectError::config(format!(
@@ -89,6 +90,7 @@ impl<'a> Clusters<'a> {
         if cluster_id(&self.source) != cluster_id(&self.target) {
             return Ok(names);
         }
+
         // Compare topic ids, because clusters from one container image often share their id.
         let of_target: BTreeMap<_, _> = self
             .list(Side::Target)
@@ -96,12 +98,14 @@ impl<'a> Clusters<'a> {
             .into_iter()
             .map(|it| (it.name, it.topic_id))
             .collect_map();
+
         if !all
             .iter()
             .any(|topic| of_target.get(&topic.name) == Some(&topic.topic_id))
         {
             return Ok(names);
         }
+
         names.retain(|name| !flow.policy.is_heartbeats(name));
         match names
             .iter()
@@ -142,12 +146,14 @@ impl<'a> Clusters<'a> {
         counts.retain(|name, _| {
             created.contains(name) || existing.contains_key(&flow.remote_topic(name))
         });
+
         let mut uncopied = names.len() - counts.len();
         for (name, count) in &mut counts {
             let remote = flow.remote_topic(name);
             let Some(present) = existing.get(&remote).filter(|present| **present < *count) else {
                 continue;
             };
+
             let more = [(
                 remote.clone(),
                 NewPartitions {
@@ -156,6 +162,7 @@ impl<'a> Clusters<'a> {
                 },
             )]
             .into();
+
             if let Some(Err(error)) = self
                 .target
                 .create_partitions(&more, false)
@@ -171,6 +178,7 @@ impl<'a> Clusters<'a> {
                 uncopied += 1;
             }
         }
+
         ConnectorMetrics::set(flow, context, uncopied);
         Ok(counts)
     }
@@ -191,6 +199,7 @@ impl<'a> Clusters<'a> {
         if names.is_empty() {
             return Ok(counts);
         }
+
         for (name, result) in admin.describe_topics(names).await {
             let failure = |error| {
                 self.flow
@@ -205,6 +214,7 @@ impl<'a> Clusters<'a> {
                 Err(error) => return Err(failure(error)),
             }
         }
+
         Ok(counts)
     }
 
@@ -225,11 +235,13 @@ impl<'a> Clusters<'a> {
             let Some(entries) = self.readable(Side::Source, &resource, entries, context) else {
                 continue;
             };
+
             let name = flow.remote_topic(&resource.name);
             let wanted = memory
                 .entry(resource.name.clone())
                 .or_default()
                 .wanted(flow, &entries, None);
+
             topics.push(NewTopic {
                 name: name.clone(),
                 num_partitions: counts.get(&resource.name).copied(),
@@ -241,6 +253,7 @@ impl<'a> Clusters<'a> {
             });
             origins.insert(name, resource.name);
         }
+
         let Some(first) = topics.first() else {
             return BTreeSet::new();
         };
@@ -248,6 +261,7 @@ impl<'a> Clusters<'a> {
         for topic in &mut topics {
             topic.replication_factor = factor;
         }
+
         for (name, result) in self.target.create_topics(&topics, false).await {
             match result {
                 Ok(_) => info!(
@@ -262,6 +276,7 @@ impl<'a> Clusters<'a> {
                 }
             }
         }
+
         origins.into_values().collect()
     }
 
@@ -302,7 +317,9 @@ impl<'a> Clusters<'a> {
             let Some(entries) = self.readable(Side::Source, &resource, entries, context) else {
                 continue;
             };
+
             let remote = ConfigResource::topic(flow.remote_topic(&resource.name));
+
             // Without permission to describe the target's configs, all are written.
             let present = of_target.remove(&remote).and_then(Result::ok);
             let followed = memory.entry(resource.name).or_default();
@@ -314,6 +331,7 @@ impl<'a> Clusters<'a> {
                 if old == Some(value.as_deref()) {
                     continue;
                 }
+
                 if let Some(old) = old.flatten() {
                     warn!(
                         "{name} of {} in the cluster {} follows the source from {old} to {}; \
@@ -323,6 +341,7 @@ impl<'a> Clusters<'a> {
                         value.as_deref().unwrap_or("the default")
                     );
                 }
+
                 let type_ = if value.is_some() {
                     AlterConfigOpType::Set
                 } else {
@@ -330,6 +349,7 @@ impl<'a> Clusters<'a> {
                 };
                 operations.push(AlterConfigOp { name, type_, value });
             }
+
             for DivergentConfig {
                 name,
                 of_copy,
@@ -345,13 +365,16 @@ impl<'a> Clusters<'a> {
                     flow.label(Side::Target)
                 ));
             }
+
             if !operations.is_empty() {
                 changes.insert(remote, operations);
             }
         }
+
         if changes.is_empty() {
             return;
         }
+
         for (resource, result) in self.target.incremental_alter_configs(&changes, false).await {
             if let Err(error) = result {
                 context.warn(
@@ -386,6 +409,7 @@ impl<'a> Clusters<'a> {
         if copies.is_empty() {
             return Ok(());
         }
+
         let results = self.target.create_acls(&Vec::from_iter(copies)).await;
         results.into_values().try_for_each(|result| {
             result.map_err(|error| self.flow.failure(Side::Target, "create ACLs", &error))
@@ -477,6 +501,7 @@ mod tests {
     fn a_copied_acl_never_allows_writing() {
         use AclOperation::{All, Describe, Read, Write};
         use AclPermissionType::{Allow, Deny};
+
         let properties = [("source.cluster.alias", "A"), ("topics", "t,[*]")]
             .map(|(key, value)| (key.to_owned(), value.to_owned()));
         let flow = Flow::new(
@@ -484,6 +509,7 @@ mod tests {
             &Properties::new(),
         )
         .unwrap();
+
         let acl = |topic: &str, permission_type, operation| AclBinding {
             pattern: ResourcePattern {
                 resource_type: ResourceType::Topic,

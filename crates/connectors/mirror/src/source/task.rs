@@ -101,6 +101,7 @@ impl Task {
             ))
         })?;
         let progress = Progress::watch(&flow, &context, &ids)?;
+
         let consumer = flow.consumer(Side::Source, &[]).await?;
         let mut names: Vec<_> = ids.iter().map(|id| id.topic.clone()).collect();
         names.dedup();
@@ -113,6 +114,7 @@ impl Task {
         } else {
             None
         };
+
         let partition = |id: &TopicPartition| {
             let topic = topics.get(&id.topic).and_then(|topic| topic.as_ref().ok());
             let topic_id = topic
@@ -128,9 +130,11 @@ impl Task {
                 needs_start_offset: false,
             }
         };
+
         let partitions = ids.iter().map(partition).collect();
         let indexes = ids.iter().cloned().zip(0..).collect();
         consumer.assign(ids);
+
         let schema = Schema::shared(Type::Bytes, true);
         let in_flight = VecDeque::new();
         let positions_due = Instant::now();
@@ -148,11 +152,13 @@ impl Task {
             progress,
             positions_due,
         };
+
         let from_start = task.seek_to_stored(offsets).await;
         let from_start = from_start.map_err(|error| {
             task.flow
                 .failure(Side::Source, "find the start offsets", &error)
         })?;
+
         if !from_start.is_empty() {
             let _ = timeout(
                 LOOKUP_TIMEOUT,
@@ -160,6 +166,7 @@ impl Task {
             )
             .await;
         }
+
         Ok(task)
     }
 
@@ -177,6 +184,7 @@ impl Task {
                 .filter(|last| *last >= -i64::from(is_start));
             let stored_id = stored.and_then(|stored| stored.get(TOPIC_ID)?.as_str());
             let partition = &mut self.partitions[index];
+
             match (last, stored_id.zip(partition.topic_id.as_deref())) {
                 (None, _) => new.push(partition.id.clone()),
                 (_, Some((stored, present))) if stored != present => {
@@ -190,6 +198,7 @@ impl Task {
                 }
             }
         }
+
         let reset = self
             .flow
             .properties(Side::Source, ClientKind::Consumer)
@@ -263,6 +272,7 @@ impl Task {
         let Some(&index) = self.indexes.get(id) else {
             return Ok(());
         };
+
         self.consumer.cluster().expire_topic(&id.topic);
         let topic = self.consumer.partitions_for(&id.topic).await?;
         let partition = &mut self.partitions[index];
@@ -274,6 +284,7 @@ impl Task {
         {
             return self.restart_recreated_topic(index);
         }
+
         let start = self
             .consumer
             .beginning_offsets(std::slice::from_ref(id))
@@ -281,9 +292,11 @@ impl Task {
             .remove(id)
             .transpose()?
             .map_or(0, |it| it.offset);
+
         let cluster = self.flow.label(Side::Source);
         let next = partition.next;
         partition.next = diverges_at.unwrap_or(start).max(start);
+
         if next < start {
             self.progress.lanes()[index].lost += start - next;
             self.context.warn(&format!(
@@ -299,6 +312,7 @@ impl Task {
                 partition.next
             ));
         }
+
         self.consumer.seek(id, partition.next)
     }
 
@@ -333,6 +347,7 @@ impl Task {
             }
             _ => Err(error),
         };
+
         recovered.map_err(|error| self.flow.failure(Side::Source, "read", &error))
     }
 
@@ -340,6 +355,7 @@ impl Task {
         let mut batch = SourceBatch::default();
         let mut spans = Vec::<InFlightRange>::new();
         batch.records.reserve(records.len());
+
         let data = |bytes: Option<Bytes>| Data {
             schema: Some(self.schema.clone()),
             value: bytes.map_or(Value::Null, Value::Bytes),
@@ -350,6 +366,7 @@ impl Task {
             if last.partition != record.partition || *last.topic != *record.topic {
                 index = self.indexes[&TopicPartition::new(&*record.topic, record.partition)];
             }
+
             let partition = &mut self.partitions[index];
             let value_bytes = record.value.as_ref().map_or(0, Bytes::len);
             let timestamps = if record.timestamp < 0 {
@@ -357,6 +374,7 @@ impl Task {
             } else {
                 Stats::from_value(record.timestamp as f64)
             };
+
             match spans.last_mut() {
                 Some(span) if span.index == index && partition.next == record.offset => {
                     span.count += 1;
@@ -375,6 +393,7 @@ impl Task {
                     });
                 }
             }
+
             partition.next = record.offset + 1;
             partition.needs_start_offset = false;
             let mut copy = Record::new(
@@ -384,6 +403,7 @@ impl Task {
             );
             copy.partition = Some(record.partition);
             copy.timestamp = Some(record.timestamp).filter(|timestamp| *timestamp >= 0);
+
             for header in record.headers {
                 copy.headers.push(Header {
                     key: String::from_utf8_lossy(&header.key).into_owned(),
@@ -392,6 +412,7 @@ impl Task {
             }
             batch.records.push(copy);
         }
+
         for index in spans
             .chunk_by(|one, next| one.index == next.index)
             .map(|spans| spans[0].index)
@@ -401,10 +422,12 @@ impl Task {
                 self.source_offset(index, self.partitions[index].next),
             );
         }
+
         if !spans.is_empty() {
             self.note_read(&spans);
             self.in_flight.push_back(spans);
         }
+
         batch
     }
 
@@ -451,6 +474,7 @@ impl Task {
             .flatten()
             .map(|span| span.index)
             .collect_set();
+
         for index in 0..self.partitions.len() {
             let partition = &mut self.partitions[index];
             if partition.needs_start_offset
@@ -463,7 +487,9 @@ impl Task {
                 offset.insert(FROM_LATEST.to_owned(), true.into());
                 offsets.insert(self.source_partition(index), offset);
             }
+
             let id = &self.partitions[index].id;
+
             // A partition with a known lag also has a known position, so this does not block.
             if !busy.contains(&index)
                 && self.consumer.current_lag(id).is_some()
@@ -483,6 +509,7 @@ impl Task {
                 }
             }
         }
+
         Ok(())
     }
 }
@@ -506,6 +533,7 @@ async fn warn_of_earlier_copies(
             .collect(),
     )
     .await;
+
     let has_records = |id: &&TopicPartition| matches!(copies.remove(&flow.remote_partition(id)), Some(Ok(range)) if !range.is_empty());
     let filled: Vec<_> = partitions.iter().filter(has_records).collect();
     let Some(first) = filled.first() else { return };
@@ -513,6 +541,7 @@ async fn warn_of_earlier_copies(
         .iter()
         .map(|(key, _)| key)
         .filter(|key| key.get("topic").is_some_and(|topic| *topic == *first.topic));
+
     let advice = match of_topic
         .filter_map(|key| key.get("cluster")?.as_str())
         .find(|alias| *alias != flow.alias(Side::Source))
@@ -525,6 +554,7 @@ async fn warn_of_earlier_copies(
                  offset.storage.topic"
             .to_owned(),
     };
+
     let others = if filled.len() > 1 {
         format!(" (one of {} such partitions)", filled.len())
     } else {
@@ -543,6 +573,7 @@ impl SourceTask for Task {
         if let Some(syncs) = &mut self.syncs {
             syncs.flush_if_due().await;
         }
+
         self.release_due();
         let mut passed = SourceBatch::default();
         if Instant::now() >= self.positions_due
@@ -550,15 +581,18 @@ impl SourceTask for Task {
         {
             self.handle(error).await?;
         }
+
         if !passed.offsets.is_empty() {
             return Ok(passed);
         }
+
         // Acknowledgements are reported only between polls, which must not delay the syncs.
         let longest = if self.in_flight.is_empty() {
             MAX_POLL_WAIT
         } else {
             MAX_POLL_WAIT / 10
         };
+
         match self
             .consumer
             .poll(
@@ -582,6 +616,7 @@ impl SourceTask for Task {
         let Some(syncs) = &mut self.syncs else {
             return Ok(());
         };
+
         let mut records = records.iter();
         for InFlightRange {
             index,
@@ -598,10 +633,12 @@ impl SourceTask for Task {
                 }) else {
                     continue;
                 };
+
                 // An earlier flow may have copied the skipped records, which groups still need.
                 if std::mem::take(&mut self.partitions[index].skips_old) {
                     from = if written.offset > 0 { upstream } else { 0 };
                 }
+
                 if syncs.note(
                     index,
                     OffsetRun {
@@ -616,6 +653,7 @@ impl SourceTask for Task {
                 from = upstream + 1;
             }
         }
+
         Ok(())
     }
 

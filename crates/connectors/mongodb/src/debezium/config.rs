@@ -373,6 +373,7 @@ pub(super) fn snapshot_filters(config: &Config) -> Result<HashMap<Namespace, Doc
             "List {name} in {OVERRIDES}, or its filter has no effect."
         ));
     }
+
     let entry = |name: &String| match (
         Namespace::parse(name),
         given.get(name).map(|text| parse(text)),
@@ -385,6 +386,7 @@ pub(super) fn snapshot_filters(config: &Config) -> Result<HashMap<Namespace, Doc
             "Set {OVERRIDE}{name} to a filter in JSON, with quoted names."
         )),
     };
+
     listed
         .iter()
         .filter(|name| !name.is_empty())
@@ -404,6 +406,7 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
             .is_empty()
             .then(|| "topic.prefix must not be empty.".to_owned()),
     );
+
     for what in ["database", "collection"] {
         let include = format!("{what}.include.list");
         let exclude = format!("{what}.exclude.list");
@@ -415,6 +418,7 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
             &exclude,
             has_both.then(|| format!("Set either {include} or {exclude}, not both.")),
         );
+
         for key in [&include, &exclude] {
             add(
                 key,
@@ -424,12 +428,14 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
             );
         }
     }
+
     add(
         SNAPSHOT_LIST,
         NamePatterns::from_config(config, SNAPSHOT_LIST)
             .err()
             .map(|error| error.to_string()),
     );
+
     let unknown = config
         .list("skipped.operations")
         .iter()
@@ -440,11 +446,13 @@ pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     );
     add("capture.target", scope(config).err().map(str::to_owned));
     add(OVERRIDES, snapshot_filters(config).err());
+
     let lacks_threshold = config.string(OVERSIZE) == "skip" && config.integer(THRESHOLD) == 0;
     add(
         THRESHOLD,
         lacks_threshold.then(|| format!("{OVERSIZE}=skip needs {THRESHOLD}.")),
     );
+
     let ignores_time = config.integer(START_TIME) >= 0 && super::takes_snapshots(config);
     add(
         START_TIME,
@@ -466,11 +474,13 @@ pub(super) async fn connect(config: &Config) -> Result<Connection> {
             login = "mongodb.user and mongodb.password";
         }
     }
+
     if config.boolean("mongodb.ssl.enabled") {
         options
             .tls
             .get_or_insert_with(|| Tls::Enabled(TlsOptions::default()));
     }
+
     options
         .connect_timeout
         .get_or_insert(config.millis("mongodb.connect.timeout.ms"));

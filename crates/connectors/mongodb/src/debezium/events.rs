@@ -53,6 +53,7 @@ impl Schemas {
         let json: SchemaRef = logical_schema(Type::String, "io.debezium.data.Json")
             .with_optional(true)
             .into();
+
         let named = |name, fields| {
             Schema::structure(fields)
                 .with_name(format!("io.debezium.connector.mongodb.changestream.{name}"))
@@ -66,6 +67,7 @@ impl Schemas {
             ],
         )
         .into();
+
         let parts = vec![
             field(
                 "removedFields",
@@ -75,6 +77,7 @@ impl Schemas {
             Field::new("updatedFields", json.clone()),
             field("truncatedArrays", Type::Array(truncation.clone()), true),
         ];
+
         let update: SchemaRef = named("updatedescription", parts).with_optional(true).into();
         let source: SchemaRef = Schema::clone(events.source_schema())
             .with_name(adjustment.schema("io.debezium.connector.mongo.Source"))
@@ -88,6 +91,7 @@ impl Schemas {
             field("ts_ms", Type::Int64, true),
             Field::new("transaction", events.transaction_schema().clone()),
         ];
+
         Schemas {
             source,
             update,
@@ -140,6 +144,7 @@ impl EnvelopeBuilder {
             field("txnNumber", Type::Int64, true),
             field("wallTime", Type::Int64, true),
         ]);
+
         let flavor = DatabaseFlavor {
             connector: "mongodb",
             source_fields,
@@ -149,6 +154,7 @@ impl EnvelopeBuilder {
         let adjustment = NameAdjustment::from_mode(config.string("schema.name.adjustment.mode"));
         let rules =
             |key| fields::rules(config.string(key), key == RENAMES).map_err(ConnectError::config);
+
         Ok(EnvelopeBuilder {
             config: config.clone(),
             schemas: Schemas::new(&events, adjustment),
@@ -195,6 +201,7 @@ impl EnvelopeBuilder {
             .topics
             .entry(topic.clone())
             .or_insert_with(|| name.clone());
+
         if *first != name {
             let problem =
                 format!("it shares the topic {topic} with {first}, so their keys may collide");
@@ -205,6 +212,7 @@ impl EnvelopeBuilder {
                 "capture one of them with another connector and topic.prefix",
             ));
         }
+
         let schema = |suffix, fields| {
             Schema::structure(fields)
                 .with_name(self.adjustment.schema(&format!("{topic}.{suffix}")))
@@ -231,6 +239,7 @@ impl EnvelopeBuilder {
         let millis = wall_time
             .or(time.map(|time| i64::from(time.time) * 1000))
             .unwrap_or_else(|| now_nanos() / 1_000_000);
+
         let (session, number) = event
             .get_document("lsid")
             .ok()
@@ -245,12 +254,14 @@ impl EnvelopeBuilder {
             number.into(),
             wall_time.into(),
         ];
+
         let shared = Source {
             micros: millis.saturating_mul(1000),
             snapshot,
             database: &namespace.database,
             sequence: None,
         };
+
         match self.events.source(shared, own) {
             Value::Struct(source) => structure(&self.schemas.source, source.into_values()),
             other => other,
@@ -301,6 +312,7 @@ impl EnvelopeBuilder {
             ),
             _ => Value::Null,
         };
+
         let removal = |path: &Bson| collection.fields.path(path.as_str()?).map(Value::from);
         let truncation = |entry: &Bson| {
             let entry = entry.as_document()?;
@@ -311,6 +323,7 @@ impl EnvelopeBuilder {
                 vec![path.into(), size.into()],
             ))
         };
+
         let list = |name: &str, convert: &dyn Fn(&Bson) -> Option<Value>| {
             let items: Vec<Value> = description
                 .get_array(name)
@@ -324,6 +337,7 @@ impl EnvelopeBuilder {
                 Value::Array(items)
             }
         };
+
         Ok(structure(
             &self.schemas.update,
             vec![
@@ -344,13 +358,16 @@ impl EnvelopeBuilder {
                 Some(event),
             );
         };
+
         if op != "c" && change.before.is_null() && config::has_pre_images(&self.config) {
             missing("missing-pre-image", "before", ENABLE_IMAGES.to_owned());
         }
+
         if op != "u" || !change.after.is_null() || !self.config.string(MODE).contains("update_full")
         {
             return;
         }
+
         if config::has_post_images(&self.config) {
             let suggested_fix = Namespace::parse(&collection.name)
                 .map(|namespace| self.losses.read_again(&namespace))
@@ -394,6 +411,7 @@ impl EnvelopeBuilder {
             structure(&collection.key, vec![id.into()]),
         );
         let is_gone = op == "u" && change.after.is_null() && self.is_delete_next();
+
         let values = vec![
             change.before,
             change.after,
@@ -403,12 +421,14 @@ impl EnvelopeBuilder {
             (now_nanos() / 1_000_000).into(),
             Value::Null,
         ];
+
         let value = Data::new(
             collection.envelope.clone(),
             structure(&collection.envelope, values),
         );
         let tombstone = (op == "d" && self.config.boolean("tombstones.on.delete"))
             .then(|| (key.clone(), Data::default()));
+
         for (key, value) in [(key, value)].into_iter().chain(tombstone) {
             let mut record = Record::new(collection.topic.clone(), key, value);
             record.headers = self.events.headers().to_vec();
@@ -526,6 +546,7 @@ impl Format for EnvelopeBuilder {
         let Some(collection) = self.collection(&namespace)? else {
             return Ok(());
         };
+
         let id = document_id(Some(&read.document))?;
         let no_event = Document::new();
         let document = collection
@@ -536,6 +557,7 @@ impl Format for EnvelopeBuilder {
             after: self.json(Formatter::DEBEZIUM, &document, &collection, &no_event),
             ..Change::default()
         };
+
         let source = self.source(
             &namespace,
             &no_event,
@@ -562,10 +584,12 @@ impl Format for EnvelopeBuilder {
         if op.is_none() && kind != OVERSIZED {
             return Ok(());
         }
+
         let namespace = Namespace::from_event(&event, "ns").ok_or_else(|| lacks("ns"))?;
         let Some(collection) = self.collection(&namespace)? else {
             return Ok(());
         };
+
         let Some(op) = op else {
             let problem =
                 "a change of a document above cursor.oversize.skip.threshold was left out";
@@ -579,6 +603,7 @@ impl Format for EnvelopeBuilder {
             );
             return Ok(());
         };
+
         let id = document_id(event.get_document("documentKey").ok())?;
         let change = Change {
             before: self
@@ -592,6 +617,7 @@ impl Format for EnvelopeBuilder {
                 .map_err(|error| error.context(&namespace))?,
         };
         self.check_images(op, &change, &collection, &event);
+
         self.emit(
             &collection,
             id,
@@ -600,6 +626,7 @@ impl Format for EnvelopeBuilder {
             self.source(&namespace, &event, Snapshot::False),
             out,
         );
+
         Ok(())
     }
 

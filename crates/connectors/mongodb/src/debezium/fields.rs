@@ -44,21 +44,25 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
             None if !renames => (entry, None),
             _ => return Err(invalid()),
         };
+
         if name.contains(REGEX_METACHARS) {
             return Err(format!(
                 "{entry} is not read as a regular expression: give each field an entry, with * as \
                  the only wildcard"
             ));
         }
+
         let parts: Vec<&str> = name.split('.').collect();
         if parts.len() < 3 || parts.contains(&"") {
             return Err(invalid());
         }
+
         if parts[2..].iter().any(|part| part.contains('*')) {
             return Err(format!(
                 "{entry}: * stands only for a database or a collection"
             ));
         }
+
         let rule = |field_start: usize, lacks_database: bool| -> Result<Rule, String> {
             let namespaces = parts[..field_start]
                 .join(".")
@@ -81,6 +85,7 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
                 lacks_database,
             })
         };
+
         // Collection names such as `fs.files` contain dots, so the field may start at any later
         // segment.
         let last_start = if renames || parts[1].contains('*') {
@@ -96,6 +101,7 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
             .chain(misread)
             .collect()
     };
+
     let mut all = Vec::new();
     for entry in list
         .split(',')
@@ -104,6 +110,7 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
     {
         all.extend(rules_of(entry)?);
     }
+
     Ok(all)
 }
 
@@ -308,6 +315,7 @@ mod tests {
             )
             .unwrap()
         };
+
         let lacking = fields("users.cards.pin", "shop");
         assert!(
             lacking
@@ -324,11 +332,13 @@ mod tests {
             lacking.document(doc! {"cards": {"n": 1}}),
             Ok(doc! {"cards": {"n": 1}})
         );
+
         let both = fields("users.cards.pin, shop.users.cards.pin", "shop");
         assert_eq!(
             both.document(doc! {"cards": {"pin": 1}}),
             Ok(doc! {"cards": {}})
         );
+
         let twice = fields("users.users.pin", "users");
         assert_eq!(
             twice.document(doc! {"pin": 1, "users": {"pin": 2}}),

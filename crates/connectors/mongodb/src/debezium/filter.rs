@@ -64,11 +64,13 @@ impl NamePatterns {
                     "{key} has {entry}, which matches nothing: write it as DATABASE.{entry}"
                 )));
             }
+
             let body = if is_literal {
                 regex::escape(&entry)
             } else {
                 entry.clone()
             };
+
             // Debezium matches literal includes case-sensitively, but ignores case for excludes.
             let expression = if is_literal && key.ends_with("include.list") {
                 body
@@ -83,6 +85,7 @@ impl NamePatterns {
                 pattern,
             })
         };
+
         Patterns::expressions(config.string(key))
             .into_iter()
             .map(compile)
@@ -167,6 +170,7 @@ impl UnmatchedEntries {
                 {
                     continue;
                 }
+
                 let written = &name.written;
                 if let Some(meant) = name.first_match(collections, |it| it.collection.clone())? {
                     let problem = format!(
@@ -194,6 +198,7 @@ impl UnmatchedEntries {
                 }
             }
         }
+
         Ok(misses)
     }
 
@@ -299,6 +304,7 @@ mod tests {
                 "{key}"
             );
         }
+
         let misses = |key, list| {
             let collections = [
                 Namespace::new("shop", "users"),
@@ -307,6 +313,7 @@ mod tests {
             let views = [Namespace::new("shop", "open")];
             let UnmatchedEntries { found, warnings } =
                 UnmatchedEntries::find(&config(&[(key, list)]), &collections, &views).unwrap();
+
             (
                 found
                     .iter()
@@ -316,6 +323,7 @@ mod tests {
                 warnings.len(),
             )
         };
+
         assert_eq!(
             misses(INCLUDES, r"shop\..*, shop.users"),
             (String::new(), 0)
@@ -324,6 +332,7 @@ mod tests {
             misses(INCLUDES, "shop.(users|open), shop.later"),
             ("shop.open view".to_owned(), 1)
         );
+
         for key in COLLECTION_LISTS {
             assert_eq!(
                 misses(key, "fs.files, user.*"),

@@ -67,6 +67,7 @@ impl SourceConnector for MongoDbConnector {
             ..
         } = stored.unwrap_or_default();
         request.options.start_at_operation_time = time.or_else(|| start_time(config));
+
         if has_incremental_snapshot {
             let problem =
                 "Debezium had not finished an incremental snapshot, which does not continue here";
@@ -77,6 +78,7 @@ impl SourceConnector for MongoDbConnector {
                 "run ottla connect snapshot for its collections",
             ));
         }
+
         let stream = Stream::new(config::connect(config).await?, request, token);
         Task::start(
             EnvelopeBuilder::new(config, &context)?,
@@ -162,6 +164,7 @@ fn change_stream_request(config: &Config) -> Result<Request> {
             FullDocumentType::UpdateLookup
         });
     }
+
     options.full_document_before_change =
         config::has_pre_images(config).then_some(FullDocumentBeforeChangeType::WhenAvailable);
     options.max_await_time = Some(
@@ -169,6 +172,7 @@ fn change_stream_request(config: &Config) -> Result<Request> {
             .filter(|wait| !wait.is_zero())
             .map_or(MAX_AWAIT_TIME, |wait| wait.min(MAX_AWAIT_TIME)),
     );
+
     Ok(Request {
         scope: config::scope(config).map_err(ConnectError::config)?,
         options,

@@ -28,6 +28,7 @@ impl Position {
                 .and_then(Json::as_u64)
                 .and_then(|number| u32::try_from(number).ok())
         };
+
         let position = Position {
             token: offset
                 .get("resume_token")
@@ -43,12 +44,14 @@ impl Position {
             is_copying: offset.get("initsync").is_some_and(|flag| *flag == true),
             has_incremental_snapshot: offset.contains_key("incremental_snapshot_collections"),
         };
+
         if position.token.is_none() && position.time.is_none() && !position.is_copying {
             return Err(ConnectError::config(
                 "the offset has neither resume_token nor sec; stop the connector, and reset its \
                  offsets",
             ));
         }
+
         Ok(position)
     }
 }
@@ -123,6 +126,7 @@ mod tests {
         let token = doc! {"_data": "8265A1B2C3000000072B0429296E1404"};
         let own = offset(&token, false).unwrap();
         assert_eq!((&own["sec"], &own["ord"]), (&json!(0x65A1_B2C3), &json!(7)));
+
         let map = |json: Json| json.as_object().unwrap().clone();
         let older =
             map(json!({"sec": -1, "ord": -1, "resume_token": "8265A1B2C3000000072B0429296E1404"}));
@@ -142,6 +146,7 @@ mod tests {
             );
             assert_eq!(stored_position("other", &offsets), Ok(None));
         }
+
         assert!(
             Position::from_offset(&map(json!({"sec": -1, "ord": -1, "initsync": true})))
                 .unwrap()

@@ -91,6 +91,7 @@ impl ExtractNewDocumentState {
                 &properties,
             )
         };
+
         Ok(ExtractNewDocumentState {
             deletes,
             keeps_tombstones,
@@ -147,6 +148,7 @@ impl ExtractNewDocumentState {
             problem,
             suggested_fix,
         ));
+
         let mut updated = document(
             event
                 .get("updateDescription")
@@ -197,6 +199,7 @@ impl ExtractNewDocumentState {
             }
             _ => return,
         };
+
         match self.has_object_ids.get(table) {
             None => drop(self.has_object_ids.insert(table.to_owned(), is_object_id)),
             Some(first) if *first == is_object_id => {}
@@ -239,6 +242,7 @@ impl ExtractNewDocumentState {
         let (mut fields, mut values) =
             self.structs
                 .convert(state, &name, table, &mut self.discrepancies)?;
+
         for found in self
             .fields
             .iter()
@@ -253,6 +257,7 @@ impl ExtractNewDocumentState {
             values.push(found.value(event.values()));
             fields.push(found.field);
         }
+
         Ok(self.data(Schema::structure(fields).with_name(name), values))
     }
 
@@ -282,6 +287,7 @@ impl Transformation for ExtractNewDocumentState {
             (Value::Null, Some(_)) => Value::Null,
             _ => return Ok(Some(record)),
         };
+
         let id = parse(id_text(&record.key.value).unwrap_or_default())?;
         let table = collection_of(&event, &record.topic);
         let Value::Struct(envelope) = &event else {
@@ -299,7 +305,9 @@ impl Transformation for ExtractNewDocumentState {
             record.value = Data::default();
             return Ok(self.keeps_tombstones.then_some(record));
         };
+
         let is_delete = event.get("op").and_then(Value::as_str) == Some("d");
+
         // The delete or tombstone that follows supersedes an update that has no document.
         let is_superseded = record.headers.iter().any(|it| it.key == DOCUMENT_GONE);
         let drops_deletes = self.deletes == DeleteMode::Drop;
@@ -307,6 +315,7 @@ impl Transformation for ExtractNewDocumentState {
         if is_delete && drops_deletes || is_superseded && passes_deletion {
             return Ok(None);
         }
+
         for found in self
             .headers
             .iter()
@@ -317,13 +326,16 @@ impl Transformation for ExtractNewDocumentState {
                 key: found.field.name,
             });
         }
+
         if event.get("after").is_some_and(|after| !after.is_null()) {
             record.headers.push(flag(WHOLE_DOCUMENT));
             record.headers.extend(self.removed_fields(&event));
         }
+
         if let Some(state) = self.state(&event, is_delete, &id, &table)? {
             record.value = self.value(state, envelope, &table)?;
         }
+
         record.key = self.key(id, &table)?;
         match &mut self.flatten {
             Some((flatten, _)) => flatten.apply(record, origin),

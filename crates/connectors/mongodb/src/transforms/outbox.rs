@@ -123,6 +123,7 @@ impl MongoEventRouter {
                 .into_iter()
                 .filter(|(key, _)| is_shared_router_key(key)),
         );
+
         let router = delegate(&ottla_connector_capture::plugins(), ROUTER, &properties)
             .map_err(|error| ConnectError::config(rename_keys_in_error(&error)))?;
         Ok(MongoEventRouter {
@@ -152,6 +153,7 @@ impl MongoEventRouter {
                 }
             };
         }
+
         if let Some(payload) = document
             .get_mut(self.config.string(PAYLOAD))
             .filter(|_| !self.config.boolean(EXPAND))
@@ -159,6 +161,7 @@ impl MongoEventRouter {
         {
             *payload = Formatter::DEBEZIUM_PAYLOAD.text(own).into();
         }
+
         // As in Debezium, the struct keeps the schema name of the original `after` string.
         let structs = StructConverter {
             numbers_items: false,
@@ -197,17 +200,20 @@ impl Transformation for MongoEventRouter {
             record.value.value.get("op").and_then(Value::as_str),
             Some("c" | "r")
         );
+
         match std::mem::take(&mut record.value.value) {
             Value::Struct(event) if is_new && is_envelope(event.schema()) => {
                 record.value = self.with_row(event, &table)?
             }
             other => record.value.value = other,
         }
+
         // Documents vary within a collection, so a missing field is a data error, not a fatal one.
         let routed = self
             .router
             .apply(record, origin)
             .map_err(|error| ConnectError::data(rename_keys_in_error(&error)));
+
         self.discrepancies
             .extend(
                 self.router
@@ -218,6 +224,7 @@ impl Transformation for MongoEventRouter {
                         ..found
                     }),
             );
+
         routed
     }
 

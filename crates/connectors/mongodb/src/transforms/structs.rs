@@ -49,6 +49,7 @@ impl StructConverter {
                     losses.push(loss);
                 }
             };
+
             let adjusted = self.adjustment.field(&own);
             let value = self.plain(value, &mut lose).map_err(in_field)?;
             let mut shape = InferredType::Null;
@@ -61,6 +62,7 @@ impl StructConverter {
                 return Err(in_field(name_collision_error()));
             }
         }
+
         Ok((
             fields
                 .into_iter()
@@ -185,6 +187,7 @@ impl InferredType {
         ) {
             *self = InferredType::from_bson(value);
         }
+
         match (self, value) {
             (_, Bson::Null)
             | (
@@ -232,6 +235,7 @@ impl InferredType {
                     .with_name(name)
             }
         };
+
         Ok(schema.with_optional(true).into())
     }
 }
@@ -269,6 +273,7 @@ fn convert(value: Bson, schema: &SchemaRef, budget: &mut SizeBudget) -> Result<V
                     .map(|field| size_of::<Value>() + field.name.len())
                     .sum(),
             )?;
+
             let mut value = |field: &Field| {
                 convert(
                     document
@@ -279,6 +284,7 @@ fn convert(value: Bson, schema: &SchemaRef, budget: &mut SizeBudget) -> Result<V
                     budget,
                 )
             };
+
             Struct::new(
                 schema.clone(),
                 fields.iter().map(&mut value).collect::<Result<_>>()?,

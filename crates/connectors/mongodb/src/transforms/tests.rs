@@ -136,6 +136,7 @@ fn lossy_conversions_are_recorded_in_the_ledger() {
         )
         .unwrap();
     assert_eq!(extract.take_discrepancies(), []);
+
     extract
         .apply(
             event(
@@ -145,6 +146,7 @@ fn lossy_conversions_are_recorded_in_the_ledger() {
             None,
         )
         .unwrap();
+
     extract.apply(event("u", None), None).unwrap();
     let kinds: Vec<_> = extract
         .take_discrepancies()
@@ -165,6 +167,7 @@ fn lossy_conversions_are_recorded_in_the_ledger() {
 fn mixed_object_ids_and_hex_strings_are_recorded_in_the_ledger() {
     let object_id = r#"{"$oid": "5f15aab12435743f9bd126a4"}"#;
     let digits = r#""5f15aab12435743f9bd126a4""#;
+
     let kinds = |ids: &[&str]| {
         let mut extract = transform(EXTRACT, &[]);
         for id in ids {
@@ -234,6 +237,7 @@ fn deletes_follow_the_delete_handling_mode() {
         ];
         transform(EXTRACT, &keys).apply(record, None).unwrap()
     };
+
     let tombstone = || Record::new("p.d.c", event("d", None).key, Data::default());
     assert_eq!(
         [
@@ -242,6 +246,7 @@ fn deletes_follow_the_delete_handling_mode() {
         ],
         [None, None]
     );
+
     for record in [
         apply("tombstone", event("d", None)).unwrap(),
         apply("rewrite-with-tombstone", tombstone()).unwrap(),
@@ -251,6 +256,7 @@ fn deletes_follow_the_delete_handling_mode() {
             (Some(&7.into()), &Data::default())
         );
     }
+
     let rewritten = apply("rewrite", event("d", None)).unwrap().value.value;
     assert_eq!(
         [rewritten.get("__deleted"), rewritten.get("_id")],
@@ -281,6 +287,7 @@ fn an_outbox_document_becomes_a_message() {
             .get("a"),
         Some(&"b".into())
     );
+
     let error = route(&[("collection.field.event.key", "other")]).unwrap_err();
     assert!(
         error.kind() == ErrorKind::Data && error.to_string().contains("collection.field.event.key"),
@@ -304,6 +311,7 @@ fn double_timestamps_must_be_milliseconds() {
         route("1.700000000001E12").unwrap().unwrap().timestamp,
         Some(1_700_000_000_001)
     );
+
     for time in ["1.7E9", "1700000000", r#""today""#] {
         assert!(
             route(time)

@@ -71,6 +71,7 @@ impl Cascades {
                 captured.insert(id.clone());
             }
         }
+
         let mut waiting = Vec::from_iter(captured.iter().cloned());
         let mut cascades = Cascades::default();
         while let Some(child) = waiting.pop() {
@@ -81,6 +82,7 @@ impl Cascades {
                 if !cascades.has_parent(&key.parent) && !captured.contains(&key.parent) {
                     waiting.push(key.parent.clone());
                 }
+
                 let parent = catalog
                     .table(&key.parent)
                     .ok()
@@ -101,6 +103,7 @@ impl Cascades {
                             .collect()
                     }),
                 };
+
                 cascades
                     .0
                     .entry(key.parent.clone())
@@ -108,6 +111,7 @@ impl Cascades {
                     .push(Arc::new(link));
             }
         }
+
         Ok(cascades)
     }
 
@@ -147,6 +151,7 @@ impl Cascades {
             }
             _ => return Vec::new(),
         };
+
         let mut cascades: Vec<_> = self.of(parent, is_delete).collect();
         if !is_delete
             && !cascades.is_empty()
@@ -170,6 +175,7 @@ impl Cascades {
                 })
             });
         }
+
         cascades
     }
 
@@ -195,6 +201,7 @@ impl Cascades {
             if !has_rows(child) {
                 continue;
             }
+
             let deletes = cascade.is_delete && cascade.reaction() == FkAction::Cascade;
             for next in self.of(child, deletes) {
                 let referred = &next.link.key.parent_columns;
@@ -205,9 +212,11 @@ impl Cascades {
                     cascades.push(next);
                 }
             }
+
             if !is_captured {
                 continue;
             }
+
             let problem = |what: &str| {
                 format!(
                     "its foreign key to {} may have {what}, which the binlog does not show",
@@ -217,6 +226,7 @@ impl Cascades {
             let suggested_fix = |repair: String| {
                 format!("{repair}; to prevent it, let the application change such rows itself")
             };
+
             if deletes || key.columns.iter().any(|name| has_name(child_key, name)) {
                 let what = if deletes {
                     "deleted rows"
@@ -231,6 +241,7 @@ impl Cascades {
                 ));
                 continue;
             }
+
             for name in &key.columns {
                 if events.includes_column(child, name)? {
                     let discrepancy = Discrepancy::new(
@@ -243,6 +254,7 @@ impl Cascades {
                 }
             }
         }
+
         Ok(found)
     }
 }

@@ -67,6 +67,7 @@ impl Catalog {
                 .filter(|it| it != "default")
                 .or(server_charset)
         };
+
         match statement {
             Statement::SetCharset(charset) => self.server_charset = Some(charset.clone()),
             Statement::CreateDatabase {
@@ -134,10 +135,12 @@ impl Catalog {
                     }
                     None => {}
                 }
+
                 self.insert(table, known);
                 if let Ok(changes) = changes {
                     self.rename_parent_columns(table, changes);
                 }
+
                 if let Some(new_name) = new_name {
                     self.rename(table, new_name);
                 }
@@ -185,6 +188,7 @@ impl Catalog {
             }
             _ => {}
         }
+
         let empty = TableDefinition {
             charset: self.database_charset(&id.namespace).map(str::to_owned),
             ..TableDefinition::default()
@@ -238,6 +242,7 @@ impl Catalog {
         if pairs.is_empty() {
             return;
         }
+
         for name in self
             .foreign_keys_to(parent)
             .flat_map(|key| &mut key.parent_columns)
@@ -288,6 +293,7 @@ impl Catalog {
             ..TableDefinition::default()
         };
         let new_names = change_columns(old, changes, &mut table)?;
+
         // MySQL keeps its generated invisible primary key first, regardless of FIRST. A definition
         // cannot distinguish it from a user's column of the same name.
         let row_id = |table: &TableDefinition| table.column_index("my_row_id");
@@ -297,6 +303,7 @@ impl Catalog {
                     .to_owned(),
             );
         }
+
         for column in table
             .columns
             .iter_mut()
@@ -309,6 +316,7 @@ impl Catalog {
                 _ => column.charset.clone().or_else(|| table.charset.clone()),
             };
             let charset = charset.ok_or("the character set of its database is unknown")?;
+
             // The server does not convert ENUM and SET labels, so their bytes decode differently.
             let is_recoded = |old: &String| !same_encoding(old, &charset);
             if column.charset.as_ref().is_some_and(is_recoded)
@@ -321,6 +329,7 @@ impl Catalog {
             }
             column.set_charset(&charset);
         }
+
         if changes.converted.is_some() {
             // MariaDB's JSON is text, and is converted too. MySQL's is binary.
             for column in table
@@ -331,6 +340,7 @@ impl Catalog {
                 column.charset = resolved(&changes.converted);
             }
         }
+
         change_indexes(old, changes, &new_names, &mut table)?;
         change_foreign_keys(id, old, changes, &new_names, &mut table);
         remember_columns(old, &mut table);
@@ -343,6 +353,7 @@ fn remember_columns(old: &TableDefinition, table: &mut TableDefinition) {
     if old.columns.is_empty() {
         return;
     }
+
     let is_added = |column: &&ColumnDefinition| {
         old.column_index(&column.name).is_none_or(|place| {
             has_name(&old.added_columns, &column.name)
@@ -355,6 +366,7 @@ fn remember_columns(old: &TableDefinition, table: &mut TableDefinition) {
         .filter(is_added)
         .map(|column| column.name.clone())
         .collect();
+
     let names = old
         .former_columns
         .iter()
@@ -392,6 +404,7 @@ fn change_foreign_keys(
             ..key.clone()
         }));
     }
+
     let prefix = key_prefix(id);
     let mut number = old
         .foreign_keys
@@ -399,6 +412,7 @@ fn change_foreign_keys(
         .filter_map(|key| key.name.strip_prefix(&prefix)?.parse::<u32>().ok())
         .max()
         .map_or(0, u64::from);
+
     for mut key in changes.foreign_keys.iter().cloned() {
         if key.name.is_empty() && !key.may_be_ignored {
             number += 1;
@@ -424,6 +438,7 @@ fn change_columns(
     {
         return Err(missing(name));
     }
+
     let replaces =
         |new: &NewColumn, name: &str| new.old.as_ref().is_some_and(|old| same_name(old, name));
     let mut new_names = Vec::new();
@@ -454,6 +469,7 @@ fn change_columns(
         new_names.push(kept.as_ref().map(|column| column.name.clone()));
         table.columns.extend(kept);
     }
+
     for new in &changes.columns {
         let name = &new.column.name;
         let place = match &new.old {
@@ -488,6 +504,7 @@ fn change_columns(
                 if is_old { place } else { table.columns.len() }
             }
         };
+
         let place = match &new.place {
             Place::Unchanged => place,
             Place::First => 0,
@@ -501,12 +518,14 @@ fn change_columns(
             },
         );
     }
+
     for (name, default) in &changes.defaults {
         if let Some(place) = table.column_index(name) {
             table.columns[place].default = default.clone();
             table.columns[place].default_zone = changes.zone;
         }
     }
+
     Ok(new_names)
 }
 
@@ -530,6 +549,7 @@ fn change_indexes(
         {
             index.name = name.clone();
         }
+
         // An index survives dropping and re-adding its column, but not renaming another column to
         // it.
         let is_added = |name: &String| {
@@ -546,6 +566,7 @@ fn change_indexes(
             table.indexes.push(index);
         }
     }
+
     for mut index in changes.indexes.iter().cloned() {
         // The server silently drops a foreign key's index once another index can replace it.
         if index.is_unique && !changes.has_conditional_index {
@@ -553,12 +574,14 @@ fn change_indexes(
                 .indexes
                 .retain(|other| other.is_unique || !same_name(&other.name, &index.name));
         }
+
         let is_taken = |name: &str| {
             table
                 .indexes
                 .iter()
                 .any(|index| same_name(&index.name, name))
         };
+
         if index.is_unique
             && index
                 .columns
@@ -567,6 +590,7 @@ fn change_indexes(
         {
             return Err("an index has a column that the schema history lacks".to_owned());
         }
+
         if index.name.is_empty() {
             let numbered = (2..100).map(|number| format!("{}_{number}", index.columns[0]));
             let plain = Some(index.columns[0].clone()).filter(|name| !same_name(name, PRIMARY));
@@ -576,6 +600,7 @@ fn change_indexes(
                 .find(|name| !is_taken(name))
                 .unwrap_or_default();
         }
+
         if !is_taken(&index.name) {
             table.indexes.insert(
                 if index.name == PRIMARY {
@@ -587,6 +612,7 @@ fn change_indexes(
             );
         }
     }
+
     if table
         .indexes
         .first()
@@ -597,6 +623,7 @@ fn change_indexes(
             .into_iter()
             .for_each(|place| table.columns[place].is_optional = false);
     }
+
     Ok(())
 }
 

@@ -55,6 +55,7 @@ impl Charset {
     /// Decodes bytes, and also returns whether they were all valid.
     pub(super) fn decode_checked(self, bytes: &[u8]) -> (String, bool) {
         const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
+
         match self {
             Charset::Ascii => (self.decode(bytes), bytes.is_ascii()),
             Charset::Utf8 => str::from_utf8(bytes).map_or_else(
@@ -122,6 +123,7 @@ fn decode_with_overrides(encoding: &'static Encoding, runs: &[CodeRange], bytes:
             .iter()
             .take(width)
             .fold(0, |code, byte| code << 8 | u32::from(*byte));
+
         if let Some(character) = find_override(encoding, runs, code) {
             text.push_str(&encoding.decode_without_bom_handling(&bytes[done..at]).0);
             text.push(character);
@@ -129,6 +131,7 @@ fn decode_with_overrides(encoding: &'static Encoding, runs: &[CodeRange], bytes:
         }
         at += width;
     }
+
     text + &encoding.decode_without_bom_handling(&bytes[done..]).0
 }
 

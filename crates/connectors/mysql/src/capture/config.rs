@@ -359,6 +359,7 @@ impl Settings {
             .map(PathBuf::from);
         options.keystore = config.optional("database.ssl.keystore").map(PathBuf::from);
         options.connect_timeout = config.millis("connect.timeout.ms");
+
         options.max_packet = Some(MAX_PACKET_BYTES);
         let statements = config
             .string("database.initial.statements")
@@ -368,6 +369,7 @@ impl Settings {
             .filter(|it| !it.trim().is_empty())
             .map(|it| it.replace('\0', ";"))
             .collect();
+
         // Fetch text unconverted, as in the binlog. The timeout must cover a paused task.
         let write_timeout = Some(config.integer("binlog.net.write.timeout"))
             .filter(|seconds| *seconds > 0)
@@ -378,6 +380,7 @@ impl Settings {
              {write_timeout}, wait_timeout = {YEAR_SECONDS}",
             u64::MAX
         ));
+
         Ok(Settings {
             filter: Filter::new(config, "database")?,
             replica_id: config

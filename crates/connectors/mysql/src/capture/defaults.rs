@@ -78,6 +78,7 @@ fn from_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
                 number = number.floor()
                     + ((number - number.floor()) * factor).round_ties_even() / factor;
             }
+
             if column.kind == Kind::Float {
                 Cell::Float(number as f32)
             } else {
@@ -178,6 +179,7 @@ fn parse_datetime(text: &str, digits: u32) -> Option<Moment> {
     if text == "0" {
         return Some(ZERO);
     }
+
     let is_compact = matches!(text.len(), 8 | 14) && text.bytes().all(|byte| byte.is_ascii_digit());
     let (date, clock) = match is_compact {
         true => (vec![&text[..4], &text[4..6], &text[6..8]], &text[8..]),
@@ -189,6 +191,7 @@ fn parse_datetime(text: &str, digits: u32) -> Option<Moment> {
     let [year, month, day] = date[..] else {
         return None;
     };
+
     let micros = if clock.is_empty() {
         0
     } else {
@@ -197,12 +200,14 @@ fn parse_datetime(text: &str, digits: u32) -> Option<Moment> {
             digits,
         )?
     };
+
     let moment = Moment {
         year: year.parse().ok()?,
         month: month.parse().ok()?,
         day: day.parse().ok()?,
         micros,
     };
+
     Some(if year.len() == 2 && moment != ZERO {
         Moment {
             year: full_year(moment.year.into()) as u16,

@@ -83,11 +83,13 @@ impl Dump {
                 "SET {heartbeats}, @mariadb_slave_capability = 4{state}"
             ))
             .await?;
+
         // The server disconnects a replica when another connects with the same nonzero id.
         let request = match purpose {
             ReadMode::Follow => BinlogStreamRequest::new(settings.replica_id),
             _ => BinlogStreamRequest::new(0).with_non_blocking(),
         };
+
         let request = match &gtids {
             None => request
                 .with_filename(start.offset.file.as_bytes())
@@ -105,6 +107,7 @@ impl Dump {
                 )
             }
         };
+
         let stream = with_timeout(limit, server.into_connection().get_binlog_stream(request)).await;
         let stream = stream.map_err(|error| {
             error.context("cannot read the binlog, which needs the privilege REPLICATION SLAVE")
@@ -132,6 +135,7 @@ impl Dump {
             if let Some(step) = self.transactions.steps.pop_front() {
                 return Ok(NextEvent::Step(step));
             }
+
             let read: Option<mysql_async::Result<Event>> = match self.stream.next().now_or_never() {
                 Some(read) => read,
                 None if !waits => return Ok(NextEvent::Idle),
@@ -149,6 +153,7 @@ impl Dump {
                     }
                 },
             };
+
             self.silence = Duration::ZERO;
             match read {
                 None => return Ok(NextEvent::End),
@@ -275,6 +280,7 @@ impl DdlChanges {
             let Some(step) = dump.scan().await? else {
                 return server.query("SELECT 1").await.map(|_| changed);
             };
+
             match step.action {
                 Action::File(name) => file = file_number(&name),
                 Action::Close if (file, step.pos) >= end => return Ok(changed),
@@ -289,6 +295,7 @@ impl DdlChanges {
                         changed
                             .databases
                             .extend(statement.database().map(str::to_owned));
+
                         if let Statement::DropDatabase(name)
                         | Statement::CreateDatabase {
                             name,
@@ -318,6 +325,7 @@ pub(super) async fn find_prepared_xa(
     let mut server = Server::connect(settings).await?;
     let files = server.files().await?;
     server.close().await;
+
     let mut found = HashMap::new();
     for (file, _) in files
         .into_iter()
@@ -329,6 +337,7 @@ pub(super) async fn find_prepared_xa(
         } else {
             u64::MAX
         };
+
         let start = StartPosition {
             offset: Offset {
                 file,
@@ -337,8 +346,10 @@ pub(super) async fn find_prepared_xa(
             },
             by_gtids: false,
         };
+
         let mut dump = Dump::open(settings, facts, &start, ReadMode::ScanRows).await?;
         dump.watch(cascades.clone());
+
         loop {
             match dump
                 .scan()
@@ -357,15 +368,19 @@ pub(super) async fn find_prepared_xa(
                 _ => {}
             }
         }
+
         let mut prepared = dump.transactions.prepared;
+
         // Transactions prepared in an older file may have been completed in a later file.
         if end == u64::MAX {
             prepared.retain(|other, _| other == xid);
         }
+
         found.extend(prepared);
         if found.contains_key(xid) {
             break;
         }
     }
+
     Ok(found)
 }

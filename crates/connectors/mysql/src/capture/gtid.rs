@@ -54,6 +54,7 @@ impl GtidSet {
                 *last = if new.1 >= last.1 { new } else { *last };
                 continue;
             };
+
             let mut source = uuid.to_ascii_lowercase();
             for part in parts.split(':') {
                 if part.starts_with(|it: char| it.is_ascii_digit()) {
@@ -66,6 +67,7 @@ impl GtidSet {
                 }
             }
         }
+
         Some(set)
     }
 

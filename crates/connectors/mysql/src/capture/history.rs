@@ -75,6 +75,7 @@ impl Entry {
         {
             return Ok(None);
         }
+
         let position = entry["position"].as_object().ok_or("it has no position")?;
         let session = &entry["session"];
         let mut sql = Sql::new(
@@ -85,6 +86,7 @@ impl Entry {
         sql.charset = session["character_set_server"].as_str().map(str::to_owned);
         sql.may_copy_temporary = entry["may_copy_temporary"] == true;
         sql.time_zone = session["time_zone"].as_str().map(str::to_owned);
+
         sql.outcome = entry["is_certain"]
             .as_bool()
             .map_or(CreateOutcome::Untold, |it| {
@@ -94,6 +96,7 @@ impl Entry {
                     CreateOutcome::Uncertain
                 }
             });
+
         let place = Offset::parse(position)?;
         sql.is_shown = place.is_in_snapshot;
         Ok(Some(Entry {
@@ -151,6 +154,7 @@ impl Replay<'_> {
         {
             return ReplayAction::Skip;
         }
+
         if restarts
             || self
                 .last
@@ -159,6 +163,7 @@ impl Replay<'_> {
         {
             self.seen.clear();
         }
+
         self.last = Some(entry.place.clone());
         match (
             restarts,

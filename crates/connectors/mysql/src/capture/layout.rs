@@ -30,6 +30,7 @@ impl Layout {
                 "{id} has system versioning, which is not supported: put it into table.exclude.list"
             )));
         }
+
         let converters: Vec<_> = definition
             .columns
             .iter()
@@ -42,11 +43,13 @@ impl Layout {
             length: column.length.map(i64::from),
             scale: column.scale.map(|scale| scale as i32),
         };
+
         let table = events.table(
             id.clone(),
             &converters.iter().map(column).collect::<Vec<_>>(),
             &definition.key(),
         )?;
+
         match converters
             .iter()
             .enumerate()
@@ -98,6 +101,7 @@ pub(super) fn check_against_table_map(
             )
         })
     };
+
     let hashes = known
         .indexes
         .iter()
@@ -108,12 +112,14 @@ pub(super) fn check_against_table_map(
                 && index.columns.iter().any(is_text)
         })
         .count();
+
     let may_be_hashes = |extra: &[MapColumn]| {
         extra.len() <= hashes
             && extra
                 .iter()
                 .all(|column| column.stored == StorageType::Integer(8))
     };
+
     if !known.is_versioned
         && !map
             .columns
@@ -126,6 +132,7 @@ pub(super) fn check_against_table_map(
             known.columns.len()
         ));
     }
+
     let mut table = known.clone();
     for (column, mapped) in table.columns.iter_mut().zip(&map.columns) {
         if !matches_storage_type(column, mapped.stored) {
@@ -134,7 +141,9 @@ pub(super) fn check_against_table_map(
                 column.name, column.type_name
             ));
         }
+
         column.is_optional |= mapped.is_optional;
+
         // MySQL's table maps always have the charset, unlike its DDL for a temporary table's copy.
         if let Some(charset) = mapped
             .collation
@@ -144,6 +153,7 @@ pub(super) fn check_against_table_map(
             column.set_charset(charset);
         }
     }
+
     Ok(table)
 }
 
@@ -165,6 +175,7 @@ pub(super) fn definition_from_table_map(
         is_versioned: known.is_some_and(|known| known.is_versioned),
         ..TableDefinition::default()
     };
+
     for mapped in visible {
         let plain = column(mapped, facts);
         let same = known
@@ -177,6 +188,7 @@ pub(super) fn definition_from_table_map(
                     && kind.has_charset() == plain.kind.has_charset()
             }
         };
+
         table.columns.push(match same.filter(agrees) {
             Some(same) => ColumnDefinition {
                 is_optional: same.is_optional || plain.is_optional,
@@ -194,6 +206,7 @@ pub(super) fn definition_from_table_map(
             },
         });
     }
+
     // The server may also report a unique index on NOT NULL columns as the primary key.
     let key = map
         .primary_key
@@ -205,6 +218,7 @@ pub(super) fn definition_from_table_map(
         columns: key,
         is_unique: true,
     }));
+
     // Prefix and hash indexes are not reported as primary, but snapshots use them as the key.
     if let Some(known) = known {
         table.indexes.extend(
@@ -215,6 +229,7 @@ pub(super) fn definition_from_table_map(
                 .cloned(),
         );
     }
+
     table
 }
 
@@ -226,6 +241,7 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
             .map_or("unknown", String::as_str)
     });
     let is_binary = charset == Some("binary");
+
     let (kind, type_name, length) = match mapped.stored {
         StorageType::Integer(1) => (Kind::TinyInt, "TINYINT", None),
         StorageType::Integer(2) => (Kind::SmallInt, "SMALLINT", None),
@@ -256,6 +272,7 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
         StorageType::Geometry(_) => (Kind::Geometry, "GEOMETRY", None),
         StorageType::Vector(_) => (Kind::Vector, "VECTOR", None),
     };
+
     let mut column = ColumnDefinition::new(mapped.name.clone(), kind, type_name);
     column.length = length;
     column.is_optional = mapped.is_optional;
@@ -266,6 +283,7 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
     if let StorageType::Decimal(_, scale) = mapped.stored {
         column.scale = Some(scale.into());
     }
+
     if let Some(charset) = charset.filter(|_| kind.has_charset()) {
         column.set_charset(charset);
         column.labels = mapped
@@ -278,6 +296,7 @@ fn column(mapped: &MapColumn, facts: &ServerInfo) -> ColumnDefinition {
             })
             .collect();
     }
+
     column
 }
 

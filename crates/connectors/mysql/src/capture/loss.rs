@@ -28,6 +28,7 @@ impl Loss {
         events: &Events,
     ) -> Discrepancy {
         const MICROSECONDS: &str = "set time.precision.mode=adaptive_time_microseconds";
+
         let (kind, problem, change) = match self {
             Loss::NegativeBigint => (
                 "negative-bigint",
@@ -108,6 +109,7 @@ impl Loss {
                 );
             }
         };
+
         Discrepancy::new(
             kind,
             table,

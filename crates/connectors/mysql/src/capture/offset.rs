@@ -55,11 +55,13 @@ impl Offset {
                 .map(Some)
                 .ok_or(format!("its {key} is not a number")),
         };
+
         let is_set = |key| {
             map.get(key).is_some_and(|value| {
                 !matches!(value, Value::Null | Value::Bool(false)) && value != "false"
             })
         };
+
         Ok(Offset {
             file: text("file")
                 .filter(|file| !file.is_empty())
@@ -101,6 +103,7 @@ impl Offset {
             ("origin", self.origin.as_deref().map(Value::from)),
             ("file_created", self.file_created.map(Value::from)),
         ];
+
         entries
             .into_iter()
             .filter_map(|(key, value)| Some((key.to_owned(), value?)))

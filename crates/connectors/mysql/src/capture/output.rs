@@ -66,6 +66,7 @@ pub(super) fn events(settings: &Settings) -> Result<Events> {
         ("thread", Type::Int64, true),
         ("query", Type::String, true),
     ];
+
     let source_fields = fields
         .map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional)))
         .into();
@@ -97,6 +98,7 @@ impl Output {
                 events.source_schema(),
             )
         };
+
         Ok(Output {
             settings: settings.clone(),
             forms: ValueModes::new(config),
@@ -147,9 +149,11 @@ impl Output {
         let Some(schema_changes) = &self.schema_changes else {
             return Ok(());
         };
+
         let changes = table_changes(statement);
         let database = statement.database().unwrap_or(&sql.database);
         let first = self.records.len();
+
         if changes.is_empty() && (database.is_empty() || self.settings.tracks_database(database)?) {
             self.records.push(schema_changes.record(
                 database,
@@ -159,6 +163,7 @@ impl Output {
                 self.source(database, None, at),
             ));
         }
+
         for change in &changes {
             if self.settings.follows(change.table)?
                 || change
@@ -176,6 +181,7 @@ impl Output {
                 ));
             }
         }
+
         self.records[first..]
             .iter_mut()
             .for_each(|record| record.headers = self.events.headers().to_vec());

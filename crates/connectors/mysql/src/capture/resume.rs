@@ -32,11 +32,13 @@ pub(super) async fn locate(
         .origin
         .as_ref()
         .filter(|origin| **origin != facts.origin);
+
     // A server reuses GTIDs after a reset, so on the same server only the file is reliable.
     let by_gtids = offset.gtids.as_ref().is_some_and(|gtids| match other {
         Some(_) => !gtids.is_empty(),
         None => offset.origin.is_none() || is_purged,
     });
+
     if let Some(gtids) = offset.gtids.as_ref().filter(|_| by_gtids) {
         if !server
             .end(facts)
@@ -63,6 +65,7 @@ pub(super) async fn locate(
                 .to_owned(),
         ));
     }
+
     if other.is_some() && offset.event > 0 {
         // A different server may have split the transaction's rows into different events.
         let problem = format!(
@@ -73,12 +76,14 @@ pub(super) async fn locate(
                 "{problem}: remove event and row from the offset to repeat that transaction"
             )));
         }
+
         settings
             .context
             .warn(&format!("{problem}, which is repeated"));
         offset.event = 0;
         offset.row = 0;
     }
+
     let start = StartPosition { offset, by_gtids };
     Ok(match probe(settings, facts, &start).await? {
         Err(reason) if is_purged && start.offset.origin.as_ref() == Some(&facts.origin) => {

@@ -23,18 +23,21 @@ pub(super) fn keeps_values(
 
 fn can_hold_old_values(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> bool {
     use Kind::*;
+
     let is_strict = changes.is_strict;
     let keeps_sign = is_strict || old.is_unsigned || !new.is_unsigned;
     if let Some((old_bits, new_bits)) = old.kind.integer_bits().zip(new.kind.integer_bits()) {
         return is_strict
             || keeps_sign && old_bits + u32::from(old.is_unsigned != new.is_unsigned) <= new_bits;
     }
+
     // TEXT is measured in bytes, and a character takes up to four.
     let width = if old.kind != Text && new.kind == Text {
         4
     } else {
         1
     };
+
     // Even strict mode truncates the trailing spaces of a TEXT.
     let fails_to_cut = is_strict && old.kind != Text && new.kind != Text;
     let is_long_enough = fails_to_cut || capacity(old) * width <= capacity(new);
@@ -44,6 +47,7 @@ fn can_hold_old_values(old: &ColumnDefinition, new: &ColumnDefinition, changes: 
         // The length of a TEXT is in bytes, and only CONVERT TO adapts it.
         _ => new.has_full_unicode() && (new.kind != Text || changes.converted.is_some()),
     };
+
     match (old.kind, new.kind) {
         (Decimal, Decimal) => {
             let whole = |column: &ColumnDefinition| {

@@ -21,6 +21,7 @@ pub(super) fn table_changes(statement: &Statement) -> Vec<TableChange<'_>> {
         table,
         old_name,
     };
+
     match statement {
         Statement::CreateTable { table, .. } => vec![change("CREATE", table, None)],
         Statement::AlterTable {
@@ -155,6 +156,7 @@ impl SchemaChanges {
                 vec![(*kind).into(), id.into(), definition.into()],
             )
         });
+
         let now = now_nanos() / 1_000_000;
         let changes = Value::Array(changes.into_iter().collect());
         let value = structure(
@@ -168,6 +170,7 @@ impl SchemaChanges {
                 changes,
             ],
         );
+
         let key = Data::new(
             self.key.clone(),
             structure(&self.key, vec![database.into()]),
@@ -216,6 +219,7 @@ impl SchemaChanges {
             Literal::Bytes(bytes) => Some(bytes.iter().map(|byte| format!("{byte:02X}")).collect()),
             Literal::Expression => None,
         });
+
         let labels = column
             .labels
             .iter()
@@ -230,6 +234,7 @@ impl SchemaChanges {
             type_name.into(),
             type_name.into(),
         ];
+
         values.extend([
             column.charset.clone().into(),
             number(column.length),
@@ -246,6 +251,7 @@ impl SchemaChanges {
                 .then_some(Value::Array(labels))
                 .into(),
         ]);
+
         structure(&self.column, values)
     }
 }

@@ -60,6 +60,7 @@ impl Schemas {
         let mut problem = None;
         let mut has_snapshot = false;
         let mut lists = None;
+
         let mut take = |bytes: &[u8]| match (
             Entry::parse(bytes, settings.config.string("topic.prefix")),
             &mut choice,
@@ -91,11 +92,13 @@ impl Schemas {
             (Err(reason), _) => problem = Some(reason),
         };
         store.read(&mut take).await?;
+
         if let Some(reason) = problem {
             return Err(ConnectError::config(format!(
                 "{store} has an entry that is not of a schema history, as {reason}: choose another"
             )));
         }
+
         Ok(Schemas {
             settings: settings.clone(),
             facts: facts.clone(),
@@ -180,6 +183,7 @@ impl Schemas {
         {
             tables.push(original);
         }
+
         let mut matters = statement
             .database()
             .map_or(Ok(false), |name| self.settings.tracks_database(name))?;
@@ -187,12 +191,14 @@ impl Schemas {
             self.lookups.forget(table);
             matters |= self.catalog.has_table(table) || self.settings.follows(table)?;
         }
+
         // Dropping a database also drops tracked tables that were moved into it.
         if matters || matches!(statement, Statement::DropDatabase(_)) {
             self.store([Entry::new(place, false, sql.clone())].into_iter())
                 .await?;
             self.catalog.apply(statement, sql.charset.as_deref());
         }
+
         Ok(())
     }
 }

@@ -81,16 +81,19 @@ impl ServerInfo {
                 )));
             }
         }
+
         if self.variable("server_id") == settings.replica_id.to_string() {
             return Err(ConnectError::config(
                 "database.server.id is the server's own id: choose another",
             ));
         }
+
         if self.is_mariadb && settings.config.boolean("include.query") {
             return Err(ConnectError::config(
                 "include.query is not supported on MariaDB: remove it",
             ));
         }
+
         Ok(())
     }
 }
@@ -135,6 +138,7 @@ impl Server {
                 String::new()
             }
         };
+
         let limit = self.timeout;
         match tokio::time::timeout(limit, self.connection().query::<Row, _>(sql))
             .await
@@ -176,10 +180,12 @@ impl Server {
 
     pub(super) async fn facts(&mut self) -> Result<Arc<ServerInfo>> {
         const UNKNOWN_COLUMN: u16 = 1054;
+
         let variables = self.variables().await?;
         let is_mariadb = variables
             .get("version")
             .is_some_and(|version| version.contains("MariaDB"));
+
         // Since MariaDB 10.10, only the first of these tables has all collations.
         let sql = "SELECT ID, CHARACTER_SET_NAME FROM information_schema.";
         let collations = match self
@@ -192,6 +198,7 @@ impl Server {
             Some(rows) => rows,
             None => self.query(&format!("{sql}COLLATIONS")).await?,
         };
+
         Ok(Arc::new(ServerInfo {
             is_mariadb,
             origin: variables
@@ -231,6 +238,7 @@ impl Server {
                 "the server writes no binlog: start it with --log-bin",
             ));
         };
+
         let gtids = match facts.is_mariadb {
             true => self
                 .query("SELECT @@global.gtid_binlog_pos")
@@ -239,6 +247,7 @@ impl Server {
                 .pop(),
             false => rest.get(2).filter(|_| facts.has_gtids).cloned(),
         };
+
         let gtids = gtids.and_then(|text| GtidSet::parse(&text));
         Ok(Offset {
             file: file.clone(),
@@ -313,6 +322,7 @@ impl Server {
             text.rsplit_once("\n)")
                 .is_some_and(|(_, options)| options.contains(" SEQUENCE=1"))
         };
+
         Ok(rows.into_iter().flatten().find_map(pair).map(|(_, text)| {
             let text = if is_sequence(&text) {
                 format!("CREATE SEQUENCE {}", quote(&table.name))
@@ -355,6 +365,7 @@ mod tests {
         let pairs =
             |pairs: [(&str, &str); 3]| pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let settings = crate::capture::config::test_settings(&[]);
+
         let variables = pairs([
             ("log_bin", "ON"),
             ("binlog_format", "ROW"),

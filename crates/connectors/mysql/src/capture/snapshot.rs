@@ -88,22 +88,26 @@ impl Snapshot {
         server
             .query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             .await?;
+
         let (mut lock, is_global) = lock(settings, facts, &mut server).await?;
         let mut offset = server.end(facts).await?;
         if lock.is_none() && !facts.has_gtids && settings.snapshot_mode() != "no_data" {
             tokio::time::sleep(COMMIT_DELAY).await;
         }
+
         server
             .query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
             .await?;
         if facts.is_mariadb {
             offset = mariadb_position(&mut server).await?;
         }
+
         if let Some(session) =
             lock.take_if(|_| settings.config.string("snapshot.locking.mode") != "extended")
         {
             session.close().await;
         }
+
         // Under concurrent commits, MySQL's position can be ahead of the data, unlike GTIDs.
         let by_gtids = !facts.is_mariadb && !is_global && offset.gtids.is_some();
         let mut start = StartPosition { offset, by_gtids };
@@ -116,6 +120,7 @@ impl Snapshot {
         )];
         let mut tables = Vec::new();
         let mut captured = Vec::<(TableId, Sql)>::new();
+
         for table in server.tables(facts).await? {
             if settings.follows(&table)? {
                 statements.push(Sql::new(
@@ -125,16 +130,19 @@ impl Snapshot {
                 tables.push(table);
             }
         }
+
         for (name, create) in server.databases(facts).await? {
             if !settings.tracks_database(&name)? {
                 continue;
             }
+
             let statement = |verb: &str| Sql::new(&name, format!("{verb} {}", quote(&name)));
             statements.extend([
                 statement("DROP DATABASE IF EXISTS"),
                 create,
                 statement("USE"),
             ]);
+
             for table in tables.iter().filter(|table| table.namespace == name) {
                 let definition = server.definition(table).await?;
                 if settings.captures(table)? {
@@ -155,6 +163,7 @@ impl Snapshot {
                 |it| settings.context.warn(it),
             )?;
         }
+
         if settings.snapshot_mode() != "initial_only" {
             let changed = DdlChanges::since(settings, facts, &mut server, &start).await?;
             if changed.has_any(|table| settings.captures(table).unwrap_or(true))
@@ -162,6 +171,7 @@ impl Snapshot {
             {
                 return Ok(None);
             }
+
             // Other tables that changed in the meantime remain unknown.
             let is_stale = |it: Statement| {
                 it.tables().into_iter().any(|table| changed.has(table))
@@ -170,6 +180,7 @@ impl Snapshot {
                         .is_some_and(|name| changed.databases.contains(name))
             };
             statements.retain(|sql| !parse(sql, facts.folds, facts.is_mariadb).is_ok_and(is_stale));
+
             if !by_gtids {
                 let created = probe(settings, facts, &start)
                     .await?
@@ -178,6 +189,7 @@ impl Snapshot {
                 start.offset.file_created = Some(created);
             }
         }
+
         captured.shared_sort_by_cached_key(|(table, _)| settings.filter.rank(table).unwrap_or(0));
         if captured.is_empty() {
             settings.context.warn(
@@ -185,6 +197,7 @@ impl Snapshot {
                  privileges",
             );
         }
+
         Ok(Some(Snapshot {
             settings: settings.clone(),
             facts: facts.clone(),
@@ -238,6 +251,7 @@ impl Snapshot {
         let has_rows = self.settings.snapshot_mode() != "no_data";
         output.events.place = ChangePosition::Snapshot;
         self.server.query("SAVEPOINT tables_closed").await?;
+
         for (table, sql) in std::mem::take(&mut self.captured) {
             let in_table = |error: ConnectError| {
                 error.context(escape::line(&format!("the snapshot of {table}")))
@@ -247,12 +261,14 @@ impl Snapshot {
             if definition.is_sequence || !has_rows || !self.settings.filter.snapshots(&table)? {
                 continue;
             }
+
             let layout = Arc::new(Layout::new(
                 &table,
                 &definition,
                 output.forms,
                 &mut output.events,
             )?);
+
             // Take the metadata lock, which blocks DDL on the table until the rollback.
             let is_there = self
                 .server
@@ -262,16 +278,19 @@ impl Snapshot {
                 )
                 .await?
                 .is_some();
+
             let present = self
                 .server
                 .definition(&table)
                 .await?
                 .and_then(|sql| parse_show_create(&table, &sql, &self.facts).ok());
+
             if !is_there || present.is_none_or(|present| present.columns != definition.columns) {
                 return Err(in_table(ConnectError::retriable(
                     "the table has changed since the snapshot began; restarting the snapshot",
                 )));
             }
+
             if !sql.text.contains(" ENGINE=InnoDB") && self.lock.is_none() {
                 let problem =
                     "the table is not in InnoDB, so its changes during the snapshot may come twice";
@@ -284,6 +303,7 @@ impl Snapshot {
                     suggested_fix,
                 ));
             }
+
             self.read_table(&layout, &mut waiting, output, offset)
                 .await
                 .map_err(in_table)?;
@@ -291,6 +311,7 @@ impl Snapshot {
                 .query("ROLLBACK TO SAVEPOINT tables_closed")
                 .await?;
         }
+
         if let Some(last) = waiting {
             emit(
                 &self.start,
@@ -301,9 +322,11 @@ impl Snapshot {
                 output,
             );
         }
+
         for session in self.lock.into_iter().chain([self.server]) {
             session.close().await;
         }
+
         Ok(())
     }
 
@@ -329,6 +352,7 @@ impl Snapshot {
         let sql = own
             .map(str::to_owned)
             .unwrap_or_else(|| format!("SELECT {columns} FROM {}", quoted(&table.id)));
+
         // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
         let mut result = with_timeout(limit, self.server.connection().exec_iter(sql, ())).await?;
         let place = |name: &str| {
@@ -347,6 +371,7 @@ impl Snapshot {
         } else {
             Mark::FirstInTable
         };
+
         while let Some(row) = with_timeout(limit, result.next()).await? {
             let mut raw = Row::unwrap(row);
             output.bytes += raw
@@ -359,12 +384,14 @@ impl Snapshot {
                     }
                 })
                 .sum::<usize>();
+
             let mut take = |place: &Option<usize>| {
                 place.map_or(Raw::NULL, |place| {
                     std::mem::replace(&mut raw[place], Raw::NULL)
                 })
             };
             let mut cells = Vec::with_capacity(places.len());
+
             for (column, (place, converter)) in places.iter().zip(&layout.converters).enumerate() {
                 let value = take(place);
                 let kind = converter.column.kind;
@@ -374,6 +401,7 @@ impl Snapshot {
                     cell(value, kind)
                 });
             }
+
             let row = layout.row(cells, &mut output.events)?;
             if let Some(mut before) = waiting.replace(PendingRow {
                 layout: layout.clone(),
@@ -385,11 +413,13 @@ impl Snapshot {
                 }
                 emit(&self.start, before, output);
             }
+
             mark = Mark::True;
             if output.is_full() {
                 output.flush(offset).await?;
             }
         }
+
         Ok(())
     }
 }
@@ -473,10 +503,12 @@ async fn lock(
     server: &mut Server,
 ) -> Result<(Option<Server>, bool)> {
     let mode = settings.config.string("snapshot.locking.mode");
+
     // MariaDB reports each snapshot transaction's binlog position, so no lock is needed.
     if mode == "none" || facts.is_mariadb && mode != "extended" {
         return Ok((None, false));
     }
+
     let mut session = Server::connect(settings).await?;
     session
         .query(&format!(
@@ -484,6 +516,7 @@ async fn lock(
             lock_seconds(settings)
         ))
         .await?;
+
     if session
         .try_query("FLUSH TABLES WITH READ LOCK", ACCESS_DENIED_CODES)
         .await?
@@ -491,6 +524,7 @@ async fn lock(
     {
         return Ok((Some(session), true));
     }
+
     let tables: Vec<_> = server
         .captured_tables(settings, facts)
         .await?
@@ -498,6 +532,7 @@ async fn lock(
         .map(|table| format!("{} READ", quoted(table)))
         .collect();
     let statement = format!("LOCK TABLES {}", tables.join(", "));
+
     if !tables.is_empty()
         && session
             .try_query(&statement, ACCESS_DENIED_CODES)
@@ -510,6 +545,7 @@ async fn lock(
             "the snapshot cannot lock the tables: {suggested_fix}"
         )));
     }
+
     Ok((Some(session), false))
 }
 
@@ -524,6 +560,7 @@ async fn mariadb_position(server: &mut Server) -> Result<Offset> {
                 .map_err(|_| ConnectError::failed("the server has no position for the snapshot"))?;
         }
     }
+
     let file: String = offset
         .file
         .bytes()

@@ -41,6 +41,7 @@ fn client_config(settings: &Settings, kind: ClientKind, timeout: &str) -> Result
         None => settings.context.admin.clone(),
     };
     properties.extend(config.with_prefix(&format!("schema.history.internal.{client}.")));
+
     if let Some(millis) = config.optional_integer(&format!(
         "schema.history.internal.kafka.{timeout}.timeout.ms"
     )) {
@@ -48,9 +49,11 @@ fn client_config(settings: &Settings, kind: ClientKind, timeout: &str) -> Result
             [TIMEOUT, "request.timeout.ms"].map(|key| (key.to_owned(), millis.to_string())),
         );
     }
+
     if kind == ClientKind::Producer {
         properties.insert("acks".to_owned(), "all".to_owned());
     }
+
     ClientConfig::builder(kind)
         .file(properties)
         .build()
@@ -127,6 +130,7 @@ impl Store {
         topic
             .configs
             .extend(kept.map(|(key, value)| (key.to_owned(), value.to_owned())));
+
         if admin
             .topic(name, AutoCreate::Never)
             .await
@@ -158,6 +162,7 @@ impl Store {
                     .get(key)
                     .is_some_and(|wanted| wanted != value && !is_years(value))
             };
+
             if let Some(entry) = entries.find(|entry| {
                 entry
                     .value
@@ -171,6 +176,7 @@ impl Store {
                 ));
             }
         }
+
         let cluster = Cluster::connect(
             &client_config(settings, ClientKind::Consumer, "query")?,
             "schema-history",
@@ -208,7 +214,9 @@ impl Store {
                         }
                     })
                 });
+
                 let bytes = bytes.await.map_err(|error| error.context(doing()))?;
+
                 // An unterminated line was torn by a crash, before any offset depended on it.
                 bytes
                     .split_inclusive(|byte| *byte == b'\n')
@@ -230,6 +238,7 @@ impl Store {
                             .filter_map(|record| record.value.as_deref())
                             .for_each(&mut *take);
                     };
+
                     match reader.read(&mut position, Duration::ZERO, &mut apply).await {
                         Ok(()) => {}
                         // The partition's leader may have changed.
@@ -242,6 +251,7 @@ impl Store {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -291,6 +301,7 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
     if file.seek(io::SeekFrom::End(-1)).is_ok() {
         file.read_exact(&mut last)?;
     }
+
     if last != [b'\n'] {
         // Only a torn entry may be truncated. Anything else is another program's file.
         let bytes = std::fs::read(path)?;
@@ -298,6 +309,7 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
             .iter()
             .rposition(|byte| *byte == b'\n')
             .map_or(0, |place| place + 1);
+
         if !bytes[whole..]
             .iter()
             .zip(br#"{"source":{"server":"#)
@@ -307,6 +319,7 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
         }
         file.set_len(whole as u64)?;
     }
+
     file.write_all(
         entries
             .iter()
@@ -314,6 +327,7 @@ fn append_lines(path: &std::path::Path, entries: &[String]) -> io::Result<()> {
             .collect::<String>()
             .as_bytes(),
     )?;
+
     file.sync_all()
 }
 

@@ -80,6 +80,7 @@ impl Stream<'_> {
             settings.options,
             start.offset
         );
+
         let mut stream = Stream {
             settings: settings.clone(),
             facts: facts.clone(),
@@ -98,6 +99,7 @@ impl Stream<'_> {
             has_stale_cascades: true,
             action: None,
         };
+
         let checks = Box::pin(watch(settings, facts, events(settings)?));
         let result = match select(pin!(stream.follow(&mut dump)), checks).await {
             Either::Left((result, _)) => result,
@@ -118,6 +120,7 @@ impl Stream<'_> {
             incremental
                 .step(progress, &self.schemas.catalog, self.output)
                 .await?;
+
             let may_flush = match incremental.next(dump, self.output).await? {
                 NextEvent::Step(step) => {
                     let is_close = matches!(step.action, Action::Close);
@@ -139,6 +142,7 @@ impl Stream<'_> {
                     )));
                 }
             };
+
             if may_flush {
                 self.recheck_suspect_tables().await?;
                 self.heartbeat().await?;
@@ -205,12 +209,14 @@ impl Stream<'_> {
         let micros = self.micros(step);
         let server_id = step.server_id;
         let pos = step.pos;
+
         // Debezium's statement timestamps have only millisecond precision.
         let micros = if matches!(step.action, Action::Rows(_)) {
             micros
         } else {
             micros / 1000 * 1000
         };
+
         Provenance {
             micros,
             snapshot: Snapshot::False,
@@ -254,12 +260,14 @@ impl Stream<'_> {
             ChangePosition::Binlog(file, pos) if Arc::ptr_eq(file, &self.file.0) => *pos = step.pos,
             place => *place = ChangePosition::Binlog(self.file.0.clone(), step.pos),
         }
+
         match &step.action {
             Action::File(name) => {
                 self.file = (name.as_str().into(), step.seconds.into());
                 if self.is_seeking {
                     return Ok(());
                 }
+
                 if *name != self.offset.file {
                     self.offset.pos = step.pos;
                     self.offset.event = 0;
@@ -287,6 +295,7 @@ impl Stream<'_> {
                 self.watch_cascades(dump).await?;
                 self.transaction.is_begun = true;
                 self.transaction.thread = *thread;
+
                 let micros = self.micros(&step);
                 let is_new = self.is_new(&step);
                 let mut repeated = Vec::new();
@@ -305,6 +314,7 @@ impl Stream<'_> {
                         },
                     );
                 }
+
                 self.finish(&step);
             }
             Action::Rows(rows) => self.rows(rows, &step).await?,
@@ -333,6 +343,7 @@ impl Stream<'_> {
                     &self.cascades,
                 ))
                 .await?;
+
                 if !dump.commit_prepared(found, xid) {
                     self.handle_missed_event(
                         &step,
@@ -343,6 +354,7 @@ impl Stream<'_> {
             }
             Action::Gap(reason) => self.handle_missed_event(&step, None, reason)?,
         }
+
         Ok(())
     }
 
@@ -363,12 +375,15 @@ impl Stream<'_> {
             is_known,
             ..Transaction::default()
         };
+
         if is_known {
             return;
         }
+
         if std::mem::take(&mut self.is_seeking) {
             self.enter_file();
         }
+
         self.offset.pos = step.pos;
         if opening.gtid.is_none() {
             self.offset.gtids = None;
@@ -436,6 +451,7 @@ impl Stream<'_> {
             self.unseen.forget_empty_tables();
             return Ok(());
         }
+
         let of_table = table.map_or(String::new(), |table| format!(" of {table}"));
         let problem = format!(
             "the event at {}:{}{of_table} {reason}",
@@ -461,6 +477,7 @@ impl Stream<'_> {
         step: &Step,
     ) -> Result<()> {
         const SKIP_DDL_KEY: &str = "schema.history.internal.skip.unparseable.ddl";
+
         match statement {
             Err(_) if self.settings.config.boolean(SKIP_DDL_KEY) => {
                 self.schemas.skipped_statement();
@@ -498,6 +515,7 @@ impl Stream<'_> {
             }
             Ok(statement) => self.define(sql, statement, step).await?,
         }
+
         self.finish(step);
         Ok(())
     }
@@ -534,11 +552,13 @@ impl Stream<'_> {
         if is_skipped && !self.unseen.may_have_rows(id) {
             return Ok(());
         }
+
         if self.schemas.catalog.table(id).is_err() {
             self.schemas
                 .ask(vec![id.clone()], &self.offset, &self.output.events)
                 .await?;
         }
+
         let Ok(definition) = self.schemas.catalog.table(id) else {
             self.record_missed_changes(
                 "skipped-truncate",
@@ -547,6 +567,7 @@ impl Stream<'_> {
             );
             return Ok(());
         };
+
         let layout = Layout::new(id, &definition, self.output.forms, &mut self.output.events)?;
         let source = self.output.source(
             &id.namespace,
@@ -573,11 +594,13 @@ impl Stream<'_> {
         if !self.is_new(step) {
             return Ok(());
         }
+
         unseen
             .iter()
             .for_each(|discrepancy| self.output.events.record(discrepancy));
         let file = self.file.0.clone();
         let gtid = self.transaction.gtid.as_ref().map(|(_, text)| text.clone());
+
         let Provenance {
             micros,
             snapshot,
@@ -586,6 +609,7 @@ impl Stream<'_> {
             thread,
             ..
         } = self.provenance(step, 0, None);
+
         let at = Provenance {
             micros,
             snapshot,
@@ -606,6 +630,7 @@ impl Stream<'_> {
             id, map, number, ..
         } = table;
         self.unseen.mark_has_rows(id);
+
         if self.schemas.catalog.table(id).is_err() {
             self.schemas
                 .ask(vec![id.clone()], &self.offset, &self.output.events)
@@ -615,6 +640,7 @@ impl Stream<'_> {
             self.schemas.record_table_id(id, *number);
             self.recheck_suspect_tables().await?;
         }
+
         let known = self.schemas.catalog.table(id);
         let suggested_fix = match known {
             Ok(_) => "If it was changed without the binlog, start once with snapshot.mode=recovery",
@@ -623,6 +649,7 @@ impl Stream<'_> {
                  snapshot"
             }
         };
+
         let definition = match known {
             Ok(known) if known.is_sequence => return Ok(None),
             known if map.has_text_fields => Ok(definition_from_table_map(
@@ -632,6 +659,7 @@ impl Stream<'_> {
             )),
             known => known.and_then(|known| check_against_table_map(&known, map, &self.facts)),
         };
+
         match definition {
             Ok(definition) => Ok(Some(Arc::new(Layout::new(
                 id,
@@ -661,6 +689,7 @@ impl Stream<'_> {
             self.unseen.mark_has_rows(&rows.table.id);
             return Ok(());
         }
+
         let layout = match self.layouts.get(&rows.table.id) {
             Some((table, layout)) if Arc::ptr_eq(table, &rows.table) => layout.clone(),
             _ => {
@@ -670,11 +699,13 @@ impl Stream<'_> {
                 layout
             }
         };
+
         if let Some(layout) = layout
             && let Err(reason) = self.changes(&layout, rows, step).await?
         {
             self.handle_missed_event(step, Some(&rows.table.id), reason)?;
         }
+
         self.finish(step);
         Ok(())
     }
@@ -694,6 +725,7 @@ impl Stream<'_> {
         let mut images = Images::new(rows.event_type, &bytes, map);
         let mut row = 0;
         self.output.bytes += bytes.len();
+
         while !images.is_at_end() {
             let (first, second) = match (
                 images.read(),
@@ -704,6 +736,7 @@ impl Stream<'_> {
                 (Ok(first), Ok(second)) => (layout.row(first, &mut self.output.events)?, second),
                 (Err(reason), _) | (_, Err(reason)) => return Ok(Err(reason)),
             };
+
             let change = match second {
                 Some(second) => {
                     Change::Update(Some(first), layout.row(second, &mut self.output.events)?)
@@ -711,11 +744,13 @@ impl Stream<'_> {
                 None if operation == Some(Operation::Insert) => Change::Create(first),
                 None => Change::Delete(first),
             };
+
             let source = self.output.source(
                 &id.namespace,
                 Some(&id.name),
                 self.provenance(step, row, query),
             );
+
             if (step.index, row) < (self.offset.event, self.offset.row) {
                 self.output
                     .events
@@ -731,8 +766,10 @@ impl Stream<'_> {
                     self.output.flush(Some(&self.offset)).await?;
                 }
             }
+
             row += 1;
         }
+
         Ok(Ok(()))
     }
 }

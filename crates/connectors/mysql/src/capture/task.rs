@@ -95,7 +95,9 @@ impl Reader {
             let Err(error) = self.attempt().await else {
                 return sender.closed().await;
             };
+
             self.output.records.clear();
+
             // An unfinished snapshot needs a task restart, which aborts its open transaction and
             // backs off longer before emitting duplicates.
             let is_unfinished = self.is_in_snapshot;
@@ -106,6 +108,7 @@ impl Reader {
             };
             let has_worked =
                 self.output.offset != before || self.is_streaming && began.elapsed() > STABLE_AFTER;
+
             if has_worked
                 && !self.is_in_snapshot
                 && self.settings.config.boolean("connect.keep.alive")
@@ -128,18 +131,21 @@ impl Reader {
         if mode == "initial_only" && stored.as_ref().is_some_and(|offset| !offset.is_in_snapshot) {
             return Ok(());
         }
+
         if mode == "recovery" && stored.is_none() {
             return Err(ConnectError::config(
                 "snapshot.mode=recovery needs an offset, and the connector has none: use initial \
                  or no_data",
             ));
         }
+
         let mut server = Server::connect(&settings).await?;
         let facts = server.facts().await?;
         facts.check(&settings)?;
         if mode != "initial_only" {
             report_unlogged_tables(&settings, &facts, &mut server, &self.output.events).await?;
         }
+
         let mut resumed = None;
         if let Some(offset) = stored.as_ref().filter(|_| mode != "initial_only") {
             match locate(&settings, &facts, &mut server, offset).await? {
@@ -169,9 +175,11 @@ impl Reader {
                 }
             }
         }
+
         if resumed.is_none() && self.output.offset.is_some() {
             self.note_skipped_binlog(&facts, &mut server).await?;
         }
+
         server.close().await;
         let (schemas, start) = match resumed {
             Some((schemas, start)) if !start.offset.is_in_snapshot => (schemas, start),
@@ -180,6 +188,7 @@ impl Reader {
         if mode == "initial_only" {
             return Ok(());
         }
+
         self.is_streaming = true;
         Box::pin(Stream::run(
             &settings,
@@ -225,6 +234,7 @@ impl Reader {
             snapshot.start.offset
         );
         self.is_in_snapshot = true;
+
         let mut start = match start {
             Some(start) => start,
             None => {
@@ -236,24 +246,28 @@ impl Reader {
                 snapshot.start.clone()
             }
         };
+
         // Without offsets the snapshot is a single transaction, so a crash leaves no partial
         // snapshot.
         let unfinished = (!self.settings.context.exactly_once).then(|| Offset {
             is_in_snapshot: true,
             ..start.offset.clone()
         });
+
         if unfinished.is_some() {
             // The worker stores an initial offset immediately only if it comes without records.
             self.output.flush(None).await?;
             self.output.send(unfinished.as_ref()).await?;
             self.wants_snapshot = false;
         }
+
         snapshot.read(&mut self.output, unfinished.as_ref()).await?;
         if unfinished.is_none() {
             // Store the initial offset at once: with `no_data`, no snapshot could make up for
             // losing it.
             self.output.flush(None).await?;
         }
+
         start.offset.is_in_snapshot = false;
         self.output.send(Some(&start.offset)).await?;
         self.wants_snapshot = false;

@@ -160,6 +160,7 @@ impl Transactions {
         if is_in_file {
             self.range = (end.saturating_sub(header.event_size().into()), end);
         }
+
         let is_intact = |checksum| {
             u32::from_le_bytes(checksum)
                 == event.calc_checksum(BinlogChecksumAlg::BINLOG_CHECKSUM_ALG_CRC32)
@@ -172,11 +173,13 @@ impl Transactions {
         if matches!(read, Ok(Content::Uncounted)) {
             return Ok(());
         }
+
         self.stamp = (header.timestamp(), header.server_id());
         self.index = self.open.as_ref().map_or(0, |open| open.next_index);
         if let Some(open) = self.open.as_mut().filter(|open| open.is_begun) {
             open.next_index += 1;
         }
+
         match read {
             Ok(Content::Rotate(file, pos)) => {
                 self.abandon();
@@ -213,6 +216,7 @@ impl Transactions {
             Ok(_) => {}
             Err(reason) => self.gap(reason),
         }
+
         Ok(())
     }
 
@@ -321,6 +325,7 @@ impl Transactions {
         if self.open.is_none() {
             self.open(GroupStart::default());
         }
+
         let charset = |place: usize| {
             query
                 .collations
@@ -330,8 +335,10 @@ impl Transactions {
             .and_then(|name| Charset::from_name(name))
             .unwrap_or(Charset::Utf8)
             .decode(&query.text);
+
         // CREATE TABLE … SELECT is logged as a full definition inside a transaction.
         let is_alone = self.open.as_ref().is_some_and(|open| !open.is_begun);
+
         // The flag is also set in procedures that used a temporary table. A server-generated copy
         // statement is recognized by its SHOW CREATE TABLE formatting.
         let is_generated = text.contains(" (\n  ") && text.contains("\n)");
@@ -340,6 +347,7 @@ impl Transactions {
         let is_utc = |zone: &str| {
             zone == "UTC" || zone == "SYSTEM" && self.facts.variable("system_time_zone") == "UTC"
         };
+
         // A no-op CREATE has no XID and is not inside a transaction.
         let is_certain = query.has_xid || !is_alone;
         let mut sql = Sql {
@@ -356,6 +364,7 @@ impl Transactions {
             },
             is_shown: false,
         };
+
         let xid = |verb: &str| sql.text.strip_prefix(verb).map(str::to_owned);
         if sql.text == "BEGIN" || sql.text.starts_with("XA START ") {
             self.begin(Some(query.thread), sql.text != "BEGIN");
@@ -379,6 +388,7 @@ impl Transactions {
         } else if let Some(open) = &mut self.open {
             let is_begun = open.is_begun;
             let mut statement = parse(&sql, self.facts.folds, self.facts.is_mariadb);
+
             // MariaDB does not log a CREATE TABLE for a table that already exists.
             if let (
                 true,
@@ -391,6 +401,7 @@ impl Transactions {
                 *outcome = CreateOutcome::Made;
                 sql.outcome = CreateOutcome::Made;
             }
+
             match statement {
                 _ if open.is_void => {}
                 Ok(Statement::Savepoint(name)) => _ = open.savepoints.insert(name, self.index),
@@ -408,6 +419,7 @@ impl Transactions {
                 Ok(Statement::Other) => {}
                 statement => self.emit_or_buffer(Action::Statement(Box::new((sql, statement)))),
             }
+
             if !is_begun {
                 self.close();
             }
@@ -425,8 +437,10 @@ impl Transactions {
         {
             return Ok(Ok(()));
         }
+
         let id = self.facts.id(&database, &table);
         self.maps.remove(&number);
+
         let is_captured = self.settings.captures(&id)?;
         let map = match is_captured {
             true => TableMap::parse(event, self.facts.is_mariadb).map(Some),
@@ -436,6 +450,7 @@ impl Transactions {
                 .has_parent(&id)
                 .then(|| TableMap::parse(event, self.facts.is_mariadb).unwrap_or_default())),
         };
+
         let table = |map| {
             Arc::new(MappedTable {
                 id,
@@ -458,6 +473,7 @@ impl Transactions {
         let Some(table) = table.clone() else {
             return Ok(());
         };
+
         let mut cascades = self.cascades.triggered_by(
             &table.id,
             &table.map,
@@ -469,6 +485,7 @@ impl Transactions {
         cascades
             .into_iter()
             .for_each(|cascade| self.emit_or_buffer(Action::Cascade(cascade)));
+
         let Some(open) = self.open.as_mut().filter(|_| table.is_captured) else {
             return Ok(());
         };
@@ -481,6 +498,7 @@ impl Transactions {
         if open.buffer_limit().is_some() {
             open.held_bytes += rows.event.len() + size_of::<Step>();
         }
+
         if open.held_bytes > MAX_BUFFERED_BYTES && open.xid.is_some() {
             let file = &self.file;
             let pos = self.range.0;
@@ -490,7 +508,9 @@ impl Transactions {
                  connector's offset to take a new snapshot"
             )));
         }
+
         self.emit_or_buffer(Action::Rows(rows));
+
         // Logged rollbacks are rare, so release these rows. A later rollback is reported as a gap.
         if let Some(open) = self.open.as_mut().filter(|open| {
             open.buffer_limit()
@@ -501,6 +521,7 @@ impl Transactions {
             open.is_undecided = false;
             self.steps.extend(open.held.drain(..));
         }
+
         Ok(())
     }
 }

@@ -123,6 +123,7 @@ impl UnloggedChanges {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -201,6 +202,7 @@ impl DiscrepancyCollector<'_> {
                         *trade != PartitionMove::Absorbed,
                     )?;
                 }
+
                 match new_name {
                     Some(new_name) if new_name != table => {
                         self.renamed([(table, new_name)].into_iter())
@@ -240,6 +242,7 @@ impl DiscrepancyCollector<'_> {
                 self.events.refill_advice(table),
             ),
         };
+
         self.found
             .push(Discrepancy::new(kind, table, problem, suggested_fix));
         Ok(())
@@ -281,9 +284,11 @@ impl DiscrepancyCollector<'_> {
                 self.events.refill_advice(table),
             ));
         }
+
         if !self.unseen.may_have_rows(table) {
             return Ok(());
         }
+
         let result = self
             .catalog
             .table(table)
@@ -307,6 +312,7 @@ impl DiscrepancyCollector<'_> {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -325,6 +331,7 @@ impl DiscrepancyCollector<'_> {
                 .map(|place| table.columns[place].name.clone())
                 .collect::<Vec<_>>()
         };
+
         let new_key = key(new);
         let mut problems = Vec::new();
         for column in &new.columns {
@@ -339,6 +346,7 @@ impl DiscrepancyCollector<'_> {
             };
             problems.push(problem);
         }
+
         // A generated column may depend on any rewritten column.
         let is_rewritten = problems.contains(&Some(COLUMN_REWRITTEN));
         let mut changes_keys = key(old) != new_key;
@@ -356,6 +364,7 @@ impl DiscrepancyCollector<'_> {
                 );
             }
         }
+
         if changes_keys {
             let problem = "its key has changed, so later events may not find the rows that came \
                            under the old one";
@@ -370,6 +379,7 @@ impl DiscrepancyCollector<'_> {
                 suggested_fix,
             ));
         }
+
         Ok(())
     }
 

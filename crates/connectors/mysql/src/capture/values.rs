@@ -67,6 +67,7 @@ fn schema(column: &ColumnDefinition, forms: ValueModes) -> Schema {
         binary,
     } = forms.modes;
     let length = i64::from(column.length.unwrap_or(0));
+
     let allowed = || {
         column
             .labels
@@ -75,6 +76,7 @@ fn schema(column: &ColumnDefinition, forms: ValueModes) -> Schema {
             .collect::<Vec<_>>()
             .join(",")
     };
+
     Schema::new(match (column.kind, column.is_unsigned) {
         (Kind::BigInt, true) if forms.is_bigint_precise => {
             return DecimalMode::Precise.schema(20, 0);
@@ -202,6 +204,7 @@ impl Converter {
         if moment.day > 28 && moment.month < 12 && days >= epoch_days(year, moment.month + 1, 1) {
             return Err("is a day that its month does not have");
         }
+
         if year != i32::from(moment.year) {
             *loss = Some(Loss::MovedYear);
         } else if time == TimeMode::Connect
@@ -210,6 +213,7 @@ impl Converter {
         {
             *loss = Some(Loss::CutMicros);
         }
+
         match column.kind {
             Kind::Date => Ok(time.date(days as i32)),
             // Debezium trims trailing fractional zeros, except when streaming.
@@ -229,6 +233,7 @@ impl Converter {
             Kind::Year if column.length == Some(2) && number != 0 => full_year(number),
             _ => number,
         };
+
         *loss = match column.kind {
             Kind::BigInt if number < 0 && column.is_unsigned && !self.forms.is_bigint_precise => {
                 Some(Loss::NegativeBigint)
@@ -237,6 +242,7 @@ impl Converter {
             Kind::Enum if number == 0 => Some(Loss::InvalidLabel),
             _ => None,
         };
+
         let label = |place: usize| {
             column
                 .labels
@@ -244,6 +250,7 @@ impl Converter {
                 .map(String::as_str)
                 .ok_or("is not among the values of its ENUM or SET")
         };
+
         Ok(match (&self.schema.ty, column.kind) {
             (Type::Boolean, _) => Value::Boolean(number != 0),
             (Type::Int16, _) => Value::Int16(number as i16),
@@ -267,9 +274,11 @@ impl Converter {
                         .collect::<Result<Vec<_>, _>>()?
                         .join(","),
                 };
+
                 if text.contains('?') && column.may_have_lost_labels() {
                     *loss = Some(Loss::LostLabel);
                 }
+
                 text.into()
             }
             _ => return Err(TYPE_MISMATCH),
@@ -286,6 +295,7 @@ impl Converter {
                 .take(length.max(bytes.len()))
                 .collect::<Vec<_>>()
         };
+
         let sixteen = || <[u8; 16]>::try_from(padded(16)).map_err(|_| TYPE_MISMATCH);
         Ok(match self.column.kind {
             Kind::Binary => self

@@ -57,6 +57,7 @@ pub(super) async fn report_unlogged_tables(
     if !lacks_updates && only.is_empty() && ignored.is_empty() {
         return Ok(());
     }
+
     for table in server.captured_tables(settings, facts).await? {
         let is_in = |list: &str| {
             list.split(',')
@@ -67,6 +68,7 @@ pub(super) async fn report_unlogged_tables(
         } else {
             is_in(only)
         };
+
         let (problem, option) = match (is_logged, lacks_updates) {
             (false, _) => (
                 "binlog_do_db or binlog_ignore_db keeps its changes out of the binlog",
@@ -78,6 +80,7 @@ pub(super) async fn report_unlogged_tables(
             ),
             (true, false) => continue,
         };
+
         let suggested_fix = format!(
             "restart the server {option}, {}",
             events.refill_advice(&table)
@@ -89,6 +92,7 @@ pub(super) async fn report_unlogged_tables(
             suggested_fix,
         ));
     }
+
     Ok(())
 }
 

@@ -45,6 +45,7 @@ pub(super) fn describe_queries(id: &TableId) -> [String; 3] {
         "table_schema = {database} AND table_name = {}",
         Dialect::Mysql.string(id.name())
     );
+
     [
         format!(
             "SELECT table_type, (SELECT transactions FROM information_schema.engines e WHERE e.engine = t.engine)
@@ -121,6 +122,7 @@ fn column(row: &TextRow) -> Column {
         name if name.ends_with("binary") || name.ends_with("blob") => SqlType::Bytes,
         _ => SqlType::Other,
     };
+
     let extra = field(row, 8);
     let bits = [
         ("tinyint", 8),
@@ -130,6 +132,7 @@ fn column(row: &TextRow) -> Column {
     ]
     .into_iter()
     .find(|(name, _)| *name == field(row, 1));
+
     let range = bits.map(|(_, bits)| 1_i64 << bits).map(|count| {
         if field(row, 9).contains("unsigned") {
             (0, count - 1)
@@ -137,6 +140,7 @@ fn column(row: &TextRow) -> Column {
             (-count / 2, count / 2 - 1)
         }
     });
+
     let has_loose_collation = matches!(ty, SqlType::Text(_))
         && !["_nopad_bin", "_0900_bin"]
             .iter()
@@ -172,6 +176,7 @@ fn labels(definition: &str) -> Vec<String> {
 
 pub(super) fn result_type(column: &mysql_async::Column) -> SqlType {
     use ColumnType::*;
+
     let is_unsigned = column.flags().contains(ColumnFlags::UNSIGNED_FLAG);
     let integer = |bits: u8| SqlType::Integer(if is_unsigned { bits * 2 } else { bits });
     let scale = column.decimals();

@@ -98,6 +98,7 @@ impl MysqlSession {
             }
             Value::Bytes(bytes) => bytes,
         };
+
         match ty {
             _ if *is_bits => Cell::Integer(
                 bytes
@@ -147,6 +148,7 @@ impl Session for MysqlSession {
             .await
             .map_err(to_connect_error)?;
         let columns = result.columns_ref();
+
         self.columns = columns
             .iter()
             .map(|it| {
@@ -156,6 +158,7 @@ impl Session for MysqlSession {
                 )
             })
             .collect();
+
         Ok(columns
             .iter()
             .zip(&self.columns)

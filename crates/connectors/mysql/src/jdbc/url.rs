@@ -45,6 +45,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
     options.connect_timeout = parameters
         .limit("connectTimeout", Duration::from_millis(1))?
         .unwrap_or(options.connect_timeout);
+
     let [uses, requires, verifies, trusts] = [
         "useSSL",
         "requireSSL",
@@ -52,6 +53,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
         "trustServerCertificate",
     ]
     .map(|name| parameters.boolean(name));
+
     options.tls = match (
         parameters.take("sslMode"),
         uses?,
@@ -67,6 +69,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
         (_, Some(true), ..) | (_, _, Some(true), ..) => TlsMode::Required,
         _ => TlsMode::Preferred,
     };
+
     let mut path = |names: [&str; 2]| {
         let [first, second] = names.map(|name| parameters.take(name));
         first
@@ -75,6 +78,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
     };
     options.truststore = path(["trustCertificateKeyStoreUrl", "serverSslCert"]);
     options.keystore = path(["clientCertificateKeyStoreUrl", "keyStore"]);
+
     // Other variables, such as the time zone, could change values without the connector knowing.
     let checks = [
         ("foreign_key_checks=0", 0),
@@ -90,6 +94,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
         "characterEncoding",
         &[("UTF-8", ()), ("utf8", ()), ("utf8mb4", ())],
     )?;
+
     let zero_dates = [
         ("CONVERT_TO_NULL", true),
         ("convertToNull", true),

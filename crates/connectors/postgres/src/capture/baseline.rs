@@ -116,6 +116,7 @@ impl Baseline {
             .leaves()
             .filter_map(|leaf| Some((leaf.oid, TableState::new(coverage, leaf)?)))
             .collect();
+
         let digests = format!(
             "SELECT t, (SELECT hashtext(indkey::text) FROM pg_index WHERE indrelid = t AND {KEY_INDEX_SQL}),
                (SELECT sum(hashtext(concat(attnum, ' ', xmin))) FROM pg_attribute WHERE attrelid = t AND attnum > 0)
@@ -128,12 +129,14 @@ impl Baseline {
                 .join("\n"),
         );
         let mut changed = Vec::new();
+
         for row in session.query(&digests).await? {
             let Some(known) = now.tables.get_mut(&row.number(0)) else {
                 continue;
             };
             known.key = row.number(1);
             known.shape = row.number(2) + i64::from(column_lists);
+
             let old = before.and_then(|before| before.tables.get(&row.number(0)));
             match old.filter(|old| {
                 old.shape == known.shape && old.columns.iter().all(|column| !column.is_unsent)
@@ -144,12 +147,14 @@ impl Baseline {
                 None => changed.push(row.number(0)),
             }
         }
+
         let details = if changed.is_empty() {
             HashMap::new()
         } else {
             fetch_table_details(session, &changed).await?
         };
         let selection = IncludeExcludeList::from_config(&settings.config, "column")?;
+
         for (oid, details) in &details {
             if let Some(known) = now.tables.get_mut(oid) {
                 known.set_columns(details, before.and_then(|before| before.tables.get(oid)));
@@ -159,6 +164,7 @@ impl Baseline {
                 }
             }
         }
+
         for row in session
             .query(
                 "SELECT enumtypid, hashtext(concat(oid, ' ', enumlabel)) FROM pg_enum ORDER BY oid",
@@ -170,6 +176,7 @@ impl Baseline {
                 .or_default()
                 .push(row.number(1));
         }
+
         Ok((now, details))
     }
 
@@ -204,6 +211,7 @@ impl Baseline {
             publication,
             ..Baseline::default()
         };
+
         for (key, value) in offset {
             match key.split_once(' ') {
                 Some(("enum", oid)) => drop(baseline.enums.insert(
@@ -218,6 +226,7 @@ impl Baseline {
                 _ => {}
             }
         }
+
         Some(baseline)
     }
 }
@@ -234,6 +243,7 @@ async fn fetch_table_details(
          WHERE attrelid = ANY (ARRAY{tables:?}::oid[]) AND attnum >= -1 ORDER BY 1, 2"
     );
     let mut all = HashMap::<i64, TableDetails>::new();
+
     for row in session.query(&query).await? {
         let details = all.entry(row.number(0)).or_default();
         let xid = row.number(3);
@@ -241,6 +251,7 @@ async fn fetch_table_details(
             details.created_xid = xid;
             continue;
         }
+
         let missing = row.flag(6).then(|| row.text(7).to_owned());
         details.columns.push(ColumnDetail {
             name: row.text(2).to_owned(),
@@ -251,6 +262,7 @@ async fn fetch_table_details(
             missing,
         });
     }
+
     Ok(all)
 }
 
@@ -285,6 +297,7 @@ impl TableState {
                 digest(&detail.name)
             }
         };
+
         let column = |it: &ColumnDetail| ColumnState {
             name: name(it),
             version: it.xid as u16,
@@ -293,6 +306,7 @@ impl TableState {
             integer_bytes: it.integer_bytes,
         };
         self.columns = details.columns.iter().map(column).collect();
+
         let Some(old) = old else { return };
         let retired = old
             .columns
@@ -318,6 +332,7 @@ impl TableState {
             .iter()
             .map(|it| (it.name, it.version, flags(it)))
             .collect();
+
         let numbers = [
             self.carrier,
             self.membership,
@@ -326,6 +341,7 @@ impl TableState {
             self.key,
             self.shape,
         ];
+
         json!([
             self.name.namespace,
             self.name.name,
@@ -337,6 +353,7 @@ impl TableState {
 
     fn from_json(text: &str) -> Option<TableState> {
         type SerializedState = (String, String, [i64; 6], Vec<(u16, u16, u8)>, Vec<u16>);
+
         let (namespace, name, [carrier, membership, link, file, key, shape], columns, former): SerializedState =
             serde_json::from_str(text).ok()?;
         let column = |(name, version, flags): (u16, u16, u8)| ColumnState {
@@ -346,6 +363,7 @@ impl TableState {
             is_left_out: flags & 2 != 0,
             integer_bytes: flags >> 2,
         };
+
         let columns = columns.into_iter().map(column).collect();
         Some(TableState {
             carrier,
@@ -374,6 +392,7 @@ mod tests {
             is_left_out: !is_unsent,
             integer_bytes: 8,
         };
+
         let name = TableId::new("a.\"b", "ü c");
         let columns = vec![column(true), column(false)];
         let known = TableState {
@@ -387,6 +406,7 @@ mod tests {
             columns,
             former: vec![8],
         };
+
         let baseline = Baseline {
             lists: 9,
             publication: (10, -11),
@@ -395,6 +415,7 @@ mod tests {
         };
         let mut offset = baseline.to_offset();
         assert_eq!(Baseline::from_offset(&offset), Some(baseline));
+
         offset.insert("table 1".to_owned(), "[]".into());
         assert_eq!(
             [

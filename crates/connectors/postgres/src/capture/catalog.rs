@@ -97,6 +97,7 @@ pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result
           LEFT JOIN pg_inherits h ON inhrelid = c.oid AND relispartition
           LEFT JOIN pg_index i ON indrelid = c.oid AND indimmediate AND (indisreplident OR indisprimary AND relreplident = 'd')
         WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')";
+
     let mut tables = Vec::new();
     for row in session.query(QUERY).await? {
         let id = TableId::new(row.text(1), row.text(2));
@@ -106,6 +107,7 @@ pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result
             "i" => format!("USING INDEX {}", quoted(row.text(7))),
             _ => "DEFAULT".to_owned(),
         };
+
         tables.push(PgTable {
             oid: row.number(0),
             is_captured: is_captured(settings, &id)?,
@@ -123,6 +125,7 @@ pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result
             generated_identity: row.text(14).to_owned(),
         });
     }
+
     tables.sort_unstable_by(|one, other| one.id.cmp(&other.id));
     Ok(tables)
 }
@@ -234,6 +237,7 @@ pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Re
          FROM pg_type t WHERE t.oid = ANY (ARRAY(SELECT id FROM used))",
         oids.join(",")
     );
+
     let mut types = Types::default();
     for row in session.query(&query).await? {
         let shape = match row.text(2) {
@@ -246,6 +250,7 @@ pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Re
             "e" => TypeKind::Enum(row.text(7).to_owned()),
             _ => TypeKind::Other,
         };
+
         types.by_oid.insert(
             row.number(0) as u32,
             PgType {
@@ -255,5 +260,6 @@ pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Re
         );
         types.money_scale = row.number(8);
     }
+
     Ok(types)
 }

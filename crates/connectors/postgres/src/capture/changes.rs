@@ -55,6 +55,7 @@ impl Changes {
                     .with_version(1),
             )
         };
+
         let prefix = Field::new("prefix", Schema::shared(Type::String, true));
         let block = named(
             "Message",
@@ -63,6 +64,7 @@ impl Changes {
                 Field::new("content", forms.modes.binary.schema().with_optional(true)),
             ],
         );
+
         let fields = vec![
             Field::new("op", Schema::shared(Type::String, false)),
             Field::new("ts_ms", Schema::shared(Type::Int64, true)),
@@ -70,6 +72,7 @@ impl Changes {
             Field::new("transaction", events.transaction_schema().clone()),
             Field::new("message", block.clone()),
         ];
+
         Ok(Changes {
             events,
             forms,
@@ -121,6 +124,7 @@ impl Changes {
     ) -> Result<()> {
         let start = out.len();
         self.events.place = ChangePosition::Lsn(lsn.0);
+
         let kind = match message {
             Message::Relation(_) | Message::Type => return Ok(()),
             Message::Origin { lsn, name } => {
@@ -174,14 +178,17 @@ impl Changes {
                     self.events
                         .change(&captured.table, Change::Truncate, source, out);
                 }
+
                 "TRUNCATE"
             }
         };
+
         let xid = self
             .provenance
             .xid
             .ok_or_else(malformed)
             .inspect_err(|_| out.truncate(start))?;
+
         self.seen = (
             lsn,
             if self.seen.0 == lsn {
@@ -190,6 +197,7 @@ impl Changes {
                 1
             },
         );
+
         if let Some(sent) = self.position.partial.filter(|_| self.is_repeating) {
             if self.seen <= (sent.lsn, sent.count.unwrap_or(0)) {
                 out.truncate(start);
@@ -202,6 +210,7 @@ impl Changes {
             }
             self.is_repeating = false;
         }
+
         self.position.partial = Some(PartialTransaction {
             xid,
             kind,
@@ -220,6 +229,7 @@ impl Changes {
             .position
             .partial
             .is_some_and(|partial| partial.xid == xid);
+
         if !self.is_repeating {
             self.position.partial = Some(PartialTransaction {
                 xid,
@@ -228,6 +238,7 @@ impl Changes {
                 count: Some(0),
             });
         }
+
         if self.events.has_transactions() {
             let mut repeated = Vec::new();
             self.events.begin(
@@ -271,6 +282,7 @@ impl Changes {
         let Some(captured) = self.tables.get_mut(&relation).ok_or_else(malformed)? else {
             return Ok(kind);
         };
+
         let events = &mut self.events;
         let forms = &self.forms;
         for row in rows.into_iter().flatten() {
@@ -278,12 +290,14 @@ impl Changes {
                 *captured = relaxed;
             }
         }
+
         let mut unlogged_keys = captured
             .table
             .key_columns
             .iter()
             .copied()
             .filter(|&index| !captured.attributes[index].in_identity);
+
         if kind != "INSERT" && unlogged_keys.clone().next().is_some() {
             let problem = "its key is not in its replica identity, so deletes lack it, and a \
                            change of it removes no row";
@@ -294,6 +308,7 @@ impl Changes {
             );
             let discrepancy =
                 Discrepancy::new("unlogged-key", &captured.table.id, problem, suggested_fix);
+
             // For an update, it is unknown whether the key changed, so it is not counted.
             if kind == "DELETE" {
                 events.record(&discrepancy)
@@ -301,6 +316,7 @@ impl Changes {
                 events.note(&discrepancy)
             }
         }
+
         let change = match change {
             RowChange::Insert(new) => Change::Create(captured.values(&new.cells, forms, events)?),
             RowChange::Update(None, new) => {
@@ -336,6 +352,7 @@ impl Changes {
                 }
             }
         };
+
         let source = self
             .provenance
             .source(events, Some(&captured.table.id), lsn, Snapshot::False);
@@ -371,12 +388,14 @@ impl Changes {
                 self.events.count("LOGICAL_DECODING_MESSAGE"),
                 message,
             ];
+
             out.push(Record::new(
                 self.message_topic.clone(),
                 data(key, vec![prefix.into()]),
                 data(value, values),
             ));
         }
+
         Ok(())
     }
 }
@@ -426,6 +445,7 @@ mod tests {
                 },
             )
         };
+
         let moved = (
             25,
             Message::Row {
@@ -433,6 +453,7 @@ mod tests {
                 change: RowChange::Update(Some(tuple("b")), tuple("e")),
             },
         );
+
         let transactions = [
             (2, 30, vec![insert(20, "a")]),
             (
@@ -441,6 +462,7 @@ mod tests {
                 vec![insert(10, "b"), insert(10, "c"), insert(10, "d"), moved],
             ),
         ];
+
         let mut log = Vec::new();
         for (xid, commit, rows) in transactions
             .into_iter()
@@ -454,6 +476,7 @@ mod tests {
                     xid,
                 },
             ));
+
             log.extend(rows);
             log.push((
                 commit + 1,
@@ -462,6 +485,7 @@ mod tests {
                 },
             ));
         }
+
         log
     }
 
@@ -472,6 +496,7 @@ mod tests {
         for (lsn, message) in log(from.commit).into_iter().take(messages) {
             changes.apply(Lsn(lsn), message, &mut out).unwrap();
         }
+
         let field =
             |record: &Record, name| record.value.value.get(name).cloned().unwrap_or_default();
         let show = |it: &Record| {
@@ -483,6 +508,7 @@ mod tests {
                 field(it, "event_count")
             )
         };
+
         (
             out.iter().map(show).collect(),
             Position::from_offset(&changes.position.to_offset())

@@ -44,6 +44,7 @@ fn unpublished_discrepancy(
         "a partition"
     };
     let alter = format!("ALTER PUBLICATION {}", quoted(name));
+
     let (kind, problem, remedy) = match coverage.sender(leaf) {
         _ if !leaf.is_logged => (
             "unlogged-table",
@@ -73,6 +74,7 @@ fn unpublished_discrepancy(
             };
             let problem =
                 format!("{subject} is not in the publication {name}, so its changes are lost");
+
             (
                 "unpublished-table",
                 problem,
@@ -83,6 +85,7 @@ fn unpublished_discrepancy(
             )
         }
     };
+
     Discrepancy::new(
         kind,
         &carrier.id,
@@ -108,11 +111,13 @@ fn check_published(
             format!("{remedy}; then {}", events.refill_advice(id)),
         ));
     };
+
     let operations = OPERATIONS.iter().zip(coverage.publication.operations);
     let missing = operations
         .filter(|((code, _), is_published)| settings.emits_operation(code) && !is_published)
         .map(|((_, word), _)| *word);
     let missing = missing.collect::<Vec<_>>().join(", ");
+
     if !missing.is_empty() {
         let remedy = format!(
             "run ALTER PUBLICATION {} SET (publish = 'insert, update, delete, truncate')",
@@ -124,6 +129,7 @@ fn check_published(
             remedy,
         );
     }
+
     if coverage
         .members
         .get(&receiver.oid)
@@ -136,6 +142,7 @@ fn check_published(
             "publish it without WHERE and a column list".to_owned(),
         );
     }
+
     if receiver.has_deferrable_key {
         let problem = "its key is deferrable, so a sink loses a row that takes another's key in \
                        one transaction";
@@ -145,6 +152,7 @@ fn check_published(
             "make the primary key NOT DEFERRABLE".to_owned(),
         );
     }
+
     if leaf.identity != "FULL"
         && coverage
             .self_and_ancestors(leaf)
@@ -217,12 +225,14 @@ fn warnings(coverage: &PublicationView, settings: &Settings) -> Vec<String> {
     let keyless = format_table_names(
         published().filter(|table| publication.needs_identities() && table.lacks_identity),
     );
+
     let generated =
         format_table_names(published().filter(|table| publication.blocks_updates(table)));
     let split = format_table_names(coverage.tables.iter().filter(|table| {
         !publication.is_via_root && table.parent == 0 && routed_elsewhere.contains_key(&table.oid)
     }));
     let is_idle = !coverage.tables.iter().any(|table| table.is_captured);
+
     let warnings = [
         keyless
             .map(|names| format!("{refuses} without a primary key or REPLICA IDENTITY: {names}")),
@@ -245,6 +255,7 @@ fn warnings(coverage: &PublicationView, settings: &Settings) -> Vec<String> {
                 .to_owned()
         }),
     ];
+
     warnings.into_iter().flatten().collect()
 }
 

@@ -275,6 +275,7 @@ pub(super) fn parse_replica_identities(text: &str) -> Result<Vec<(Patterns, Stri
         };
         Ok((Patterns::parse(tables)?, words))
     };
+
     text.split(',')
         .filter(|entry| !entry.trim().is_empty())
         .map(entry)
@@ -313,6 +314,7 @@ impl Settings {
             key: path("database.sslkey"),
             key_password: config.optional("database.sslpassword").map(Secret::new),
         };
+
         let limit = Some(config.millis("database.query.timeout.ms"))
             .filter(|limit| !limit.is_zero())
             .unwrap_or(Duration::MAX);
@@ -369,11 +371,13 @@ pub(super) fn test_settings(pairs: &str) -> Settings {
         "database.dbname",
     ]
     .map(|key| (key, "x"));
+
     let properties = required.into_iter().chain(
         pairs
             .split_whitespace()
             .filter_map(|pair| pair.split_once('=')),
     );
+
     Settings::new(
         &config_def()
             .parse(

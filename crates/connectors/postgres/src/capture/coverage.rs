@@ -120,6 +120,7 @@ impl PublicationView {
             "SELECT prrelid, oid, coalesce(j->>'prqual', j->>'prattrs') IS NOT NULL FROM pg_publication_rel r, to_jsonb(r) j
              WHERE prpubid = {oid}"
         );
+
         for row in session.query(&members).await? {
             coverage.members.insert(
                 row.number(0),
@@ -129,6 +130,7 @@ impl PublicationView {
                 },
             );
         }
+
         if catalog::version(session).await? >= 150_000 {
             let rows = session
                 .query(&format!(
@@ -140,9 +142,11 @@ impl PublicationView {
                 .map(|row| (row.number(0), row.number(1)))
                 .collect();
         }
+
         const CHILD_TABLES_SQL: &str =
             "SELECT inhrelid, inhparent FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid
             WHERE relkind = 'f' OR relkind = 'r' AND NOT relispartition AND relpersistence <> 't'";
+
         coverage.inheritors = session
             .query(CHILD_TABLES_SQL)
             .await?
@@ -231,6 +235,7 @@ impl PublicationView {
                 }
             }
         }
+
         let with_heirs = self
             .inheritors
             .iter()
@@ -239,6 +244,7 @@ impl PublicationView {
         for oid in needed.into_iter().chain(with_heirs.map(|table| table.oid)) {
             receivers.remove(&oid);
         }
+
         receivers
     }
 }
@@ -256,6 +262,7 @@ mod tests {
             is_captured: captured.contains(&oid),
             ..PgTable::example()
         };
+
         let tables = [(1, 0, false), (2, 1, true), (3, 1, false), (4, 3, true)].map(table);
         let mut coverage = PublicationView::new(
             Publication {
@@ -264,6 +271,7 @@ mod tests {
             },
             tables.into(),
         );
+
         coverage.members = published
             .iter()
             .map(|&oid| {
@@ -276,6 +284,7 @@ mod tests {
                 )
             })
             .collect();
+
         coverage
     }
 

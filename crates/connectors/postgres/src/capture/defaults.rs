@@ -150,12 +150,14 @@ impl<'a> Parser<'a> {
         } else {
             self.parse_unquoted()?
         };
+
         while self.eat("::") {
             let type_name = self.type_name();
             term = term
                 .survives_cast(type_name)
                 .then_some(Term { type_name, ..term })?;
         }
+
         Some(term)
     }
 
@@ -168,6 +170,7 @@ impl<'a> Parser<'a> {
         if self.eat("- ") {
             return Some(numeric(-self.term(depth)?.number()?));
         }
+
         let left = self.term(depth)?;
         let Some(operator) = [" + ", " - ", " * ", " || "]
             .into_iter()
@@ -175,6 +178,7 @@ impl<'a> Parser<'a> {
         else {
             return Some(left);
         };
+
         let right = self.term(depth)?;
         Some(match operator {
             " + " => numeric(left.number()? + right.number()?),
@@ -263,6 +267,7 @@ mod tests {
             ),
             ("'ok'::shop.\"A (mood\"", "ok"),
         ];
+
         for (expression, wanted) in cases {
             assert_eq!(
                 evaluate(expression).as_deref(),
@@ -281,6 +286,7 @@ mod tests {
             "CURRENT_TIMESTAMP(3)",
             "nextval('s'::regclass)",
         ];
+
         let others = [
             "",
             "NULL::text",
@@ -290,6 +296,7 @@ mod tests {
             "('1'::jsonb || '2'::jsonb)",
             "('a'::text || now())",
         ];
+
         for expression in calls.into_iter().chain(others) {
             assert_eq!(
                 (evaluate(expression), is_call(expression)),
@@ -315,6 +322,7 @@ mod tests {
                     .into();
                 default_of(type_name, &Kind::Int32, &schema, &forms, expression, is_key).is_some()
             };
+
             let found = [(false, false), (true, false), (false, true)].map(has_default);
             assert_eq!(
                 found,

@@ -90,6 +90,7 @@ impl Comparison<'_> {
         for (oid, old) in &before.tables {
             self.table_removed(*oid, old);
         }
+
         let version = now.publication;
         let old_version = before.publication;
         let is_altered_in_vain = version.0 != old_version.0 && version.1 == old_version.1;
@@ -97,6 +98,7 @@ impl Comparison<'_> {
             let Some(leaf) = coverage.table(*oid) else {
                 continue;
             };
+
             let details = details.get(oid);
             match before.tables.get(oid) {
                 Some(old) => {
@@ -109,6 +111,7 @@ impl Comparison<'_> {
                 }
             }
         }
+
         for (oid, labels) in &now.enums {
             if before
                 .enums
@@ -118,6 +121,7 @@ impl Comparison<'_> {
                 self.report_enum_rename(*oid, now).await?;
             }
         }
+
         Ok(self.drift)
     }
 
@@ -169,6 +173,7 @@ impl Comparison<'_> {
                 .self_and_ancestors(leaf)
                 .any(|table| table.oid == old.carrier)
         };
+
         match coverage.table(old.carrier) {
             None => self
                 .drift
@@ -214,6 +219,7 @@ impl Comparison<'_> {
         if known.membership == 0 {
             return Ok(());
         }
+
         if old.membership == 0 || old.name != known.name {
             if probes::has_rows(self.session, leaf).await? {
                 self.table_added(leaf, known);
@@ -240,6 +246,7 @@ impl Comparison<'_> {
                 );
             }
         }
+
         Ok(())
     }
 
@@ -257,6 +264,7 @@ impl Comparison<'_> {
             None
         };
         let start = self.drift.found.len();
+
         if old.key != known.key {
             self.report_missed_deletes(
                 "changed-key",
@@ -264,6 +272,7 @@ impl Comparison<'_> {
                 "its key has changed, so the earlier records of its rows have other keys",
             );
         }
+
         let is_explained = match details {
             Some(details) => self.columns(old, known, details, vacuum).await?,
             None => false,
@@ -271,10 +280,12 @@ impl Comparison<'_> {
         if self.drift.found.len() > start && !probes::has_rows(self.session, leaf).await? {
             self.drift.found.truncate(start);
         }
+
         let is_open = is_rewritten && !is_explained && !self.is_protected(leaf, known);
         if is_open && (vacuum.is_none() || self.may_hide_other_rewrite(leaf, known).await?) {
             self.rewrite(leaf, old.file, known).await?;
         }
+
         Ok(())
     }
 
@@ -333,6 +344,7 @@ impl Comparison<'_> {
         let is_rewritten = old.file != known.file;
         let mut is_explained = false;
         let sent = self.evidence.columns.get(&known.carrier);
+
         // A column may have been added and dropped, or renamed, between two comparisons.
         let has_unseen_past = details
             .columns
@@ -343,6 +355,7 @@ impl Comparison<'_> {
                 sent.iter()
                     .any(|name| !old.has_or_had_column(*name) && !known.has_or_had_column(*name))
             });
+
         for (index, detail) in details
             .columns
             .iter()
@@ -356,6 +369,7 @@ impl Comparison<'_> {
             });
             let is_added = before.is_none_or(|before| before.is_unsent);
             is_explained |= is_altered;
+
             let (kind, problem) = if before.is_some_and(|before| before.name != column.name) {
                 (
                     "renamed-column",
@@ -401,6 +415,7 @@ impl Comparison<'_> {
             };
             self.report_stale_column(kind, &known.name, &detail.name, detail.is_key, problem)?;
         }
+
         Ok(is_explained)
     }
 
@@ -422,15 +437,18 @@ impl Comparison<'_> {
             suspects,
             ..
         } = self.evidence;
+
         if known.membership == 0
             || truncated.contains(&known.carrier)
             || truncated_earlier.contains(&known.carrier)
         {
             return Ok(());
         }
+
         if self.sends_truncates(leaf, known) && !probes::has_rows(self.session, leaf).await? {
             return Ok(());
         }
+
         let end = match suspects.get(&leaf.oid) {
             Some(end) => *end,
             None => catalog::log_end(self.session).await?,
@@ -443,6 +461,7 @@ impl Comparison<'_> {
                            it was by TRUNCATE or around SET UNLOGGED";
             self.report_missed_deletes("rewritten-table", &known.name, problem);
         }
+
         Ok(())
     }
 
@@ -458,6 +477,7 @@ impl Comparison<'_> {
         let (Some(carrier), Some(details)) = (coverage.receiver(leaf), details) else {
             return Ok(());
         };
+
         let self_and_ancestors: Vec<&PgTable> = coverage.self_and_ancestors(leaf).collect();
         let has_joined = match has_other_lists {
             true => probes::has_rows(self.session, leaf).await?,
@@ -475,6 +495,7 @@ impl Comparison<'_> {
             self.table_added(leaf, known);
             return Ok(());
         }
+
         // A table's first file node equals its OID.
         let is_rewritten = leaf.file != leaf.oid;
         let mut is_explained = false;
@@ -483,12 +504,14 @@ impl Comparison<'_> {
             {
                 continue;
             }
+
             is_explained = true;
             let mark = format!(
                 "SELECT xmin, cmin FROM pg_attribute WHERE attrelid = {} AND attnum = {}",
                 leaf.oid,
                 index + 1
             );
+
             if detail.missing.is_some() && self.is_default(known, detail).await? {
                 known.columns[index].is_unsent = true;
             } else if (is_rewritten && probes::has_rows(self.session, leaf).await?)
@@ -505,10 +528,12 @@ impl Comparison<'_> {
                 )?;
             }
         }
+
         // A new table has no old rows that could prove its rewrites harmless.
         if is_rewritten && !is_explained {
             self.rewrite(leaf, leaf.oid, known).await?;
         }
+
         Ok(())
     }
 

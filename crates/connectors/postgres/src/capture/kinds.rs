@@ -109,10 +109,12 @@ fn resolve_at_depth(types: &Types, oid: u32, modifier: i32, depth: usize) -> Res
         kind,
         size: (UNLIMITED, 0),
     };
+
     // If the type has been dropped since the change, fall back to its text value.
     let Some(found) = types.by_oid.get(&oid).filter(|_| depth < MAX_DEPTH) else {
         return plain(Text(None));
     };
+
     match &found.shape {
         TypeKind::Base => resolve_base_type(&found.name, modifier, types.money_scale),
         TypeKind::Domain(below, modifier) => resolve_at_depth(types, *below, *modifier, depth + 1),
@@ -161,6 +163,7 @@ fn resolve_base_type(name: &str, modifier: i32, money_scale: i64) -> ResolvedTyp
             (modifier - overhead).into()
         }
     };
+
     let (kind, size) = match name {
         "bool" => (Boolean, (1, 0)),
         "int2" => (Int16, (5, 0)),
@@ -186,6 +189,7 @@ fn resolve_base_type(name: &str, modifier: i32, money_scale: i64) -> ResolvedTyp
         "interval" => (Interval, (49, precision.into())),
         _ => (unsized_kind(name, money_scale), (UNLIMITED, 0)),
     };
+
     ResolvedType { kind, size }
 }
 
@@ -223,6 +227,7 @@ impl Kind {
             time,
             binary,
         } = forms.modes;
+
         Some(match self {
             Boolean | Bits(1) => Schema::new(Type::Boolean),
             Int16 => Schema::new(Type::Int16),

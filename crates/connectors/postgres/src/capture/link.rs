@@ -61,6 +61,7 @@ impl ReplicationLink {
                 quoted(settings.slot())
             ))
             .await?;
+
         while session.next().await?.tag != b'W' {}
 
         // The server would silently start at a later LSN. The slot cannot move while we hold it.
@@ -70,6 +71,7 @@ impl ReplicationLink {
         {
             return Err(slot::lost_changes_error(&gap, from));
         }
+
         // A responsive server replies within half of its `wal_sender_timeout`.
         let servers_limit = Duration::from_millis(
             u64::try_from(facts.number(0))
@@ -84,6 +86,7 @@ impl ReplicationLink {
             .min(limit / 3);
         let confirmed = found.map_or(Lsn(0), |slot| slot.confirmed);
         let now = Instant::now();
+
         Ok(ReplicationLink {
             session,
             pid: facts.number(2),

@@ -92,6 +92,7 @@ pub(super) fn loss(kind: &Kind, forms: &ValueModes, text: &str) -> Option<Loss> 
             fraction.bytes().take_while(u8::is_ascii_digit).count() > 3
         })
     };
+
     match kind {
         Kind::Numeric(_) if numbers == DecimalMode::Double => {
             (!fits_a_double(&decimal(text).ok()?)).then_some(DOUBLE)
@@ -220,6 +221,7 @@ mod tests {
                 INFINITY,
             ),
         ];
+
         for (keys, kind, exact, approximated, wanted) in cases {
             let forms = ValueModes::new(&test_settings(keys).config).unwrap();
             assert!(can_be_lossy(&kind, &forms), "{kind:?}");

@@ -30,6 +30,7 @@ impl PublicationFilter {
         {
             return Ok(PublicationFilter::default());
         }
+
         let query = format!(
             "SELECT pg_get_expr(prqual, prrelid), CASE WHEN attnum = ANY (prattrs::int2[]) THEN attname END,
                (SELECT attname FROM pg_index WHERE indrelid = attrelid AND indisreplident AND attnum = ANY (indkey[0:indnkeyatts - 1]))
@@ -39,6 +40,7 @@ impl PublicationFilter {
                AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid AND pnnspid = relnamespace)",
             literal(settings.publication())
         );
+
         let rows = session.query(&query).await?;
         let texts = |column| {
             rows.iter()

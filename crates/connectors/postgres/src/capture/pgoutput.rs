@@ -135,6 +135,7 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
             let oid = reader.u32()?;
             let id = TableId::new(reader.text()?, reader.text()?);
             let identity = reader.u8()?;
+
             let mut columns = Vec::new();
             for _ in 0..reader.u16()? {
                 let in_identity = reader.u8()? & 1 == 1;
@@ -146,6 +147,7 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
                     modifier: reader.u32()? as i32,
                 });
             }
+
             Message::Relation(Relation {
                 oid,
                 id,

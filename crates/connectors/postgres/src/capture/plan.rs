@@ -41,6 +41,7 @@ pub(super) async fn connect(settings: &Settings) -> Result<Session> {
     let facts = session
         .query_one("SELECT current_setting('server_version_num'), current_setting('wal_level')")
         .await?;
+
     let problem = match (facts.number(0), facts.text(1)) {
         (..120_000, _) => "change capture needs PostgreSQL 12 or later".to_owned(),
         (..130_000, _) if streams && settings.config.boolean("publish.via.partition.root") => {
@@ -57,6 +58,7 @@ pub(super) async fn connect(settings: &Settings) -> Result<Session> {
         }
         _ => return Ok(session),
     };
+
     Err(ConnectError::config(problem))
 }
 
@@ -74,6 +76,7 @@ pub(super) async fn plan_startup(
     if mode == "initial_only" {
         return snapshot_only(session, stored).await;
     }
+
     let mut found = slot::wait_until_inactive(&mut session, settings).await?;
     let is_published = Publication::look_up(&mut session, settings)
         .await?
@@ -83,14 +86,17 @@ pub(super) async fn plan_startup(
     let mut resume = stored;
     let mut loss = None;
     let mut missed = None;
+
     if let Some(position) = stored {
         let commit = position.commit;
+
         // A standby may still catch up. A primary that is behind our offset has lost that WAL.
         let is_restored = commit > log_end
             && !session
                 .query_one("SELECT pg_is_in_recovery()")
                 .await?
                 .flag(0);
+
         let gap = known_gap
             .map(str::to_owned)
             .or_else(|| slot::find_wal_gap(found.as_ref(), settings, commit))
@@ -105,6 +111,7 @@ pub(super) async fn plan_startup(
                     )
                 })
             });
+
         match (gap, &found) {
             (Some(gap), _) if mode == "when_needed" || mode == "always" => {
                 missed = Some(format!(
@@ -133,8 +140,10 @@ pub(super) async fn plan_startup(
             (None, _) => {}
         }
     }
+
     let is_read_next =
         mode == "always" || (resume.is_none() && mode != "no_data" && mode != "never");
+
     let mut catalog = settings.connect().await?;
     match resume {
         // Debezium's offsets have no baseline, and tables may be about to be added to the
@@ -145,11 +154,13 @@ pub(super) async fn plan_startup(
         }
         None => *survey = CatalogMonitor::new(None),
     }
+
     publication::ensure_publication(&mut session, settings).await?;
     survey
         .check_catalog(&mut catalog, settings, changes, is_read_next)
         .await?;
     catalog.close().await;
+
     if found.take_if(|slot| slot.is_invalid).is_some() {
         context.warn(&format!(
             "replacing the replication slot {}, which the server has invalidated",
@@ -157,6 +168,7 @@ pub(super) async fn plan_startup(
         ));
         slot::remove(&mut session, settings).await?;
     }
+
     if let Some(slot) = found.as_mut().filter(|_| !is_published) {
         // The server cannot decode changes that are older than their publication.
         let problem = format!(
@@ -164,17 +176,20 @@ pub(super) async fn plan_startup(
              skipped",
             settings.slot()
         );
+
         if is_read_next {
             context.warn(&problem)
         } else {
             missed = Some(problem)
         }
+
         let advance = format!(
             "SELECT end_lsn FROM pg_replication_slot_advance({}, pg_current_wal_insert_lsn())",
             literal(settings.slot())
         );
         slot.confirmed = Lsn::parse(session.query_one(&advance).await?.text(0))?;
     }
+
     if let Some(problem) = missed {
         changes.events.place = ChangePosition::Lsn(stored.unwrap_or_default().commit.0);
         for name in survey.names() {
@@ -193,6 +208,7 @@ pub(super) async fn plan_startup(
         streams: true,
         ..Plan::default()
     };
+
     if is_read_next {
         let lsn = slot::create(&mut session, settings, found.is_some()).await?;
         plan.catch_up = match resume {
@@ -207,6 +223,7 @@ pub(super) async fn plan_startup(
             ..plan
         });
     }
+
     if resume.is_none() {
         let lsn = match found {
             Some(slot) => slot.confirmed,
@@ -214,6 +231,7 @@ pub(super) async fn plan_startup(
         };
         plan.first = Some(Position::from_lsn(lsn, now_nanos() / 1000));
     }
+
     session.close().await;
     Ok(plan)
 }

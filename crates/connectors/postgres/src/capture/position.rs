@@ -84,16 +84,19 @@ impl Position {
         let is_true = |key: &str| offset.get(key) == Some(&Json::Bool(true));
         let lsn = Lsn(number("lsn")?.ok_or_else(|| ConnectError::config("the offset has no lsn"))?);
         let micros = number("ts_usec")?.unwrap_or(0) as i64;
+
         if is_true("snapshot") || offset.get("snapshot").and_then(Json::as_str) == Some("INITIAL") {
             return Ok(
                 (is_true("snapshot_completed") || is_true("last_snapshot_record"))
                     .then_some(Position::from_lsn(lsn, micros)),
             );
         }
+
         // With no commit LSN, the change is in the first transaction, which commits after `lsn`.
         let commit = number("lsn_commit")?
             .or(number("lsn_proc")?)
             .map_or(lsn, Lsn);
+
         let kind = MESSAGE_TYPES
             .into_iter()
             .find(|kind| offset.get("messageType").and_then(Json::as_str) == Some(kind));
@@ -112,6 +115,7 @@ impl Position {
             }),
             _ => None,
         };
+
         Ok(Some(Position {
             commit,
             partial,
@@ -134,12 +138,14 @@ impl Position {
             self.partial.map_or("COMMIT", |partial| partial.kind).into(),
         );
         put("ts_usec", self.micros.max(0).into());
+
         if let Some(partial) = self.partial {
             put("txId", partial.xid.into());
             if let Some(count) = partial.count {
                 put("lsn_count", count.into());
             }
         }
+
         offset
     }
 }
@@ -162,6 +168,7 @@ mod tests {
             read(r#"{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":true}"#),
             Ok(Some(Position::from_lsn(Lsn(5), 0)))
         );
+
         let inside =
             read(r#"{"lsn":7,"lsn_proc":7,"lsn_commit":9,"txId":3,"messageType":"INSERT"}"#)
                 .unwrap()
@@ -191,6 +198,7 @@ mod tests {
                 count,
             })
         };
+
         for partial in [
             None,
             partial("BEGIN", 0, Some(0)),

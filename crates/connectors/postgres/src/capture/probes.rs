@@ -74,6 +74,7 @@ pub(super) async fn had_rows_before_capture(
         .filter(|table| table.parent != 0)
         .map(|table| table.oid)
         .collect();
+
     // Publishing does not block writers, so a row's age proves nothing here.
     let is_published_later = format!(
         "EXISTS (SELECT FROM pg_publication_rel r, pg_attribute birth
@@ -83,6 +84,7 @@ pub(super) async fn had_rows_before_capture(
     if may_be_true(session, &is_published_later).await? {
         return has_rows(session, leaf).await;
     }
+
     let marks = format!(
         "SELECT xmin, cmin FROM pg_type WHERE typrelid = {} UNION ALL SELECT xmin, cmin FROM pg_namespace WHERE oid = {}
          UNION ALL SELECT xmin, cmin FROM pg_inherits WHERE inhrelid = ANY (ARRAY{partitions:?}::oid[])

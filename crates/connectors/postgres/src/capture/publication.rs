@@ -28,12 +28,14 @@ pub(super) async fn ensure_publication(session: &mut Session, settings: &Setting
         .await?;
     set_identities(session, settings).await?;
     session.query("RESET lock_timeout").await?;
+
     // If another connector created the publication concurrently, the second pass adds our tables.
     for _ in 0..2 {
         let Some(statement) = statement(session, settings).await? else {
             break;
         };
         tracing::info!("running {}", escape::line(&statement));
+
         // Another connector may be creating the same publication.
         let ignored = if statement.starts_with("CREATE") {
             "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL;"
@@ -53,6 +55,7 @@ pub(super) async fn ensure_publication(session: &mut Session, settings: &Setting
             .await
             .map_err(|error| error.context(doing))?;
     }
+
     Ok(())
 }
 
@@ -62,6 +65,7 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
     if rules.is_empty() {
         return Ok(());
     }
+
     let tables = catalog::tables(session, settings).await?;
     let mut chosen = HashMap::new();
     for table in tables.iter().filter(|table| table.is_captured) {
@@ -71,6 +75,7 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
             }
         }
     }
+
     for table in &tables {
         // Replica identity is not inherited, so it must be set on each partition.
         let wanted = chosen.get(&table.oid).or(chosen
@@ -80,6 +85,7 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
             set_identity(session, table, identity).await?;
         }
     }
+
     Ok(())
 }
 
@@ -103,6 +109,7 @@ async fn set_identity(session: &mut Session, table: &PgTable, identity: &str) ->
         "DO {}",
         literal(&format!("BEGIN {statement}; {} END", trials.concat()))
     );
+
     session
         .query(&block)
         .await
@@ -142,6 +149,7 @@ fn autocreate_error(settings: &Settings, problem: &str) -> ConnectError {
 async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String> {
     let config = &settings.config;
     let name = settings.publication();
+
     // Publish truncates by default, so that a later config can enable them.
     let operations = OPERATIONS
         .map(|(code, _)| !config.is_set("skipped.operations") || settings.emits_operation(code));
@@ -154,11 +162,13 @@ async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String
         },
         catalog::tables(session, settings).await?,
     );
+
     let wanted: Vec<&PgTable> = future
         .tables
         .iter()
         .filter(|table| table.is_captured && table.is_logged)
         .collect();
+
     let (target, joining) = match config.string("publication.autocreate.mode") {
         "disabled" => {
             return Err(autocreate_error(
@@ -179,6 +189,7 @@ async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String
         _ => (String::new(), Vec::new()),
     };
     check_updates(&future, settings, &joining)?;
+
     let published = OPERATIONS
         .iter()
         .zip(operations)
@@ -251,11 +262,13 @@ async fn alter_sql(
     if wanted.is_empty() {
         return Ok(None);
     }
+
     let added: Vec<&PgTable> = wanted
         .into_iter()
         .filter(|it| coverage.own_memberships(it).next().is_none())
         .collect();
     check_updates(coverage, settings, &added)?;
+
     // Null without any slot: a connector starting concurrently may not have its slot yet.
     let slots = "pg_replication_slots WHERE database = current_database() AND NOT temporary";
     let is_alone = session
@@ -265,6 +278,7 @@ async fn alter_sql(
         ))
         .await?
         .flag(0);
+
     let dropped = coverage
         .tables
         .iter()

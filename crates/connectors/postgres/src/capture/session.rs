@@ -119,6 +119,7 @@ impl Session {
             .chain(replicates.then_some(("replication", "database")));
         self.send(|out| frontend::startup_message(parameters, out))
             .await?;
+
         let missing =
             || ConnectError::config("the server asks for a password: set database.password");
         let password = || {
@@ -128,6 +129,7 @@ impl Session {
                 .map(|secret| secret.expose().as_bytes())
                 .ok_or_else(missing)
         };
+
         let mut scram: Option<ScramSha256> = None;
         loop {
             let frame = self.next().await?;
@@ -141,6 +143,7 @@ impl Session {
                 }
                 _ => continue,
             }
+
             let mut reader = Reader::new(&frame.body);
             match (reader.u32()?, &mut scram) {
                 (0, _) => {}
@@ -229,16 +232,20 @@ impl Session {
                 self.server
             )));
         }
+
         let length = length as usize - 4;
         if self.input.len() < 5 + length {
             return Ok(None);
         }
+
         self.input.advance(5);
         let body = self.input.split_to(length);
+
         if length > 8 * READ_BYTES {
             // Shrink the buffer, or one large row would hold its memory forever.
             self.input = BytesMut::from(&self.input[..]);
         }
+
         Ok(Some(Frame { tag, body }))
     }
 

@@ -22,6 +22,7 @@ pub(super) struct Slot {
 
 pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Result<Option<Slot>> {
     let name = settings.slot();
+
     // Older servers lack some of the columns.
     let query = format!(
         "SELECT plugin = 'pgoutput', database = current_database(), coalesce(confirmed_flush_lsn, '0/0'), active_pid,
@@ -32,11 +33,13 @@ pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Resul
     let Some(row) = session.query(&query).await?.pop() else {
         return Ok(None);
     };
+
     if row.flag(0) && !row.flag(1) {
         return Err(ConnectError::config(format!(
             "the replication slot {name} belongs to another database: choose another slot.name"
         )));
     }
+
     if !row.flag(0) {
         let advice = "To lose no change, create the publication and then a pgoutput slot, and let \
                       the old connector read past that point";
@@ -44,6 +47,7 @@ pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Resul
             "the replication slot {name} does not use pgoutput: choose another slot.name. {advice}"
         )));
     }
+
     Ok(Some(Slot {
         confirmed: Lsn::parse(row.text(2))?,
         is_invalid: row.flag(4),
@@ -61,6 +65,7 @@ pub(super) async fn wait_until_inactive(
         .millis("slot.retry.delay.ms")
         .saturating_mul(settings.config.count("slot.max.retries") as u32);
     let start = Instant::now();
+
     loop {
         match look_up(session, settings).await? {
             Some(Slot {
@@ -144,6 +149,7 @@ pub(super) async fn create(
             quoted(settings.slot())
         ),
     };
+
     session
         .query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ")
         .await?;

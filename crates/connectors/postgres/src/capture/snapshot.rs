@@ -45,8 +45,10 @@ pub(super) async fn take(
     settings
         .filter
         .check_queries(&captured, |warning| changes.events.warn_once(warning))?;
+
     let repeated = repeated_tables(&mut session, settings, &mut changes.events).await?;
     changes.events.place = ChangePosition::Snapshot;
+
     for table in listed {
         if table.is_captured
             && !repeated.contains(&table.oid)
@@ -55,8 +57,10 @@ pub(super) async fn take(
             tables.push((settings.filter.rank(&table.id)?, table));
         }
     }
+
     tables.shared_sort_by_key(|(rank, _)| *rank);
     let timeout = settings.config.integer("snapshot.lock.timeout.ms");
+
     // Older servers accept only one statement per query on a replication connection.
     session
         .query(&format!("SET lock_timeout = {timeout}"))
@@ -64,6 +68,7 @@ pub(super) async fn take(
     let next_xid = session
         .query_one("SELECT txid_snapshot_xmax(txid_current_snapshot())")
         .await?;
+
     if settings.config.string("snapshot.locking.mode") == "shared" {
         for (_, table) in &tables {
             session
@@ -72,6 +77,7 @@ pub(super) async fn take(
                 .map_err(|error| add_table_context(error, table))?;
         }
     }
+
     let database = settings.database().to_owned();
     let micros = now_nanos() / 1000;
     let xid = Some(next_xid.number(0) as u32);
@@ -81,6 +87,7 @@ pub(super) async fn take(
         xid,
         ..Provenance::default()
     };
+
     let mut reading = SnapshotReader {
         session,
         lsn,
@@ -92,12 +99,14 @@ pub(super) async fn take(
         records: Vec::new(),
         bytes: 0,
     };
+
     for (index, (_, table)) in tables.iter().enumerate() {
         reading
             .table(table, index == 0)
             .await
             .map_err(|error| add_table_context(error, table))?;
     }
+
     reading.release(|_| Snapshot::Last);
     reading.session.close().await;
     reading.changes.position = Position::from_lsn(lsn, micros);
@@ -121,11 +130,13 @@ async fn repeated_tables(
     else {
         return Ok(HashSet::new());
     };
+
     let mut repeated = HashSet::new();
     for (oid, receivers) in coverage.routed_elsewhere() {
         let Some(PgTable { id, .. }) = coverage.table(oid) else {
             continue;
         };
+
         let are_read = receivers
             .iter()
             .all(|receiver| settings.filter.snapshots(&receiver.id).unwrap_or(false));
@@ -146,6 +157,7 @@ async fn repeated_tables(
             ));
         }
     }
+
     Ok(repeated)
 }
 
@@ -176,6 +188,7 @@ impl SnapshotReader<'_> {
         let mut attributes = catalog::attributes(&mut self.session, listed.oid).await?;
         narrowing.choose_key(&mut attributes);
         attributes.retain(|attribute| narrowing.keeps(attribute));
+
         let types = catalog::types(&mut self.session, &attributes).await?;
         let mut captured = Arc::new(TableVersion::new(
             listed.id.clone(),
@@ -184,6 +197,7 @@ impl SnapshotReader<'_> {
             &self.changes.forms,
             &mut self.changes.events,
         )?);
+
         // The user may lack the privilege to read the excluded columns.
         let needed: Vec<usize> = (0..captured.attributes.len())
             .filter(|&index| captured.table.needs(index))
@@ -199,6 +213,7 @@ impl SnapshotReader<'_> {
             sql_name(&listed.id)
         );
         self.check_unchanged(listed).await?;
+
         self.session
             .begin(query_override.unwrap_or(&select))
             .await?;
@@ -222,10 +237,12 @@ impl SnapshotReader<'_> {
                             cells[*place] = Cell::Text(text);
                         }
                     }
+
                     let row = Tuple {
                         cells,
                         is_partial: false,
                     };
+
                     // A custom snapshot query may omit required columns.
                     if let Some(relaxed) = captured.with_optional_columns(
                         &row,
@@ -234,6 +251,7 @@ impl SnapshotReader<'_> {
                     )? {
                         captured = Arc::new(relaxed);
                     }
+
                     let row = captured.values(
                         &row.cells,
                         &self.changes.forms,
@@ -246,6 +264,7 @@ impl SnapshotReader<'_> {
                             mark
                         }
                     });
+
                     let mark = match count {
                         0 if is_first => Snapshot::First,
                         0 => Snapshot::FirstInTable,
@@ -254,6 +273,7 @@ impl SnapshotReader<'_> {
                     self.held = Some((captured.clone(), row, mark));
                     count = count + 1;
                     self.bytes += frame.body.len();
+
                     if self.outlet.is_full(&self.records, self.bytes) && !self.records.is_empty() {
                         self.bytes = 0;
                         self.outlet
@@ -265,6 +285,7 @@ impl SnapshotReader<'_> {
                 _ => {}
             }
         }
+
         tracing::info!(
             "the snapshot has read {count} rows of {}",
             escape::line(&listed.id.to_string())

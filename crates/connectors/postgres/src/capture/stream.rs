@@ -54,6 +54,7 @@ pub(super) async fn follow(
         &mut catalog,
     )
     .await?;
+
     let mut stream = Stream {
         part,
         settings,
@@ -66,6 +67,7 @@ pub(super) async fn follow(
         failed_checks: 0,
         records: Vec::new(),
     };
+
     let result = stream.run(&mut incremental).await;
     let Stream {
         link,
@@ -77,12 +79,14 @@ pub(super) async fn follow(
     if let Some(catalog) = catalog {
         catalog.close().await;
     }
+
     // Emit the changes before an error, so that the task stops exactly at its cause.
     let position = filter_records(part, settings, &mut records).then_some(changes.position);
     if !records.is_empty() {
         outlet.doubts = changes.doubts.settle(changes.position.commit);
         outlet.send(records, position).await?;
     }
+
     match result {
         // Retrying cannot help: the server fails or skips at this LSN even if the publication
         // exists now.
@@ -176,6 +180,7 @@ impl Stream<'_> {
         let mut sent_at = Instant::now();
         let beat = Some(self.settings.config.millis("heartbeat.interval.ms"))
             .filter(|beat| !beat.is_zero());
+
         loop {
             let mut bytes = 0;
             let mut is_exhausted = false;
@@ -184,6 +189,7 @@ impl Stream<'_> {
                     is_exhausted = true;
                     break;
                 };
+
                 bytes += frame.body.len();
                 match frame.tag {
                     b'd' => {}
@@ -198,6 +204,7 @@ impl Stream<'_> {
                     }
                     _ => continue,
                 }
+
                 match pgoutput::parse(&frame.body)? {
                     ReplicationMessage::Keepalive {
                         end: lsn,
@@ -236,6 +243,7 @@ impl Stream<'_> {
                         self.changes.apply(lsn, message, &mut self.records)?
                     }
                 }
+
                 if self.changes.position.commit >= end {
                     return Ok(());
                 }
@@ -243,6 +251,7 @@ impl Stream<'_> {
                     break;
                 }
             }
+
             incremental.step(self.changes, &mut self.records);
             if let Some(heartbeat) = self.changes.events.heartbeat() {
                 self.records.push(heartbeat);
@@ -253,14 +262,17 @@ impl Stream<'_> {
                         .warn_once(&format!("heartbeat.action.query has failed: {error}"));
                 }
             }
+
             if self.part == StreamRange::All && self.survey.is_due() {
                 self.check_catalog().await?;
             }
+
             let position = filter_records(self.part, self.settings, &mut self.records)
                 .then_some(self.changes.position);
             let is_dirty = position
                 .is_some_and(|position| position != sent || !self.outlet.waiting().is_empty());
             let has_chunk_updates = position.is_some() && self.outlet.snapshots.is_dirty();
+
             if !self.records.is_empty()
                 || has_chunk_updates
                 || (is_dirty && sent_at.elapsed() >= IDLE_INTERVAL)
@@ -274,6 +286,7 @@ impl Stream<'_> {
                 sent = self.changes.position;
                 sent_at = Instant::now();
             }
+
             if is_exhausted {
                 let deadline = Instant::now()
                     + beat
@@ -306,6 +319,7 @@ impl Stream<'_> {
                 .doubts
                 .see(relation, captured, &change, &self.changes.events);
         }
+
         let Some(lookup) = captured
             .zip(self.changes.xid())
             .and_then(|(captured, xid)| Lookup::new(captured, xid, &change))
@@ -315,6 +329,7 @@ impl Stream<'_> {
                 .apply(lsn, Message::Row { relation, change }, &mut self.records)
                 .map(|()| 0);
         };
+
         let answer = self.answer(relation, &lookup).await?;
         let mut change = change;
         let Changes {
@@ -325,6 +340,7 @@ impl Stream<'_> {
         } = &mut *self.changes;
         let captured = table_by_oid(tables, relation)?;
         lookup.track_unverified(&answer, relation, captured, doubts, events);
+
         let bytes = lookup.fill(&answer, &mut change, captured, events)?;
         self.changes
             .apply(lsn, Message::Row { relation, change }, &mut self.records)
@@ -335,6 +351,7 @@ impl Stream<'_> {
         if self.part == StreamRange::All {
             self.survey.described(&relation);
         }
+
         let mut captured = None;
         if catalog::is_captured(self.settings, &relation.id)? {
             let (now, attributes, types) = match self.look_up(&relation).await {
@@ -350,6 +367,7 @@ impl Stream<'_> {
                 &mut self.changes.events,
             )?;
             table.check_generated(&now, &mut self.changes.events)?;
+
             let is_key_unknown = now.is_empty() && relation.identity == b'f';
             if table.table.key_columns.is_empty()
                 && (is_key_unknown || now.iter().any(|it| it.key_position.is_some()))
@@ -371,8 +389,10 @@ impl Stream<'_> {
                     events.refill_advice(id),
                 ));
             }
+
             captured = Some(table);
         }
+
         self.changes.tables.insert(relation.oid, captured);
         Ok(())
     }
@@ -384,16 +404,19 @@ impl Stream<'_> {
     ) -> Result<(Vec<Attribute>, Vec<Attribute>, Types)> {
         let mut session = self.take_catalog().await?;
         let mut now = catalog::attributes(&mut session, relation.oid.into()).await?;
+
         // The change's transaction may not be visible in the catalog yet, such as one that creates
         // and fills a table. Its key and types would then be missing until the task restarts.
         let differs = relation.columns.iter().any(|sent| {
             !now.iter()
                 .any(|it| it.name == sent.name && it.type_oid == sent.type_oid)
         });
+
         if let Some(xid) = self.changes.xid().filter(|_| differs) {
             wait_until_visible(&mut session, xid).await?;
             now = catalog::attributes(&mut session, relation.oid.into()).await?;
         }
+
         // A migration may have replaced the table, and the topic then uses the new one's key.
         if now.is_empty() {
             self.changes.events.note(&drift::dropped_table_entry(
@@ -402,6 +425,7 @@ impl Stream<'_> {
             ));
             now = catalog::attributes_by_name(&mut session, &relation.id).await?;
         }
+
         let attributes = attributes_at_change(relation, &now);
         let types = catalog::types(&mut session, &attributes).await?;
         self.catalog = Some(session);
@@ -413,6 +437,7 @@ impl Stream<'_> {
         if let Some(answer) = answers.take(lookup) {
             return Ok(answer);
         }
+
         let captured = table_by_oid(&self.changes.tables, relation)?;
         let lookups = answers.plan(
             lookup,
@@ -423,6 +448,7 @@ impl Stream<'_> {
         let settings = self.settings;
         let idle = self.catalog.take();
         let lock_ms = settings.config.integer("snapshot.lock.timeout.ms");
+
         let fetch = async {
             if let Some(mut session) = idle {
                 match answers
@@ -434,12 +460,14 @@ impl Stream<'_> {
                     fetched => return fetched.map(|answer| (answer, session)),
                 }
             }
+
             let mut session = settings.connect().await?;
             answers
                 .fetch(&mut session, relation, &lookups, lock_ms)
                 .await
                 .map(|answer| (answer, session))
         };
+
         // Send keepalives, because a migration's lock may outlast the server's timeout.
         let fetched = match self
             .link
@@ -453,6 +481,7 @@ impl Stream<'_> {
             )),
             fetched => fetched,
         };
+
         let doing = |error: ConnectError| {
             error.context(escape::line(&format!(
                 "cannot read an unchanged large value from {}",
@@ -475,6 +504,7 @@ impl Stream<'_> {
     async fn check_catalog(&mut self) -> Result<()> {
         let began = Instant::now();
         let limit = MIN_QUERY_TIMEOUT * (1 << self.failed_checks.min(6));
+
         let settings = self.settings;
         let idle = self.catalog.take();
         let check_catalog = async {
@@ -487,11 +517,13 @@ impl Stream<'_> {
                 .await
                 .map(|()| session)
         };
+
         let looked = self
             .link
             .run_with_keepalive(self.outlet, timeout(limit, check_catalog))
             .await?;
         let mut interval = settings.config.millis("status.update.interval.ms");
+
         match looked.unwrap_or_else(|_| {
             Err(ConnectError::retriable(
                 "the server has not answered the catalog query in time",
@@ -509,6 +541,7 @@ impl Stream<'_> {
                 ));
             }
         }
+
         self.survey.rest(began, interval);
         self.survey
             .store(settings, &mut self.changes.events, self.outlet);

@@ -113,6 +113,7 @@ impl CatalogMonitor {
         is_read_next: bool,
     ) -> Result<()> {
         const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
+
         let Changes {
             events,
             forms,
@@ -120,18 +121,21 @@ impl CatalogMonitor {
             ..
         } = changes;
         session.query(BEGIN).await?;
+
         let mut coverage = PublicationView::read(session, settings).await?;
         let new_tables = coverage
             .as_ref()
             .filter(|_| settings.is_filtered())
             .map(publication::new_tables)
             .unwrap_or_default();
+
         if !new_tables.is_empty() {
             session.query("COMMIT").await?;
             publication::add(session, settings, &new_tables, events).await?;
             session.query(BEGIN).await?;
             coverage = PublicationView::read(session, settings).await?;
         }
+
         let Some(coverage) = coverage else {
             events.warn_once(&format!(
                 "the publication {} has been dropped, so the next change fails the task",
@@ -139,6 +143,7 @@ impl CatalogMonitor {
             ));
             return session.query("COMMIT").await.map(drop);
         };
+
         let (mut now, details) =
             Baseline::read(session, settings, &coverage, self.baseline.as_ref()).await?;
         let next_horizon = session
@@ -148,6 +153,7 @@ impl CatalogMonitor {
         session.query("COMMIT").await?;
 
         conditions::check(&coverage, settings, events);
+
         let evidence = &self.evidence;
         let reached = position.commit;
         let mut drift = Drift::default();
@@ -160,6 +166,7 @@ impl CatalogMonitor {
                     literal(settings.slot())
                 ),
             };
+
             let comparison = Comparison {
                 session,
                 coverage: &coverage,
@@ -171,6 +178,7 @@ impl CatalogMonitor {
                 drift,
             };
             drift = comparison.run(before, &mut now, &details).await?;
+
             let renamed = now.tables.iter().filter(|(oid, known)| {
                 before
                     .tables
@@ -179,6 +187,7 @@ impl CatalogMonitor {
             });
             self.ahead.extend(renamed.map(|(oid, _)| *oid));
         }
+
         if is_read_next {
             let mut read = HashSet::new();
             for known in now
@@ -192,6 +201,7 @@ impl CatalogMonitor {
                 .found
                 .retain(|found| !read.contains(&found.suggested_fix));
         }
+
         // Deduplicate, because all partitions of a table report the same discrepancy.
         let mut entered = HashSet::new();
         events.place = ChangePosition::Lsn(reached.0);
@@ -246,6 +256,7 @@ impl CatalogMonitor {
             );
             offset = JsonMap::from_iter([("omitted".to_owned(), true.into())]);
         }
+
         outlet.waiting().insert(
             baseline::partition(settings.config.string("topic.prefix")),
             offset,

@@ -63,6 +63,7 @@ impl Provenance {
             Some(commit) => sequence.extend(["[\"", digits.format(commit.0), "\""]),
             None => sequence.push_str("[null"),
         }
+
         sequence.extend([",\"", digits.format(lsn.0), "\"]"]);
         let (schema, name) = table.map_or(("", ""), |id| (&id.namespace, &id.name));
         let (origin, origin_lsn) = self
@@ -70,6 +71,7 @@ impl Provenance {
             .as_ref()
             .map(|(name, lsn)| (name.as_str(), lsn.0 as i64))
             .unzip();
+
         let own = [
             schema.into(),
             name.into(),
@@ -79,6 +81,7 @@ impl Provenance {
             origin.into(),
             origin_lsn.into(),
         ];
+
         events.source(
             Source {
                 micros: self.micros,
@@ -99,6 +102,7 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
         .iter()
         .filter(|it| !it.is_generated || relation.columns.iter().any(|sent| sent.name == it.name))
         .collect();
+
     for (place, column) in relation.columns.iter().enumerate() {
         // With `REPLICA IDENTITY FULL` the stream omits the key. Match renamed columns by index and
         // type.
@@ -114,6 +118,7 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
                 .map(|it| Attribute::clone(it))
                 .unwrap_or_default()
         };
+
         let mut attribute = now
             .iter()
             .find(|it| it.name == column.name)
@@ -122,6 +127,7 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
         if attribute.type_oid != column.type_oid {
             attribute.default.clear();
         }
+
         attribute.is_required |= column.in_identity && relation.identity != b'f';
         let name = column.name.clone();
         let type_oid = column.type_oid;
@@ -135,6 +141,7 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
             ..attribute
         });
     }
+
     let key_size = |attributes: &[Attribute]| {
         attributes
             .iter()
@@ -142,6 +149,7 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
             .count()
     };
     let is_whole = key_size(&attributes) == key_size(now);
+
     let is_other_key = match relation.identity {
         b'd' => {
             attributes.iter().any(|it| it.in_identity)
@@ -152,12 +160,14 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
         b'i' => key_size(now) == 0,
         _ => false,
     };
+
     if is_other_key || !is_whole {
         for attribute in &mut attributes {
             attribute.key_position =
                 (attribute.in_identity && relation.identity != b'f').then_some(1);
         }
     }
+
     attributes
 }
 
@@ -254,12 +264,14 @@ impl TableVersion {
             let is_key =
                 attribute.key_position.is_some() || events.is_custom_key_column(&id, &name)?;
             let schema = schema_of(attribute, &kind, &types, forms, is_key);
+
             if let Some(misfit) =
                 type_discrepancy(&id, attribute, &types, &kind, schema.is_some(), events)
                 && events.includes_column(&id, &name)?
             {
                 events.note(&misfit.in_column(&name));
             }
+
             let absent = schema
                 .as_ref()
                 .map(|schema| values::missing_field_value(&kind, schema, forms))
@@ -281,10 +293,12 @@ impl TableVersion {
                 scale: Some(scale),
             });
         }
+
         let mut key: Vec<usize> = (0..attributes.len())
             .filter(|&index| attributes[index].key_position.is_some())
             .collect();
         key.shared_sort_by_key(|&index| attributes[index].key_position);
+
         let table = events.table(id, &columns, &key)?;
         if !table.has_chosen_key && key.iter().any(|&index| !attributes[index].is_required) {
             let problem =
@@ -296,6 +310,7 @@ impl TableVersion {
                 "give it a primary key, or set message.key.columns",
             ));
         }
+
         let mut reselects = vec![Reselect::default(); columns.len()];
         for index in
             (0..columns.len()).filter(|&index| table.needs(index) && !table.is_column_masked(index))
@@ -304,6 +319,7 @@ impl TableVersion {
             // A null instead of the placeholder would be mistaken for the real value.
             reselects[index].if_unavailable |= !conversions[index].has_placeholder;
         }
+
         let reselects_nulls = reselects.iter().any(|reselect| reselect.if_null);
         Ok(TableVersion {
             table,
@@ -334,6 +350,7 @@ impl TableVersion {
                     "{problem}: name other columns in message.key.columns"
                 ))));
             }
+
             if events.includes_column(id, name)? {
                 // This is no ledger entry, because a copy with the same definition stays equal.
                 events.warn_once(&format!(
@@ -343,6 +360,7 @@ impl TableVersion {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -357,6 +375,7 @@ impl TableVersion {
         if row.cells.len() != self.attributes.len() {
             return Err(malformed());
         }
+
         let is_misfit = |&index: &usize| {
             row.cells[index] == Cell::Null
                 && self.attributes[index].is_required
@@ -366,12 +385,14 @@ impl TableVersion {
         if row.is_partial || misfits.peek().is_none() {
             return Ok(None);
         }
+
         let mut attributes = self.attributes.clone();
         for index in misfits {
             // Remove the default too, or a converter would replace the null with it.
             attributes[index].is_required = false;
             attributes[index].default = String::new();
         }
+
         TableVersion::new(
             self.table.id.clone(),
             attributes,
@@ -497,12 +518,14 @@ impl TableVersion {
         else {
             return Ok(Value::Null);
         };
+
         let Conversion {
             kind,
             absent,
             may_lose,
             ..
         } = &self.conversions[index];
+
         match cell {
             Cell::Null => Ok(absent.clone()),
             Cell::Unchanged | Cell::Gone => {
@@ -523,9 +546,11 @@ impl TableVersion {
                 if *may_lose && let Some(loss) = losses::loss(kind, forms, text) {
                     self.record_loss(index, loss, events);
                 }
+
                 if forms.placeholder.matches(&value) && !self.table.is_column_masked(index) {
                     self.record_loss(index, losses::PLACEHOLDER_COLLISION, events);
                 }
+
                 Ok(value)
             }
         }
@@ -550,6 +575,7 @@ fn type_discrepancy(
             events.read_again(id),
         ));
     }
+
     let remedy = match kind {
         _ if has_schema => return None,
         Kind::Omitted => "give the column the type text[]",
@@ -588,6 +614,7 @@ mod tests {
                 default: "(60 * 60)".into(),
                 ..Attribute::default()
             };
+
             let types = Types {
                 by_oid: [(
                     23,
@@ -599,6 +626,7 @@ mod tests {
                 .into(),
                 money_scale: 2,
             };
+
             let captured = TableVersion::new(
                 TableId::new("s", "t"),
                 vec![column],

@@ -55,6 +55,7 @@ impl CaptureTask {
             .get(&partition)
             .and_then(|offset| offset.get(LOSS_REASON_KEY))
             .and_then(|reason| reason.as_str());
+
         let plan = plan::plan_startup(
             &settings,
             &context,
@@ -64,6 +65,7 @@ impl CaptureTask {
             &mut survey,
         )
         .await?;
+
         changes.doubts = plan
             .resume
             .and(offsets.get(&partition))
@@ -84,6 +86,7 @@ impl CaptureTask {
             doubts: None,
         };
         survey.store(&settings, &mut changes.events, &mut outlet);
+
         let capture = tokio::spawn(async move {
             match run(plan, &settings, &context, changes, survey, &mut outlet).await {
                 Ok(()) => outlet.batches.closed().await,
@@ -110,13 +113,16 @@ async fn run(
     if let Some((position, reason)) = plan.loss {
         outlet.send_loss(position, reason).await?;
     }
+
     if let Some(error) = plan.failure {
         return Err(error);
     }
+
     if let Some(position) = plan.first {
         changes.position = position;
         outlet.send(Vec::new(), plan.first).await?;
     }
+
     if let Some(part) = plan.catch_up {
         match Box::pin(stream::follow(
             part,
@@ -137,9 +143,11 @@ async fn run(
             result => result?,
         }
     }
+
     if let Some((session, lsn)) = plan.snapshot {
         snapshot::take(session, lsn, settings, &mut changes, outlet).await?;
     }
+
     if plan.streams {
         Box::pin(stream::follow(
             StreamRange::All,

@@ -80,11 +80,13 @@ impl Lookup {
             RowChange::Delete(_) => return None,
         };
         let attributes = &captured.attributes;
+
         if new.cells.len() != attributes.len()
             || !(captured.reselects_nulls || new.cells.contains(&Cell::Unchanged))
         {
             return None;
         }
+
         let cell = |index: usize| unverified::logged_cell(old, new, index);
         let is_wanted = |&index: &usize| match cell(index) {
             Cell::Unchanged => captured.reselects[index].if_unavailable,
@@ -101,6 +103,7 @@ impl Lookup {
             Cell::Text(bytes) => Some((name(index), literal(str::from_utf8(bytes).ok()?))),
             _ => None,
         };
+
         let key_of = |is_part: &dyn Fn(usize) -> bool| {
             let key: Vec<usize> = (0..attributes.len())
                 .filter(|&index| is_part(index))
@@ -111,9 +114,11 @@ impl Lookup {
                 .collect::<Option<_>>()?;
             (!key.is_empty()).then_some((key, texts))
         };
+
         let uses_event_key = columns
             .iter()
             .any(|&index| captured.reselects[index].uses_event_key);
+
         // A partitioned table may claim a full identity that its partition does not have.
         let (key, texts) =
             key_of(&|index| uses_event_key && captured.table.key_columns.contains(&index))
@@ -132,6 +137,7 @@ impl Lookup {
                 )
             })
             .collect();
+
         let list: Vec<String> = columns.iter().map(|&index| name(index)).collect();
         let values = format!("true{same_types}, {}", list.join(", "));
         let nulls = columns
@@ -145,6 +151,7 @@ impl Lookup {
             .map(|(name, text)| format!("{name} = {text}"))
             .collect::<Vec<_>>()
             .join(" AND ");
+
         // A cast to text would not print every type as the stream does.
         let same_texts: Vec<String> = texts
             .iter()
@@ -152,6 +159,7 @@ impl Lookup {
             .collect();
         let table = sql_name(&captured.table.id);
         let has_same_text = same_texts.join(" AND ");
+
         Some(Lookup {
             xid,
             columns,
@@ -176,6 +184,7 @@ impl Lookup {
         let LookupResult::Row(values, writer) = answer else {
             return;
         };
+
         let name = |&index: &usize| captured.attributes[index].name.clone();
         for (index, value) in self.columns.iter().zip(values) {
             let end = match (self.nulls.contains(index), value, writer) {
@@ -188,6 +197,7 @@ impl Lookup {
                     continue;
                 }
             };
+
             doubts.add(
                 (oid, name(index), self.key.0.iter().map(name).collect()),
                 self.key.1,
@@ -215,6 +225,7 @@ impl Lookup {
             LookupResult::Gone => "the row is gone",
             LookupResult::Unreadable(reason) => reason,
         };
+
         let problem = format!(
             "cannot read a value that the log lacks from {}: {reason}",
             captured.table.id
@@ -228,15 +239,18 @@ impl Lookup {
                 "{problem}; set reselect.error.handling.mode=warn to continue without it"
             ))));
         }
+
         if matches!(answer, LookupResult::Unreadable(_)) {
             events.warn_once(&problem);
             return Ok(0);
         }
+
         for &index in &self.columns {
             if new.cells[index] == Cell::Unchanged {
                 new.cells[index] = captured.missing_toast_cell(index, events);
             }
         }
+
         Ok(0)
     }
 }
@@ -320,6 +334,7 @@ impl LookupCache {
                 _ => {}
             }
         }
+
         lookups
     }
 
@@ -345,6 +360,7 @@ impl LookupCache {
                 "SET LOCAL lock_timeout = {lock_ms}; {}",
                 statements(lookups, oid, access)
             );
+
             match session.attempt(&sql, |cells| round.add(cells)).await? {
                 None => {}
                 Some(error) if error.kind() == ErrorKind::Retriable => return Err(error),
@@ -362,15 +378,18 @@ impl LookupCache {
                     return Ok(answer);
                 }
             }
+
             let fitting = MAX_BYTES * round.answers.len() / round.bytes.max(1);
             self.reach = fitting
                 .min(4 * self.reach + 4)
                 .min(MAX_LOOKUPS)
                 .saturating_sub(1);
+
             let seen = lookups
                 .iter()
                 .take_while(|lookup| !round.unseen.contains(&lookup.xid));
             self.ready = seen.cloned().zip(round.answers).collect();
+
             match self.ready.pop_front() {
                 Some((_, answer)) => return Ok(answer),
                 None => wait_until_visible(session, lookups[0].xid).await?,
@@ -385,12 +404,14 @@ fn statements(lookups: &[Lookup], oid: u32, access: TableAccess) -> String {
     let mut xids: Vec<u32> = lookups.iter().map(|lookup| lookup.xid).collect();
     xids.dedup();
     let mut sql = invisible_xids_sql(&xids);
+
     // Exclude inheriting tables, which may have a row with the same key.
     let from = if access.is_partitioned {
         "FROM"
     } else {
         "FROM ONLY"
     };
+
     for (
         number,
         Lookup {
@@ -415,6 +436,7 @@ fn statements(lookups: &[Lookup], oid: u32, access: TableAccess) -> String {
             "; SELECT {number}, {writer}, {values} {from} {table} WHERE {condition} LIMIT 2"
         );
     }
+
     let _ = write!(
         sql,
         "; SELECT 'end', {WAL_END_SQL}, {}::regclass::oid = {oid}",
@@ -446,6 +468,7 @@ impl LookupBatch {
                     Some(_) => WrittenBy::Transaction,
                     None => WrittenBy::Before(Lsn(u64::MAX)),
                 };
+
                 if let Some(index) = number(index) {
                     self.add_row(
                         index as usize,

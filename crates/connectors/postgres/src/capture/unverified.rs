@@ -125,6 +125,7 @@ impl UnverifiedValues {
                 .take(new.cells.len())
                 .position(|it| it.name == *name)
         };
+
         let of_table = self
             .subjects
             .range_mut((relation, String::new(), Vec::new())..)
@@ -136,6 +137,7 @@ impl UnverifiedValues {
             ) else {
                 continue;
             };
+
             let has_moved = old.is_some_and(|old| {
                 key.iter()
                     .any(|&index| old.cells.get(index) != Some(&logged_cell(Some(old), new, index)))
@@ -143,6 +145,7 @@ impl UnverifiedValues {
             if new.cells[column] == Cell::Unchanged && !has_moved {
                 continue;
             }
+
             let end = digest(key.iter().map(|&index| logged_cell(old, new, index)))
                 .and_then(|key| rows.keys.remove(&key));
             if self.commit < end.unwrap_or_default().max(rows.any_key) {
@@ -158,6 +161,7 @@ impl UnverifiedValues {
             rows.keys.retain(|_, end| *end > reached);
             !rows.keys.is_empty() || rows.any_key > reached
         });
+
         let horizon = self.after_commit_lsn().max(reached);
         let mut room = MAX_STORED_KEYS;
         let mut stored = Vec::<StoredEntry>::new();
@@ -174,6 +178,7 @@ impl UnverifiedValues {
                 stored.push((subject.clone(), any_key, keys));
             }
         }
+
         (!stored.is_empty()).then(|| serde_json::json!(stored).to_string())
     }
 }
@@ -238,6 +243,7 @@ mod tests {
             name: name.into(),
             ..Attribute::default()
         });
+
         let captured = TableVersion::new(
             TableId::new("s", "t"),
             attributes.into(),
@@ -246,6 +252,7 @@ mod tests {
             &mut events,
         )
         .unwrap();
+
         doubts.commit = Lsn(commit);
         doubts.see(1, &captured, change, &events);
         entries.load(Ordering::Relaxed) > 0
@@ -274,6 +281,7 @@ mod tests {
             (19, RowChange::Delete(row("0", Cell::Null)), false),
             (20, RowChange::Update(None, row("0", text)), false),
         ];
+
         for (commit, change, wanted) in cases {
             assert_eq!(
                 [

@@ -39,6 +39,7 @@ pub(super) fn convert(
             .iter()
             .position(|word| *word == text)
     };
+
     Ok(match kind {
         Kind::Boolean | Kind::Bits(1) => Value::Boolean(matches!(text, "t" | "true" | "1")),
         Kind::Int16 => Value::Int16(text.parse().map_err(|_| OUT_OF_RANGE)?),
@@ -138,6 +139,7 @@ pub(super) fn convert(
 /// Differs: Debezium drops them in every column.
 pub(super) fn key_text<'a>(kind: &Kind, forms: &ValueModes, text: &'a str) -> Cow<'a, str> {
     const ENDS: [char; 2] = [',', '}'];
+
     let shorten = |item: &str| {
         let (number, end) = item.split_at(item.trim_end_matches(ENDS).len());
         [
@@ -150,6 +152,7 @@ pub(super) fn key_text<'a>(kind: &Kind, forms: &ValueModes, text: &'a str) -> Co
         ]
         .concat()
     };
+
     match kind {
         Kind::Array(element, _) => key_text(element, forms, text),
         Kind::Numeric(None) if forms.modes.decimal == DecimalMode::Precise => text
@@ -167,6 +170,7 @@ fn interval(text: &str, forms: &ValueModes) -> ConversionResult {
         "is too long for microseconds, which needs interval.handling.mode=string";
     /// A twelfth of 365.25 days.
     const MONTH_MICROS: i128 = 2_629_800_000_000;
+
     if text.ends_with("infinity") {
         return if forms.interval_as_text {
             Ok(text.into())
@@ -174,12 +178,14 @@ fn interval(text: &str, forms: &ValueModes) -> ConversionResult {
             Err(TOO_LONG)
         };
     }
+
     let Interval {
         years,
         months,
         days,
         micros,
     } = text::interval(text).ok_or(OUT_OF_RANGE)?;
+
     if forms.interval_as_text {
         let hours = micros / 3_600_000_000;
         let minutes = micros / 60_000_000 % 60;
@@ -188,6 +194,7 @@ fn interval(text: &str, forms: &ValueModes) -> ConversionResult {
             .to_plain_string();
         return Ok(format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S").into());
     }
+
     let months = i128::from(years) * 12 + i128::from(months);
     let sum =
         months * MONTH_MICROS + i128::from(days) * i128::from(DAY_MICROS) + i128::from(micros);

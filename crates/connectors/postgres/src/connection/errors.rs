@@ -27,11 +27,13 @@ pub(crate) fn server_error(
         "3D000" => Some("Check the name of the database."),
         _ => hint,
     };
+
     let mut text = format!("{message} (SQLSTATE {code})");
     for more in [detail, advice].into_iter().flatten() {
         text.push_str(if text.ends_with('.') { " " } else { ". " });
         text.push_str(more);
     }
+
     let text = escape::line(&text);
     match (code.get(..2).unwrap_or_default(), code) {
         _ if is_wrong_password => ConnectError::config(text).with_slow_restart(),

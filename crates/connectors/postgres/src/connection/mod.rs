@@ -72,9 +72,11 @@ impl Options {
         if let Some(password) = &self.password {
             config.password(password.expose());
         }
+
         if let Some(options) = &self.server_options {
             config.options(options);
         }
+
         let login = async {
             config
                 .connect_raw(self.secure(self.dial().await?).await?, NoTls)
@@ -82,6 +84,7 @@ impl Options {
                 .map_err(|error| from_driver_error(&error))
         };
         let (client, connection) = self.with_login_timeout(login).await?;
+
         let driver = tokio::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(

@@ -67,12 +67,14 @@ impl TlsOptions {
         if self.mode == SslMode::Disable {
             return Ok(Box::new(socket));
         }
+
         let mut request = BytesMut::new();
         postgres_protocol::message::frontend::ssl_request(&mut request);
         socket
             .write_all(&request)
             .await
             .map_err(ConnectError::retriable)?;
+
         match socket.read_u8().await.map_err(ConnectError::retriable)? {
             b'S' => {}
             b'N' if self.mode == SslMode::Prefer => return Ok(Box::new(socket)),
@@ -92,11 +94,13 @@ impl TlsOptions {
                 ));
             }
         }
+
         let options = self.clone();
         let tls = tokio::task::spawn_blocking(move || options.read())
             .await
             .map_err(ConnectError::failed)??;
         let mut config = ClientConfig::clone(&tls.config());
+
         // As in libpq, a root certificate makes `require` check the chain.
         if self.mode == SslMode::Prefer
             || (self.mode == SslMode::Require && self.root_certificate.is_none())
@@ -109,6 +113,7 @@ impl TlsOptions {
                 .dangerous()
                 .set_certificate_verifier(Arc::new(AcceptAnyCertificate(schemes)));
         }
+
         let name = server_name(host).map_err(ConnectError::config)?;
         let explain = |error: io::Error| match tls_error(&error) {
             Some(error) => ConnectError::config(with_postgres_keys(&tls.explain(error))),
@@ -129,6 +134,7 @@ impl TlsOptions {
                 "sslmode verify-ca needs sslrootcert: set that, or use verify-full",
             ));
         }
+
         let converted = self.key.as_deref().and_then(der_key_as_pem);
         let properties = [
             (
@@ -156,6 +162,7 @@ impl TlsOptions {
                 }),
             ),
         ];
+
         let settings = properties
             .into_iter()
             .filter_map(|(key, value)| Some((key, value?)))
@@ -205,6 +212,7 @@ fn with_postgres_keys(message: &str) -> String {
             "sslmode=verify-ca",
         ),
     ];
+
     KEY_REPLACEMENTS
         .iter()
         .fold(message.to_owned(), |message, (kafka, postgres)| {

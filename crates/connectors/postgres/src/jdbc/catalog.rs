@@ -36,6 +36,7 @@ pub(super) fn entry(row: &SimpleQueryRow) -> TableEntry {
 /// Returns the query for [`table`]. Domains resolve to base types, arrays to element types.
 pub(super) fn columns_sql(id: &TableId) -> String {
     const HAS_INNER: &str = "(t.typtype = 'd' OR t.typinput = 'pg_catalog.array_in'::regproc)";
+
     format!(
         "WITH RECURSIVE resolved AS (
              SELECT a.attnum, a.atttypid AS type, a.atttypmod AS modifier, a.attrelid, false AS is_array FROM pg_catalog.pg_attribute a
@@ -68,6 +69,7 @@ pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
             is_computed,
             is_identity,
         ] = [5, 6, 7, 8, 9, 10].map(|at| field(row, at) == "t");
+
         let ty = if is_array {
             SqlType::Array(Box::new(declared_type(row)))
         } else {
@@ -80,6 +82,7 @@ pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
         };
         let name = field(row, 1).to_owned();
         let has_loose_collation = field(row, 14) == "t";
+
         Column {
             name,
             ty,
@@ -92,6 +95,7 @@ pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
             range,
         }
     };
+
     Some(Table {
         kind: kind(field(rows.first()?, 0)),
         columns: rows.iter().map(column).collect(),
@@ -114,6 +118,7 @@ fn declared_type(row: &SimpleQueryRow) -> SqlType {
             _ => SqlType::Other,
         };
     };
+
     match ty {
         Type::NAME => SqlType::Text(Some(63)),
         Type::BIT if modifier != 1 => SqlType::Bits { is_varying: false },
@@ -150,6 +155,7 @@ fn smallest_unit(modifier: i32) -> Unit {
 /// `modifier` is the type modifier (`atttypmod`), or -1 for none.
 pub(super) fn sql_type(ty: &Type, modifier: i32) -> SqlType {
     let digits = u8::try_from(modifier).unwrap_or(6);
+
     // Length and precision modifiers include a four-byte header.
     let size = u32::try_from(modifier - 4).ok();
     match *ty {

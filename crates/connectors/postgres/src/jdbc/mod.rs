@@ -36,25 +36,30 @@ impl Driver for PostgresDriver {
 
     async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>> {
         let (options, schemas) = url::options(&login.url).map_err(ConnectError::config)?;
+
         // Set a lock timeout, because a server waiting for a lock does not notice a disconnect.
         let lock_ms = (login.limit.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
         let mut settings = format!(
             "SET LOCAL DateStyle = ISO; SET LOCAL bytea_output = hex; SET LOCAL extra_float_digits \
              = 3; SET LOCAL lock_timeout = {lock_ms}"
         );
+
         if let Some(schemas) = schemas {
             settings += &format!(
                 "; SELECT set_config('search_path', {}, true)",
                 Dialect::Postgres.string(&schemas)
             );
         }
+
         let connection = options.connect().await?;
+
         // A pooler may not contact the server until the first statement.
         connection
             .client
             .batch_execute(&settings)
             .await
             .map_err(to_connect_error)?;
+
         let session = PostgresSession {
             connection,
             settings,
@@ -163,12 +168,14 @@ impl Session for PostgresSession {
 
     async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
         let client = &self.connection.client;
+
         // Prepare the statement to get column types, then run a simple query to get text values.
         // The transaction's lock prevents DDL between the two.
         client
             .batch_execute(&format!("BEGIN; {}; {}", self.settings, self.type_lookups))
             .await
             .map_err(to_connect_error)?;
+
         let statement = client.prepare(sql).await.map_err(to_connect_error)?;
         let columns = statement
             .columns()
@@ -179,6 +186,7 @@ impl Session for PostgresSession {
             .iter()
             .map(|column| column.ty == SqlType::Bytes)
             .collect();
+
         let has_custom_type = statement
             .columns()
             .iter()
@@ -187,6 +195,7 @@ impl Session for PostgresSession {
         if has_custom_type || !self.type_lookups.is_empty() {
             self.release_type_lookups().await?;
         }
+
         let client = &self.connection.client;
         self.rows = Some(Box::pin(
             client

@@ -40,11 +40,13 @@ pub(super) fn options(url: &Url) -> Result<(Options, Option<String>), String> {
     options.tcp_keepalive = parameters
         .boolean("tcpKeepAlive")?
         .unwrap_or(options.tcp_keepalive);
+
     for name in ["connectTimeout", "loginTimeout"] {
         options.connect_timeout = parameters
             .limit(name, Duration::from_secs(1))?
             .unwrap_or(options.connect_timeout);
     }
+
     let checks_nothing = parameters
         .choice(
             "sslfactory",
@@ -62,6 +64,7 @@ pub(super) fn options(url: &Url) -> Result<(Options, Option<String>), String> {
     } else {
         mode
     };
+
     options.tls.root_certificate = parameters.take("sslrootcert");
     options.tls.certificate = parameters.take("sslcert");
     options.tls.key = parameters.take("sslkey");

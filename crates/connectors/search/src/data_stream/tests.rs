@@ -283,6 +283,7 @@ async fn a_record_that_cannot_be_compared_with_its_offsets_document_is_added_onc
             ..State::default()
         },
     ];
+
     for state in states {
         let server = Server::start(state).await;
         let recreated = vec![event(0, 2, 100), event(1, 3, 100)];

@@ -48,6 +48,7 @@ fn sample_book_row() -> Data {
         decimal.clone().into(),
         vec![2.into(), Value::Bytes(vec![5, 19].into())],
     );
+
     row(vec![
         ("price", decimal, price.into()),
         ("day", named_schema(Type::Int32, "time.Date"), 19_844.into()),
@@ -99,6 +100,7 @@ fn an_index_that_has_mapped_the_plain_values_keeps_them() {
         write_document(&sample_book_row(), &mapped, None).0,
         expected
     );
+
     let choice = choose_encoding(
         "",
         sample_book_row().schema.as_deref().unwrap(),
@@ -157,6 +159,7 @@ fn a_placeholder_takes_the_stored_value_or_is_reported() {
         &data.value,
         &from_pairs(&[]).unwrap().placeholder
     ));
+
     let kept = write_document(
         &data,
         &json!({}),
@@ -166,6 +169,7 @@ fn a_placeholder_takes_the_stored_value_or_is_reported() {
         kept,
         (r#"{"after":{"body":"long"},"n":2}"#.to_owned(), Vec::new())
     );
+
     for earlier in [
         None,
         Some(r#"{"after":{"body":"__debezium_unavailable_value"}}"#),

@@ -25,12 +25,14 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let needs_catalog = statements
         .iter()
         .any(|step| matches!(step.does, Effect::DropWithTopic(_) | Effect::Insert(_)));
+
     if statements
         .iter()
         .any(|step| matches!(step.does, Effect::Connector(_)))
     {
         call.clients().require_connectors_allowed()?;
     }
+
     let known = if needs_catalog {
         catalog(call).await?
     } else {
@@ -42,6 +44,7 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
             .find(|source| source["name"] == name)?["topic"]
             .as_str()
     };
+
     for (at, ScriptStatement { does, .. }) in statements.iter().enumerate() {
         match does {
             Effect::Select | Effect::Describe => {
@@ -56,6 +59,7 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
                         Cause::Invalid.because(format!("the script creates {name}, so no preview can tell which topic it deletes"));
                     return Err(problem.advise("run the statement with DELETE TOPIC alone"));
                 }
+
                 let topic = topic_of(name);
                 dropped.push(topic.unwrap_or(name).to_owned());
                 let named = topic
@@ -65,6 +69,7 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
                     "DELETE TOPIC deletes all records of the topic of {name}{named}, and any \
                      schemas of that topic"
                 ));
+
                 if let Some(topic) = topic {
                     kept.push((
                         topic.to_owned(),
@@ -81,6 +86,7 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
             Effect::Change | Effect::Connector(None) => {}
         }
     }
+
     let rest = call
         .clients()
         .sql()
@@ -92,6 +98,7 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
             ),
             _ => problem,
         })?;
+
     let write_access = call.clients().write_access(rest).await?;
     let shown: Vec<String> = statements
         .iter()
@@ -107,6 +114,7 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
         "ottla sql{connection} --execute {}",
         shell_word(&format!("{setting}{}", shown.join(" ")))
     );
+
     // Log only the first words of each statement, because the rest may contain record data.
     let beginning = |text: &String| {
         let words = text
@@ -121,12 +129,14 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
         };
         words.filter(is_told).take(3).collect::<Vec<_>>().join(" ")
     };
+
     let effect = format!(
         "{} will run: {}.",
         pluralize(shown.len(), "statement"),
         shown.iter().map(beginning).collect::<Vec<_>>().join(", ")
     );
     let names = (!dropped.is_empty()).then(|| dropped.join(", "));
+
     let apply = async move {
         let mut messages = Vec::new();
         for (done, ScriptStatement { text, .. }) in statements.iter().enumerate() {
@@ -137,6 +147,7 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
                     Some(&json!({"ksql": text, "streamsProperties": properties})),
                 )
                 .await;
+
             let answer = answer.and_then(|answer| {
                 answer[0]["errorMessage"]
                     .as_str()
@@ -149,14 +160,17 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
                     problem.of(&format!("only {} ran", pluralize(done, "statement")))
                 }
             })?;
+
             messages.push(crate::problem::to_sentence(
                 answer[0]["commandStatus"]["message"]
                     .as_str()
                     .unwrap_or("done"),
             ));
         }
+
         Ok(messages.join(" "))
     };
+
     let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(
         &["Statement"],
         shown.into_iter().map(|text| vec![text]).collect(),

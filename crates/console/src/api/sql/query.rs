@@ -62,6 +62,7 @@ async fn route_query(
             .send_topic_list(all, events)
             .await;
     }
+
     let mut answer = ResultBuffer::new(QueryBackend::Server);
     if call.flag("asCsv")? {
         if !is_ad_hoc(text) {
@@ -69,9 +70,11 @@ async fn route_query(
         }
         answer.csv = Some(String::new());
     }
+
     if !ServerCatalog::may_bypass_server(text) {
         return run_on_server(call, query, answer, events).await;
     }
+
     let mut reader = Reader::connect(call, query.is_endless()).await;
     let route = match server::fetch_catalog(call).await {
         Ok(catalog) => {
@@ -97,6 +100,7 @@ async fn route_query(
             Route::Topics
         }
     };
+
     answer.origin = match route {
         Route::Topics => QueryBackend::Topics,
         Route::DeclaredTopics => QueryBackend::DeclaredTopics,
@@ -106,6 +110,7 @@ async fn route_query(
             return run_on_server(call, query, answer, events).await;
         }
     };
+
     let mut reader = reader?;
     reader.declare(declarations).await?;
     reader.send(query, answer, events).await

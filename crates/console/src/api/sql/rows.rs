@@ -103,9 +103,11 @@ impl ResultBuffer {
                 } else {
                     MAX_BYTES
                 };
+
         if self.is_cut {
             return;
         }
+
         self.row_count += 1;
         if let Some(csv) = &mut self.csv {
             let line = csv_line(&cells());
@@ -233,6 +235,7 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
         Value::String(text) => cell(&mask_url_passwords(text)),
         other => cell(&mask_url_passwords(&other.to_string())),
     };
+
     let Some((name, first)) = members.first() else {
         return (Vec::new(), Vec::new());
     };
@@ -252,6 +255,7 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
             fields.iter().map(row).collect(),
         );
     }
+
     if let Some(items) = first
         .as_array()
         .filter(|items| items.iter().all(Value::is_object))
@@ -263,6 +267,7 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
         let is_secret = |item: &Value, column: &str| {
             column == "value" && is_secret_name(str_or_empty(&item["name"]))
         };
+
         let row = |item: &Value| {
             columns
                 .iter()
@@ -278,6 +283,7 @@ fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Cell>>) {
         let rows = items.iter().map(row).collect();
         return (columns, rows);
     }
+
     let pairs = first
         .as_object()
         .filter(|_| members.len() == 1)

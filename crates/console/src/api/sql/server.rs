@@ -134,6 +134,7 @@ pub(super) async fn send_rows(
     let mut has_changes = false;
     let mut ticks = interval(EVENT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         let arrived = tokio::select! {
             biased;
@@ -141,6 +142,7 @@ pub(super) async fn send_rows(
             arrived = lines.next() => Some(arrived?),
         };
         let mut failure = None;
+
         for line in arrived
             .iter()
             .flatten()
@@ -171,6 +173,7 @@ pub(super) async fn send_rows(
                 }
             }
         }
+
         let is_last = (arrived == Some(None) || answer.is_cut) && failure.is_none();
         if is_last || ((arrived.is_none() || failure.is_some()) && std::mem::take(&mut has_changes))
         {
@@ -179,6 +182,7 @@ pub(super) async fn send_rows(
                 .for_each(|line| answer.add_push_row(&parse_row(&line)));
             answer.send(events, is_last).await?;
         }
+
         if is_last || failure.is_some() {
             return failure.map_or(Ok(()), Err);
         }

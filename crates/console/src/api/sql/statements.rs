@@ -56,6 +56,7 @@ fn classify(statement: &Statement) -> Result<Effect> {
             .because(format!("the console does not run {what}"))
             .advise(advice))
     };
+
     Ok(match statement {
         Statement::Query(_) => Effect::Select,
         Statement::List(_)
@@ -110,6 +111,7 @@ pub(super) fn shorten_error(mut problem: Problem) -> Problem {
     let lines = message
         .lines()
         .take_while(|line| !line.starts_with("Statement: "));
+
     let ended = |line: &str| {
         format!(
             "{line}{}",
@@ -120,6 +122,7 @@ pub(super) fn shorten_error(mut problem: Problem) -> Problem {
             }
         )
     };
+
     problem.message = lines
         .map(str::trim)
         .filter(|line| !line.is_empty())
@@ -185,12 +188,14 @@ pub(super) fn split_script(script: &str) -> Result<Vec<ScriptStatement>> {
             .collect::<Vec<_>>()
     };
     let typed = pieces(script);
+
     let Some(last) = typed.last().filter(|_| typed.len() <= MAX_STATEMENTS) else {
         return Err(invalid_field(
             "sql",
             &format!("1 to {MAX_STATEMENTS} statements"),
         ));
     };
+
     let terminated = format!(
         "{}{}",
         &script[..last.place.end as usize],

@@ -73,6 +73,7 @@ impl<'a> Reader<'a> {
             max_bytes,
             confinement,
         );
+
         Ok(Reader {
             call,
             topics: Some(topics.map_err(|error| to_problem(&error, ""))?),
@@ -127,12 +128,14 @@ impl<'a> Reader<'a> {
         if has_end {
             self.permit = Some(self.acquire_permit(&mut answer, events).await?);
         }
+
         let answer = RefCell::new(answer);
         let outcome = {
             let mut work = pin!(self.run(query, &answer));
             let mut deadline = pin!(sleep(QUERY_TIMEOUT));
             let mut ticks = interval(EVENT_INTERVAL);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
             loop {
                 tokio::select! {
                     biased;
@@ -147,6 +150,7 @@ impl<'a> Reader<'a> {
                 }
             }
         };
+
         let mut answer = answer.into_inner();
         drop(self);
         answer.send(events, outcome.is_ok()).await?;
@@ -166,6 +170,7 @@ impl<'a> Reader<'a> {
                 QUERY_SLOTS.acquire().await?,
             ))
         });
+
         // Progress events also act as keep-alives for proxies.
         let mut ticks = interval(25 * EVENT_INTERVAL);
         loop {
@@ -196,6 +201,7 @@ impl<'a> Reader<'a> {
                     problem.place = None;
                     problem
                 })?;
+
             let mut answer = answer.borrow_mut();
             let fields: Value = described
                 .source
@@ -208,12 +214,14 @@ impl<'a> Reader<'a> {
             described.hint.iter().for_each(|hint| answer.notice(hint));
             return Ok(());
         }
+
         if let Some((name, description)) = standard_function_help(&query.text) {
             answer
                 .borrow_mut()
                 .add_entity(&json!({"name": &*name, "description": description}));
             return Ok(());
         }
+
         // By default a topic is read from its beginning, and a server's stream from its end.
         let is_default_start = self.call.value("fromStart").is_null()
             && answer.borrow().origin == QueryBackend::Topics;
@@ -224,6 +232,7 @@ impl<'a> Reader<'a> {
             starts_at_end: !self.call.flag("fromStart")? && !is_default_start,
             ..Request::default()
         };
+
         let mut sink = BrowserSink {
             answer,
             types: Vec::new(),

@@ -52,6 +52,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
             return Ok(text.strip_prefix('\u{feff}').unwrap_or(text).into());
         }
     };
+
     let units: Vec<u16> = bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect();
     String::from_utf16(&units)
         .map(Cow::Owned)
@@ -245,6 +246,7 @@ impl Reader {
         if let Some(logical) = schema.logical() {
             return logical_value(logical, schema, node);
         }
+
         Ok(match (&schema.ty, node) {
             (Type::Boolean, _) => Value::Boolean(matches!(node, Json::Bool(true))),
             (Type::Int8, _) => Value::Int8(long_value(node)? as i8),
@@ -335,6 +337,7 @@ impl Reader {
                 ));
             }
         }
+
         Ok(to_hash_ordered_map(entries))
     }
 
@@ -352,6 +355,7 @@ impl Reader {
                 .collect()
         });
         let mut values = Vec::with_capacity(fields.len());
+
         for (index, field) in fields.iter().enumerate() {
             let node = match &by_name {
                 Some(by_name) => by_name
@@ -365,6 +369,7 @@ impl Reader {
                     .map_err(|error| add_field_context(&error, &field.name))?,
             );
         }
+
         Ok(Struct::new(schema.clone(), values).into())
     }
 }
@@ -378,6 +383,7 @@ fn logical_value(logical: Logical, schema: &SchemaRef, node: &Json<'_>) -> Resul
             node,
         )
     };
+
     match (logical, node) {
         (Logical::Decimal, Json::Number(text)) => parse_decimal(text).map(Value::from),
         (Logical::Decimal, Json::String(text)) => {

@@ -52,13 +52,16 @@ pub fn write(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Sty
                 .map_or("", |(name, _)| name),
         ),
     }
+
     write_key(out, "optional");
     out.extend_from_slice(if schema.optional { b"true" } else { b"false" });
     write_string_member(out, "name", schema.name.as_deref());
+
     if let Some(version) = schema.version {
         write_key(out, "version");
         integer(out, version.into());
     }
+
     write_string_member(out, "doc", schema.doc.as_deref());
     if !schema.parameters.is_empty() {
         write_key(out, "parameters");
@@ -71,10 +74,12 @@ pub fn write(out: &mut Vec<u8>, schema: &Schema, field: Option<&str>, style: Sty
         }
         close(out, b'}');
     }
+
     if let Some(default) = schema.default.as_ref().filter(|default| !default.is_null()) {
         write_key(out, "default");
         style.write(out, Some(schema), default)?;
     }
+
     write_string_member(out, "field", field);
     out.push(b'}');
     Ok(())
@@ -99,6 +104,7 @@ pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
         None | Some(Json::Null) => Err(ConnectError::data(missing)),
         Some(inner) => read(inner, reader),
     };
+
     let ty =
         match text("type").ok_or_else(|| ConnectError::data("Schema must contain 'type' field"))? {
             "array" => Type::Array(inner(
@@ -123,6 +129,7 @@ pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
                 }
             },
         };
+
     build_schema(ty, node, reader)
 }
 
@@ -132,11 +139,13 @@ fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<Schema
         Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));
     schema.name = text("name");
     schema.doc = text("doc");
+
     if let Some(version @ Json::Number(text)) = node.get("version")
         && is_integer(text)
     {
         schema.version = Some(long_value(version)? as i32);
     }
+
     if let Some(Json::Object(parameters)) = node.get("parameters") {
         for (key, value) in parameters {
             let value = value
@@ -147,6 +156,7 @@ fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<Schema
                 .insert(key.as_ref().to_owned(), value.to_owned());
         }
     }
+
     if let Some(default) = node.get("default") {
         let default = reader.read(Some(&Arc::new(schema.clone())), default)?;
         if default.is_null() && !schema.optional {
@@ -154,6 +164,7 @@ fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<Schema
         }
         schema.default = Some(default).filter(|default| !default.is_null());
     }
+
     Ok(schema.into())
 }
 
@@ -163,6 +174,7 @@ fn read_fields(node: &Json<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
             "Struct schema's \"fields\" argument is not an array.",
         ));
     };
+
     let mut fields = Vec::with_capacity(nodes.len());
     let mut names = HashSet::new();
     for node in nodes {
@@ -173,6 +185,7 @@ fn read_fields(node: &Json<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
         let name = name.ok_or_else(|| {
             ConnectError::data("Struct schema's field name not specified properly")
         })?;
+
         if !names.insert(name) {
             return Err(ConnectError::data(format!(
                 "Cannot create field because of field name duplication {}",
@@ -181,5 +194,6 @@ fn read_fields(node: &Json<'_>, reader: &mut Reader) -> Result<Vec<Field>> {
         }
         fields.push(Field::new(name, read(node, reader)?));
     }
+
     Ok(fields)
 }

@@ -95,6 +95,7 @@ impl Style {
                 None => format!("Invalid type for {ty}: class {class}"),
             }));
         }
+
         match schema
             .default
             .as_ref()
@@ -148,6 +149,7 @@ impl Style {
             Value::Timestamp(ms) => integer(out, ms),
             _ => out.extend_from_slice(value.to_string().as_bytes()),
         }
+
         Ok(())
     }
 
@@ -170,6 +172,7 @@ impl Style {
                 entries.iter().all(|(key, _)| key.as_str().is_some()),
             ),
         };
+
         if !is_object {
             return list(out, b"[]", entries, |out, (key, value)| {
                 list(
@@ -180,6 +183,7 @@ impl Style {
                 )
             });
         }
+
         list(out, b"{}", entries, |out, (key, value)| {
             let start = out.len();
             self.write(out, keys, key)?;

@@ -17,6 +17,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
         .unwrap_or(rest.len());
     let text = String::from_utf8_lossy(&rest[..end]);
     let record = rest.get(end + 1..).unwrap_or_default();
+
     let flag = |bit: u8| (flags >> bit) & 1 == 1;
     let options = Options {
         is_enhanced: flag(0),
@@ -29,6 +30,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
         drops_meta_data: flag(7),
         ..Options::default()
     };
+
     let formats = [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json];
     let mut readers = 0;
     for own in formats
@@ -46,6 +48,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
                 continue;
             }
         };
+
         readers += 1;
         let others = formats.into_iter().filter_map(|format| {
             try_build_codec(
@@ -58,6 +61,7 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
             let _ = writer.write(&data.value, &mut Vec::new(), &|_| ());
         }
     }
+
     readers
 }
 

@@ -232,6 +232,7 @@ pub(super) fn align_fields<'a, T>(
                 .get_index_of(name)
                 .or_else(|| scrubs_names.then(|| find_scrubbed(fields, name))?),
         };
+
         match slot {
             Some(slot) => slots[slot] = Some(member),
             None if member.is_null() => {}
@@ -241,8 +242,10 @@ pub(super) fn align_fields<'a, T>(
                 )));
             }
         }
+
         Ok(())
     };
+
     match value {
         Value::Struct(own) => field_values(own, options)
             .enumerate()
@@ -258,6 +261,7 @@ pub(super) fn align_fields<'a, T>(
         }
         _ => return Err(type_mismatch(value, schema)),
     }
+
     Ok(slots)
 }
 

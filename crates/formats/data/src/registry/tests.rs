@@ -123,6 +123,7 @@ fn a_record_round_trips_in_each_format() {
         validates: true,
         ..Options::default()
     };
+
     for (format, options) in FORMATS
         .into_iter()
         .flat_map(|format| [(format, null_keeping_options()), (format, wrappers)])
@@ -166,6 +167,7 @@ fn cli_decoders_read_converter_output() {
             .expect("a codec")
             .decode(&[], &bytes, &mut json)
             .expect("decoded");
+
         let json = String::from_utf8(json).expect("text");
         assert!(
             json.replace('"', "").contains(&part.replace('"', "")) && json.contains(r#""sku":"ä""#),
@@ -188,6 +190,7 @@ fn an_avro_schema_has_the_properties_that_confluents_converter_reads() {
             ("d", amount, Value::Null),
         ],
     );
+
     let expected = concat!(
         r#"{"type":"record","name":"B","namespace":"a","fields":["#,
         r#"{"name":"n","type":{"type":"int","connect.default":1,"connect.type":"int16"},"default":1},"#,
@@ -258,6 +261,7 @@ fn unions_and_enums_of_other_writers_are_read_and_written_again() {
             "Struct{u=Struct{io.confluent.connect.json.OneOf.field.1=x},e=B}",
         ),
     ];
+
     for (format, text, bytes, expected) in cases {
         let options = Options {
             is_enhanced: true,
@@ -290,6 +294,7 @@ fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
         )
         .expect("a plan")
     };
+
     for [first, second] in [["a.U", "U"], ["U", "a.U"], ["a.U", "b.U"]] {
         for branch in [0, 2] {
             let data = union([first, second])
@@ -341,6 +346,7 @@ fn connect_and_cli_decode_unusual_avro_identically() {
         (r#""int""#, &[0x82, 0x80, 0], Some("1")),
         (ints, &[1, 2, 6, 0], Some("[3]")),
     ];
+
     for (text, bytes, expected) in cases {
         let connect = codec_from_text(SchemaType::Avro, text, Options::default()).expect("a plan");
         assert_eq!(
@@ -352,6 +358,7 @@ fn connect_and_cli_decode_unusual_avro_identically() {
             expected,
             "{bytes:?}"
         );
+
         let parsed =
             ottla_schema::parse(SchemaType::Avro, text, &[], Strictness::New).expect("valid");
         let codec = parsed.codec(&CodecOptions::default()).expect("a codec");
@@ -447,6 +454,7 @@ fn an_avro_file_preserves_the_union_branch() {
             "E=A}",
         ),
     ];
+
     for (format, text, bytes, expected) in cases {
         let data = codec_from_text(format, text, Options::default())
             .expect("a plan")
@@ -458,6 +466,7 @@ fn an_avro_file_preserves_the_union_branch() {
                     .expect("a writer");
             let mut out = Vec::new();
             writer.write(&data.value, &mut out).expect("written");
+
             let read = codec_from_text(SchemaType::Avro, writer.text(), Options::default())
                 .expect("a plan")
                 .read(out.into(), &|_| ())
@@ -599,6 +608,7 @@ fn values_that_do_not_fit_the_latest_schema_are_rejected() {
             .map(|()| out)
     };
     assert_eq!(write(&[("a", 1)]), Ok(vec![2, 2, b'x']));
+
     for entries in [&[("a", 1 << 31)][..], &[("a", 1), ("c", 1)], &[]] {
         assert_eq!(
             write(entries).map_err(|error| error.kind()),
@@ -631,6 +641,7 @@ fn protobuf_groups_and_edition_features_are_applied() {
     let edition = "edition = '2023'; option features.message_encoding = DELIMITED; message R {
         int32 a = 1; R.N n = 2; int32 b = 3 [features.field_presence = IMPLICIT]; map<int32, N> m = 4; repeated int32 r = 5;
         message N { int32 x = 1 [features.field_presence = LEGACY_REQUIRED]; } }";
+
     for (text, bytes, expected) in [
         (
             proto2,
@@ -714,6 +725,7 @@ fn a_recursive_type_and_an_endless_array_are_refused() {
         r#"syntax = "proto3"; message R { R next = 1; }"#,
         r##"{"properties":{"next":{"$ref":"#"}}}"##,
     ];
+
     for (format, text) in FORMATS.into_iter().zip(texts) {
         assert!(
             codec_from_text(format, text, Options::default())
@@ -722,6 +734,7 @@ fn a_recursive_type_and_an_endless_array_are_refused() {
             "{text}"
         );
     }
+
     let empty = codec_from_text(
         SchemaType::Avro,
         r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#,
@@ -756,6 +769,7 @@ fn default_expansion_is_limited_by_record_size() {
             format!("[{}{{}}]", r#"{"a":null},"#.repeat(2000)).into(),
         ),
     ];
+
     for (format, text, bytes) in cases {
         let error = codec_from_text(format, text, Options::default())
             .expect("a plan")

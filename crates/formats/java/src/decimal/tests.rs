@@ -25,6 +25,7 @@ fn decimals_match_java() {
                 "exact": set_scale(&number, 2).as_ref().map(to_java_string),
             })
         };
+
         assert_eq!(
             parse(input).map_or(json!({"input": input, "text": null}), describe),
             java

@@ -255,6 +255,7 @@ impl<'a> Parser<'a> {
             self.value()?;
             return Ok(&self.text[start..self.at]);
         }
+
         let mut open = 0usize;
         let mut is_quoted = false;
         while let Some(byte) = self.byte() {
@@ -268,6 +269,7 @@ impl<'a> Parser<'a> {
                 _ => {}
             }
         }
+
         Err(self.expected("'}'"))
     }
 
@@ -366,6 +368,7 @@ impl<'a> Parser<'a> {
         if self.text.as_bytes()[start..].starts_with(b"-I") {
             return self.parse_non_finite();
         }
+
         self.at += usize::from(self.byte() == Some(b'-'));
         let begins_with_zero = self.byte() == Some(b'0');
         let mut digits = self.digits()?;
@@ -373,19 +376,23 @@ impl<'a> Parser<'a> {
             self.at = start;
             return Err(self.error("a number has a leading zero"));
         }
+
         if self.byte() == Some(b'.') {
             self.at += 1;
             digits += self.digits()?;
         }
+
         if matches!(self.byte(), Some(b'e' | b'E')) {
             self.at += 1;
             self.at += usize::from(matches!(self.byte(), Some(b'+' | b'-')));
             digits += self.digits()?;
         }
+
         if digits > self.dialect.max_digits {
             self.at = start;
             return Err(self.count_limit_error(self.dialect.max_digits, "digits in the number"));
         }
+
         Ok(Json::Number(self.text[start..self.at].into()))
     }
 

@@ -49,6 +49,7 @@ fn each_dialect_option_matches_jackson() {
             },
         ),
     ];
+
     for line in include_str!("../../../../../tests/golden/json/cases.jsonl").lines() {
         let [text, needs, exact, _, streamed]: [String; 5] = serde_json::from_str(line).unwrap();
         for (option, dialect) in dialects {
@@ -58,12 +59,14 @@ fn each_dialect_option_matches_jackson() {
                 "{line}"
             );
         }
+
         let first = Parser::new(&text, Dialect::STANDARD).first();
         assert_eq!(
             first.map(exact_text).ok(),
             ["", "rest"].contains(&&*needs).then_some(exact),
             "{line}"
         );
+
         if let Ok(Json::String(content)) = read(&text, Dialect::STANDARD) {
             let mut out = Vec::new();
             stream_string(&mut out, &content);
@@ -91,6 +94,7 @@ fn a_syntax_error_reports_cause_and_position() {
         max_values: 4,
         ..Dialect::STANDARD
     };
+
     for (text, reason) in [
         (
             "{\n\"é\":1,}",

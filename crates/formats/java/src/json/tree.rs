@@ -82,6 +82,7 @@ impl<'a> Json<'a> {
         if let Some(hash) = known.get(&self.address()) {
             return *hash;
         }
+
         let mut hasher = DefaultHasher::new();
         match self {
             Json::Array(items) => items
@@ -100,6 +101,7 @@ impl<'a> Json<'a> {
                 return hasher.finish();
             }
         }
+
         *known.entry(self.address()).or_insert(hasher.finish())
     }
 

@@ -62,7 +62,9 @@ fn write_string(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
         |byte: u8| !(b' '..first_escaped).contains(&byte) | (byte == b'"') | (byte == b'\\');
     out.reserve(text.len() + 2);
     out.push(b'"');
+
     let mut rest = text;
+
     // Most strings need no escaping. Check with `fold`, which vectorizes, unlike `any`.
     if text
         .bytes()
@@ -78,6 +80,7 @@ fn write_string(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
             rest = &rest[at + character.len_utf8()..];
         }
     }
+
     out.extend_from_slice(rest.as_bytes());
     out.push(b'"');
 }
@@ -120,6 +123,7 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(
     } else if wide.is_infinite() {
         return string(out, if wide < 0.0 { "-Infinity" } else { "Infinity" });
     }
+
     let start = out.len();
     let is_plain = wide == 0.0 || (1e-3..1e7).contains(&wide.abs());
     if is_plain {
@@ -127,6 +131,7 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(
     } else {
         write_formatted(out, format_args!("{value:E}"));
     }
+
     let end = out.len();
     let digits = out[start..]
         .split(|&byte| byte == b'E')
@@ -136,17 +141,20 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(
         out.truncate(start);
         return write_formatted(out, format_args!("{value:.1E}"));
     };
+
     // If two shortest representations tie, Java rounds to even, as Rust does when given a
     // precision. Ties occur only close to the type's full precision.
     if digits.len() < 2 * size_of::<T>() || digits[digits.len() - 1].is_multiple_of(2) {
         return;
     }
+
     let places = digits.len() - point - 1;
     if is_plain {
         write_formatted(out, format_args!("{value:.places$?}"));
     } else {
         write_formatted(out, format_args!("{value:.places$E}"));
     }
+
     let is_same = str::from_utf8(&out[end..])
         .is_ok_and(|text| text.parse::<T>().is_ok_and(|parsed| parsed == value));
     let unwanted = if is_same { start..end } else { end..out.len() };
@@ -220,11 +228,13 @@ pub fn close(out: &mut Vec<u8>, bracket: u8) {
 pub fn pretty_print(json: &str) -> String {
     // Cap the indentation, or deep nesting could make the output a hundred times larger.
     const MAX_LEVELS: usize = 32;
+
     let mut out = String::new();
     let mut depth = 0;
     let mut in_string = false;
     let mut escaped = false;
     let mut previous = ' ';
+
     for character in json.chars() {
         if in_string {
             in_string = escaped || character != '"';
@@ -241,8 +251,10 @@ pub fn pretty_print(json: &str) -> String {
             }
             in_string = character == '"';
         }
+
         out.push(character);
         previous = character;
     }
+
     out
 }

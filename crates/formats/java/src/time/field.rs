@@ -136,6 +136,7 @@ impl Field {
             ],
             _ => &["AM", "PM"],
         };
+
         let name = names.get(usize::try_from(value - self.range().start()).ok()?)?;
         Some(match style {
             NameStyle::Short => name.get(..3).unwrap_or(name),
@@ -206,6 +207,7 @@ impl Date {
             civil: (year, month, day),
         } = *self;
         let week_year = || calendar.civil(week_start(days) + 6).0;
+
         // October 1582 lacks ten days, so this cannot be derived from the day of the month.
         let first_of_month = || calendar.epoch_day(year, month, 1);
         match field {

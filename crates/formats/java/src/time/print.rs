@@ -111,6 +111,7 @@ fn print(part: &Part, temporal: &Temporal, out: &mut String) -> Result<(), Strin
             printed => printed?,
         },
     }
+
     Ok(())
 }
 

@@ -64,6 +64,7 @@ fn unsupported_java_behavior_is_rejected() {
     ] {
         assert_eq!(simple_parse(pattern, text), None, "{pattern}");
     }
+
     assert!(
         parse("YYYY-ww-E", "2024-53-Sun")
             .unwrap_err()

@@ -19,9 +19,11 @@ pub(super) fn tokenize(pattern: &str) -> impl Iterator<Item = Token> {
                 1 + std::iter::from_fn(|| rest.next_if_eq(&first)).count(),
             ));
         }
+
         if first != '\'' {
             return Some(Token::Other(first));
         }
+
         let mut text = String::new();
         loop {
             match rest.next() {
@@ -30,10 +32,12 @@ pub(super) fn tokenize(pattern: &str) -> impl Iterator<Item = Token> {
                 Some(character) => text.push(character),
             }
         }
+
         // If the literal consists only of quotes, the outer two are an escaped quote as well.
         if text.bytes().all(|byte| byte == b'\'') {
             text.push('\'');
         }
+
         Some(Token::Quoted(text))
     })
 }
@@ -130,6 +134,7 @@ impl OffsetFormat {
                 rest.strip_prefix(self.separator).unwrap_or("")
             };
             let width = leading_digits(digits).min(2);
+
             match digits[..width].parse::<i64>() {
                 Ok(number)
                     if number < limit && width >= if index == 0 { self.hour_digits } else { 2 } =>
@@ -141,6 +146,7 @@ impl OffsetFormat {
             }
             rest = &digits[width..];
         }
+
         let seconds = if text.starts_with('-') {
             -seconds
         } else {

@@ -236,6 +236,7 @@ impl ZoneId {
                         .abbreviation(),
                 )
         };
+
         match self
             .rules
             .to_ambiguous_timestamp(Offset::UTC.to_datetime(clamped_timestamp(local_ms)))
@@ -300,6 +301,7 @@ fn parse_offset_secs(offset: &str) -> Option<i64> {
     if !(1..=3).contains(&parts.len()) {
         return None;
     }
+
     let mut seconds = 0;
     for (part, unit) in parts.into_iter().zip([3600, 60, 1]) {
         let is_valid = (part.len() == 2 || rest.len() == 1) && part.iter().all(u8::is_ascii_digit);
@@ -310,5 +312,6 @@ fn parse_offset_secs(offset: &str) -> Option<i64> {
                 .ok()
                 .filter(|number| is_valid && *number < 60)?;
     }
+
     Some(if sign == "-" { -seconds } else { seconds })
 }

@@ -21,6 +21,7 @@ pub(super) fn decode(
 ) -> Result<(), Fault> {
     let start = out.len();
     let limit = limits::avro_converted_bytes(bytes.len());
+
     // Each item prints at least two bytes, so at most `limit / 2` items can fit.
     let input = Input::new(bytes, limit / 2);
     let mut decoder = Decoder {
@@ -32,6 +33,7 @@ pub(super) fn decode(
         depth: 0,
         map_order: MapOrder::default(),
     };
+
     let root = &plan.types[id];
     match &root.kind {
         _ if plan.types.is_bare() => decoder
@@ -45,6 +47,7 @@ pub(super) fn decode(
         }
         _ => decoder.value(id)?,
     }
+
     decoder.input.finish()
 }
 
@@ -125,6 +128,7 @@ impl<'a> Decoder<'a> {
             }
             _ => self.out.extend_from_slice(b"null"),
         }
+
         Ok(())
     }
 
@@ -147,9 +151,11 @@ impl<'a> Decoder<'a> {
         if matches!(self.plan.types[branch].kind, Kind::Null) {
             return self.value(branch);
         }
+
         if !self.plan.is_plain {
             self.out.extend_from_slice(name);
         }
+
         self.value(branch)?;
         if self.plan.is_plain {
             let is_tagged = match self.plan.is_for_sql {
@@ -164,6 +170,7 @@ impl<'a> Decoder<'a> {
             self.out.extend_from_slice(name);
             self.out[start..].rotate_right(name.len());
         }
+
         self.out.push(b'}');
         Ok(())
     }
@@ -221,6 +228,7 @@ impl<'a> Decoder<'a> {
     fn map(&mut self, id: Id, values: Id) -> Result<(), Fault> {
         self.out.push(b'{');
         let mark = self.map_order.open();
+
         while let count @ 1.. = self.input.block()? {
             for _ in 0..count {
                 let start = self.out.len();
@@ -237,6 +245,7 @@ impl<'a> Decoder<'a> {
                 }
             }
         }
+
         self.map_order.close(mark, self.out);
         text::close(self.out, b'}');
         Ok(())

@@ -57,6 +57,7 @@ impl DefaultValidator {
                         types[id].full_name()
                     }
                 };
+
                 let expected = match &types[field.id].kind {
                     Kind::Union(branches) => format!(
                         "[{}]",
@@ -70,6 +71,7 @@ impl DefaultValidator {
                     }
                     _ => join_first_names([name(field.id)].into_iter()),
                 };
+
                 format!(
                     "Invalid default: {} is not a value of the type {expected}",
                     describe_json(default)
@@ -84,6 +86,7 @@ impl DefaultValidator {
                 )));
             }
         };
+
         Err(SchemaError::Invalid(reason))
     }
 
@@ -99,6 +102,7 @@ impl DefaultValidator {
         if self.steps > AVRO_STEPS || depth > DEPTH {
             return Err(AbortReason::TooLarge);
         }
+
         let mut all = |parts: &mut dyn Iterator<Item = (Id, Option<&Json<'_>>)>| {
             for (id, part) in parts {
                 let Some(part) = part else { return Ok(false) };
@@ -108,6 +112,7 @@ impl DefaultValidator {
             }
             Ok(true)
         };
+
         match (&types[id].kind, value) {
             (Kind::Null, Json::Null)
             | (Kind::Boolean, Json::Bool(_))

@@ -17,6 +17,7 @@ use crate::limits::{self, AVRO_DEPTH};
 pub(super) fn encode(plan: &CodecPlan, text: &str, out: &mut Vec<u8>) -> Result<(), Fault> {
     let json = syntax::read(text, syntax::RECORD_DIALECT)
         .map_err(|error| Fault::new(error.to_string()))?;
+
     let start = out.len();
     let limit = limits::avro_converted_bytes(text.len());
     let mut encoder = Encoder {
@@ -28,6 +29,7 @@ pub(super) fn encode(plan: &CodecPlan, text: &str, out: &mut Vec<u8>) -> Result<
         work: 0,
         depth: 0,
     };
+
     encoder.value(
         plan.types.root,
         &json,
@@ -37,9 +39,11 @@ pub(super) fn encode(plan: &CodecPlan, text: &str, out: &mut Vec<u8>) -> Result<
             Notation::Avro
         },
     )?;
+
     if plan.types.is_bare() {
         strip_length_prefix(out, start);
     }
+
     Ok(())
 }
 
@@ -84,9 +88,11 @@ impl Encoder<'_> {
         if self.depth >= AVRO_DEPTH {
             return Err(Fault::too_deep());
         }
+
         self.spend(1)?;
         let node = &self.types[id];
         self.depth += 1;
+
         let result = match (&node.kind, json) {
             (Kind::Record(record), Json::Object(members)) => self.record(record, members, notation),
             (Kind::Array(inner), Json::Array(items)) => self.array(*inner, items, notation),
@@ -100,6 +106,7 @@ impl Encoder<'_> {
             }
             _ => self.scalar(node, json, notation),
         };
+
         self.depth -= 1;
         result
     }
@@ -183,8 +190,10 @@ impl Encoder<'_> {
         notation: Notation,
     ) -> Result<(usize, &'j Json<'t>), Fault> {
         let types = self.types;
+
         // `decode` prints a top-level union without its branch name in both notations.
         let may_be_bare = notation != Notation::Avro || self.depth == 1 || *json == Json::Null;
+
         let mut named = None;
         if let Json::Object(members) = json
             && let Some((key, inner)) = members
@@ -205,6 +214,7 @@ impl Encoder<'_> {
                 return Ok((position, inner));
             }
         }
+
         self.spend(branches.len() / 8)?;
         let bare = match (notation, json) {
             (Notation::Default, Json::Object(_)) => {
@@ -214,6 +224,7 @@ impl Encoder<'_> {
                 .then(|| union::choose_branch(types, branches, json, notation))
                 .flatten(),
         };
+
         // If there is only one candidate branch, report its more specific error.
         let only = || {
             let is_meant = |kind: &Kind| {
@@ -228,6 +239,7 @@ impl Encoder<'_> {
                 .filter(|_| meant.next().is_none())
                 .map(|position| (position, json))
         };
+
         bare.map(|position| (position, json))
             .or(named)
             .or_else(only)

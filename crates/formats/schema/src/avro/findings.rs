@@ -121,6 +121,7 @@ impl<'a> Findings<'a> {
         for finding in self.list(outcome).take(AVRO_INCOMPATIBILITIES) {
             let (kind, message) =
                 self.message(finding, &reader[finding.reader], &writer[finding.writer]);
+
             // Report the cause inside an optional record instead of a missing union branch.
             let mut cause = finding;
             while let Mismatch::Branch(inner) = cause.mismatch
@@ -128,13 +129,16 @@ impl<'a> Findings<'a> {
             {
                 cause = inner;
             }
+
             let field = self.field(cause.place, reader);
             let reason = explain_finding(cause, reader, writer);
             bytes += message.len() + field.len() + reason.len();
+
             // Finding a missing symbol scans all symbols, so count that work.
             if let Mismatch::Symbols(_, theirs) = cause.mismatch {
                 bytes += theirs.symbols.len();
             }
+
             report.push(Incompatibility {
                 kind,
                 field,
@@ -145,6 +149,7 @@ impl<'a> Findings<'a> {
                 break;
             }
         }
+
         report
     }
 
@@ -254,6 +259,7 @@ impl<'a> Findings<'a> {
                 ),
             ),
         };
+
         (
             kind,
             format!(
@@ -290,6 +296,7 @@ fn explain_finding(finding: &Finding<'_>, reader: &Types, writer: &Types) -> Str
         ),
         kind => kind.name().to_owned(),
     };
+
     let ours = name(reader, finding.reader);
     let theirs = name(writer, finding.writer);
     match finding.mismatch {

@@ -101,6 +101,7 @@ impl HazardSearch<'_> {
     fn branches(&mut self, read: &[Id], written: &[Id], field: &str) -> Result<(), SchemaError> {
         let reader = self.reader;
         let writer = self.writer;
+
         self.report.spend(
             read.iter()
                 .map(|&id| {
@@ -111,6 +112,7 @@ impl HazardSearch<'_> {
                 })
                 .sum(),
         )?;
+
         let index = BranchIndex::new(reader, read);
         for &theirs in written {
             let candidates = index.candidates(&writer[theirs]);
@@ -124,6 +126,7 @@ impl HazardSearch<'_> {
                 self.visit(read[position], theirs, field)?;
             }
         }
+
         Ok(())
     }
 
@@ -141,7 +144,9 @@ impl HazardSearch<'_> {
                 None => unwritten.push((position, field.id, place)),
             }
         }
+
         self.report.spend(theirs.fields.len())?;
+
         // A new field with the type of a removed one was probably renamed, especially if it has the
         // same position. At another position, the type's details must match too.
         for may_have_moved in [false, true] {
@@ -161,6 +166,7 @@ impl HazardSearch<'_> {
                 .or_default()
                 .insert(position, name);
             }
+
             for (position, id, place) in std::mem::take(&mut unwritten) {
                 let alike =
                     lost.get_mut(&type_names(self.reader, id, may_have_moved, self.report)?);
@@ -175,6 +181,7 @@ impl HazardSearch<'_> {
                     unwritten.push((position, id, place));
                     continue;
                 };
+
                 read.insert(source);
                 let how = if may_have_moved {
                     "of the same type"
@@ -188,6 +195,7 @@ impl HazardSearch<'_> {
                 self.report.add("FIELD_RENAMED", &place, reason);
             }
         }
+
         Ok(())
     }
 
@@ -235,6 +243,7 @@ fn type_names<'a>(
             ),
         }
     }
+
     Ok(names)
 }
 
@@ -284,8 +293,10 @@ fn find_semantic_change(ours: &Node, theirs: &Node) -> Option<(&'static str, Str
             (precision < digits).then_some(("DECIMAL_PRECISION_NARROWED", reason))
         };
     }
+
     let read = semantic_type(ours);
     let written = semantic_type(theirs);
+
     // Dropping the `uuid` logical type from a string does not change its value.
     if read == written
         || (read.is_none()
@@ -296,6 +307,7 @@ fn find_semantic_change(ours: &Node, theirs: &Node) -> Option<(&'static str, Str
     {
         return None;
     }
+
     let [read, written] = [(read, ours), (written, theirs)].map(|(meaning, node)| {
         meaning.map_or_else(
             || format!("plain {}", node.kind.name()),

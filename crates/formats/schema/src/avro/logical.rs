@@ -58,12 +58,14 @@ impl Logical {
             "java-key-class",
             "java-element-class",
         ];
+
         if class_keys
             .iter()
             .any(|key| definition.get(key).and_then(Json::as_str).is_some())
         {
             return None;
         }
+
         let decimal = |max_precision: f64| {
             let number = |json: &Json<'_>| usize::try_from(json.as_int()?).ok();
             let precision = number(definition.get("precision")?)?;
@@ -71,6 +73,7 @@ impl Logical {
             (precision > 0 && precision as f64 <= max_precision && scale <= precision)
                 .then_some(Logical::Decimal { precision, scale })
         };
+
         Some(
             match (definition.get("logicalType")?.as_str()?, underlying) {
                 ("decimal", BaseType::Bytes) => decimal(f64::INFINITY)?,
@@ -114,6 +117,7 @@ impl Logical {
             ),
             _ => return false,
         };
+
         let is_time = matches!(self, Logical::Time { .. });
         let Ok(moment) = EPOCH.checked_add(SignedDuration::from_secs(seconds)) else {
             return false;
@@ -121,12 +125,14 @@ impl Logical {
         if moment.year() < 0 || (is_time && !(0..SECONDS_PER_DAY).contains(&seconds)) {
             return false;
         }
+
         out.push(b'"');
         if !is_time {
             write_padded(out, b"", moment.year().into(), 4);
             write_padded(out, b"-", moment.month().into(), 2);
             write_padded(out, b"-", moment.day().into(), 2);
         }
+
         if digits > 0 {
             write_padded(
                 out,
@@ -138,6 +144,7 @@ impl Logical {
             write_padded(out, b":", moment.second().into(), 2);
             write_padded(out, b".", fraction, digits);
         }
+
         out.extend_from_slice(
             if matches!(
                 self,
@@ -151,6 +158,7 @@ impl Logical {
                 b"\""
             },
         );
+
         true
     }
 
@@ -191,6 +199,7 @@ impl Logical {
                     }
                     _ => return None,
                 };
+
                 (
                     pieces
                         .date()
@@ -203,6 +212,7 @@ impl Logical {
             }
             _ => return None,
         };
+
         if nanos % unit == 0 {
             (nanos / unit).try_into().ok()
         } else {
@@ -238,6 +248,7 @@ impl Logical {
             }
             _ => return false,
         }
+
         true
     }
 

@@ -75,6 +75,7 @@ pub(super) fn best_reader_branch(
     let (MatchQuality::SimpleName, Kind::Record(theirs)) = (best, &written.kind) else {
         return Some(first);
     };
+
     // Records in different namespaces can share a name. The registry needs only one to match.
     let is_given = |(name, field): (&String, &Field)| {
         field.default.is_some() || matching_writer_fields(name, field, theirs).next().is_some()

@@ -33,6 +33,7 @@ pub(super) fn check_stored_names(types: &Types) -> Result<(), SchemaError> {
         if std::mem::replace(&mut seen[id], true) {
             continue;
         }
+
         check("name", types[id].simple_name())?;
         match &types[id].kind {
             Kind::Array(inner) | Kind::Map(inner) => waiting.push(*inner),
@@ -51,6 +52,7 @@ pub(super) fn check_stored_names(types: &Types) -> Result<(), SchemaError> {
             _ => {}
         }
     }
+
     Ok(())
 }
 
@@ -83,11 +85,13 @@ pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
     {
         return false;
     }
+
     // Nested named types were already checked against their first definition, so compare names.
     let same = |one: Id, other: Id| match (&types[one].named, &types[other].named) {
         (Some(one), Some(other)) => one.name == other.name,
         _ => may_redefine(types, one, other),
     };
+
     match (&one.kind, &other.kind) {
         (Kind::Pending(_), _) | (_, Kind::Pending(_)) => false,
         (Kind::Array(a), Kind::Array(b)) | (Kind::Map(a), Kind::Map(b)) => same(*a, *b),

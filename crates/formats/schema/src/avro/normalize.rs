@@ -78,6 +78,7 @@ pub(super) fn normalize_default(
 ) -> Result<Option<Json<'static>>, &'static str> {
     let part =
         |id: Id, value: &Json<'static>| normalize_default(types, id, value)?.ok_or(INVALID_DEFAULT);
+
     // Convert via a string, so that widening the float to a double adds no digits.
     let float = |number: f64| Json::Double((number as f32).to_string().parse().unwrap_or(number));
     Ok(match (&types[id].kind, value) {

@@ -183,10 +183,12 @@ impl Parser {
             None
         };
         let is_outermost = is_named && self.place.is_empty();
+
         if is_outermost {
             self.place
                 .extend(named.as_ref().map(|named| named.name.simple().to_owned()));
         }
+
         let kind = match keyword {
             "record" | "error" | "array" | "map" if depth >= DEPTH => {
                 return Err(depth_limit_error("the types nest"));
@@ -219,10 +221,12 @@ impl Parser {
                 None => return self.parse_reference(keyword, namespace),
             },
         };
+
         let id = self.finish(json, kind, named)?;
         if is_outermost {
             self.place.clear();
         }
+
         Ok(id)
     }
 
@@ -244,6 +248,7 @@ impl Parser {
             logical: None,
         };
         node.logical = Logical::from_json(json, self.underlying(&node.kind));
+
         // Java copies these three kinds when it links names, which affects the canonical text.
         if matches!(node.kind, Kind::Record(_) | Kind::Array(_) | Kind::Map(_)) {
             if let Some((key, _)) = node
@@ -256,11 +261,13 @@ impl Parser {
                     quote_excerpt(key)
                 ));
             }
+
             if node.logical.is_some() {
                 node.properties
                     .shared_sort_by_key(|(key, _)| key != "logicalType");
             }
         }
+
         let id = self.add(node);
         if let Some(named) = &self.types[id].named {
             let first = *self.by_name.entry(named.name.0.clone()).or_insert(id);
@@ -269,6 +276,7 @@ impl Parser {
                 return invalid(format!("Can't redefine: {}", named.name.0.escape_debug()));
             }
         }
+
         Ok(id)
     }
 
@@ -315,16 +323,19 @@ impl Parser {
             .iter_mut()
             .for_each(|defined| defined.push(name.0.clone()));
         self.check_name("name", name.simple())?;
+
         if Kind::primitive(&name.0).is_some() {
             return invalid(format!(
                 "a type cannot be named {}: the name is reserved for a primitive type",
                 quote_excerpt(&name.0)
             ));
         }
+
         let mut full_aliases = IndexSet::new();
         for alias in parse_aliases(json)? {
             full_aliases.insert(self.name(&alias, name.namespace())?);
         }
+
         for part in name
             .namespace()
             .into_iter()
@@ -332,6 +343,7 @@ impl Parser {
         {
             self.check_name("namespace part", part)?;
         }
+
         full_aliases
             .iter()
             .try_for_each(|alias| self.check_name("alias", alias.simple()))?;
@@ -421,6 +433,7 @@ impl Parser {
                 }
             },
         };
+
         let default = match (json.get("default"), &self.types[id].kind) {
             (None, _) => None,
             (Some(Json::String(text)), Kind::Float | Kind::Double) => match parse_double(text) {
@@ -436,6 +449,7 @@ impl Parser {
                 to_stored(default, DEPTH).ok_or_else(|| depth_limit_error("the default nests"))?,
             ),
         };
+
         let properties = parse_properties(json, &|key| FIELD_KEYS.contains(&key))?;
         let field = Field {
             id,
@@ -445,9 +459,11 @@ impl Parser {
             aliases: parse_aliases(json)?,
             properties,
         };
+
         if self.is_new {
             self.defaults.check(&self.types, &field, None)?;
         }
+
         Ok(field)
     }
 
@@ -468,6 +484,7 @@ impl Parser {
                 ));
             }
         }
+
         match optional_text(json, "default") {
             Some(default) if !symbols.contains(&default) => invalid(format!(
                 "the enum's default {} is not a symbol",
@@ -501,6 +518,7 @@ impl Parser {
                     .map_err(|error| self.add_field_context(id, error))?,
             );
         }
+
         let link = |id: &mut Id| *id = id.checked_sub(first).map_or(*id, |offset| targets[offset]);
         for node in &mut self.types.nodes[first..] {
             match &mut node.kind {
@@ -513,6 +531,7 @@ impl Parser {
                 _ => {}
             }
         }
+
         for id in ids {
             match &self.types[id].kind {
                 Kind::Union(branches) => {
@@ -545,6 +564,7 @@ impl Parser {
                 _ => {}
             }
         }
+
         Ok(())
     }
 

@@ -70,6 +70,7 @@ fn plan_type(types: &Types, node: &Node) -> TypePlan {
         out
     };
     let mut prepared = TypePlan::default();
+
     match &node.kind {
         Kind::Record(record) => {
             prepared.texts = record
@@ -100,6 +101,7 @@ fn plan_type(types: &Types, node: &Node) -> TypePlan {
             prepared.texts = nodes()
                 .map(|node| ready("{", node.full_name(), ":"))
                 .collect();
+
             prepared.union = Some(Box::new(UnionPlan {
                 positions: nodes()
                     .map(|node| node.full_name().to_owned())
@@ -112,5 +114,6 @@ fn plan_type(types: &Types, node: &Node) -> TypePlan {
         }
         _ => {}
     }
+
     prepared
 }

@@ -81,6 +81,7 @@ impl<'a> Printer<'a> {
             (kind, None) if node.properties.is_empty() => text::string(&mut self.out, kind.name()),
             (_, None) => self.definition(node, namespace, depth)?,
         }
+
         Ok(())
     }
 
@@ -99,6 +100,7 @@ impl<'a> Printer<'a> {
         if let Some(named) = &node.named {
             self.print_name_and_doc(named, namespace);
         }
+
         match &node.kind {
             Kind::Array(inner) | Kind::Map(inner) => {
                 self.key(if matches!(node.kind, Kind::Array(_)) {
@@ -111,6 +113,7 @@ impl<'a> Printer<'a> {
             Kind::Record(record) => {
                 self.key("fields");
                 self.out.push(b'[');
+
                 for (name, field) in &record.fields {
                     self.out.extend_from_slice(b"{\"name\":");
                     text::string(&mut self.out, name);
@@ -125,6 +128,7 @@ impl<'a> Printer<'a> {
                     })?;
                     self.out.extend_from_slice(b"},");
                 }
+
                 text::close(&mut self.out, b']');
             }
             Kind::Enum(enumeration) => {
@@ -136,8 +140,10 @@ impl<'a> Printer<'a> {
             }
             _ => {}
         }
+
         self.properties(&node.properties, normalize::leading_keys(node))
             .map_err(|reason| normalize_error(node.simple_name(), reason))?;
+
         match &node.named {
             Some(named) if self.style == PrintStyle::Sorted => {
                 self.aliases(named.listed_aliases().collect())
@@ -151,6 +157,7 @@ impl<'a> Printer<'a> {
             ),
             None => {}
         }
+
         self.out.push(b'}');
         Ok(())
     }

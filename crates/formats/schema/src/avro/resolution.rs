@@ -32,6 +32,7 @@ pub(super) fn find_incompatibilities(
             branch_indexes,
             findings,
         };
+
         match comparison.pair(reader.root, writer.root, PathId::ROOT) {
             Ok(outcome) => return Ok(comparison.findings.report(outcome, reader, writer)),
             Err(AbortReason::Ambiguous(place, record)) => {
@@ -46,6 +47,7 @@ pub(super) fn find_incompatibilities(
             Err(AbortReason::TooLarge) => {}
         }
     }
+
     Err(SchemaError::TooLarge(format!(
         "comparing the schemas exceeds the limit of {AVRO_STEPS} steps or {AVRO_DEPTH} levels"
     )))
@@ -85,8 +87,10 @@ impl<'a> Comparison<'a> {
         if self.depth >= AVRO_DEPTH {
             return Err(AbortReason::TooLarge);
         }
+
         self.outcomes.insert((reader, writer), None);
         self.depth += 1;
+
         let outcome = match (&self.reader[reader].kind, &self.writer[writer].kind) {
             (_, Kind::Union(branches)) => self.compare_writer_union(reader, branches, place),
             (Kind::Union(branches), _) => {
@@ -103,6 +107,7 @@ impl<'a> Comparison<'a> {
             }
             _ => self.compare_leaf_types(reader, writer, place),
         }?;
+
         self.depth -= 1;
         self.outcomes.insert((reader, writer), outcome);
         Ok(outcome)

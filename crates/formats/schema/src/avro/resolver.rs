@@ -116,6 +116,7 @@ impl Resolver {
             | (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
             (a, b) => discriminant(a) == discriminant(b),
         };
+
         let reader = &self.reader;
         let writer = &self.writer;
         reader.root == writer.root
@@ -220,6 +221,7 @@ impl RecordRewriter<'_> {
     fn target(&mut self, written: Id, mut read: Id) -> Result<Id, Fault> {
         let reader = &*self.resolver.reader;
         let theirs = &self.resolver.writer[written];
+
         // Untrusted names can be long and are compared for every value, so charge for their length.
         self.input.spend(
             theirs
@@ -227,6 +229,7 @@ impl RecordRewriter<'_> {
                 .as_ref()
                 .map_or(0, |named| named.name.0.len() / 256),
         )?;
+
         if let Kind::Union(branches) = &reader[read].kind {
             let position =
                 matching::best_reader_branch(reader, branches, 0..branches.len(), theirs);
@@ -239,6 +242,7 @@ impl RecordRewriter<'_> {
             write_long(self.out, position as i64);
             read = branches[position];
         }
+
         self.resolver.check(written, read).map(|()| read)
     }
 
@@ -267,6 +271,7 @@ impl RecordRewriter<'_> {
             (_, Kind::Bytes) => write_bytes(self.out, self.input.bytes()?),
             _ => {}
         }
+
         Ok(())
     }
 
@@ -303,6 +308,7 @@ impl RecordRewriter<'_> {
         self.input
             .spend(theirs.fields.len().max(ours.fields.len()))?;
         let start = self.out.len();
+
         let mut parts = match_reader_fields(theirs, ours)?;
         let mut waiting = parts.iter_mut().peekable();
         for (source, (name, field)) in theirs.fields.iter().enumerate() {
@@ -310,6 +316,7 @@ impl RecordRewriter<'_> {
                 self.handle_extra_field(field.id, depth)
                     .map_err(|fault| fault.in_field(name))?;
             }
+
             // Save the position: with aliases, several reader fields can read the same writer
             // field.
             let before = self.input.rest();
@@ -321,6 +328,7 @@ impl RecordRewriter<'_> {
                 part.span.end = self.out.len();
             }
         }
+
         for part in waiting {
             let (name, field) = ours
                 .fields
@@ -330,6 +338,7 @@ impl RecordRewriter<'_> {
                 .default(field, depth)
                 .map_err(|fault| fault.in_field(name))?;
         }
+
         self.reorder(start, parts);
         Ok(())
     }
@@ -373,6 +382,7 @@ impl RecordRewriter<'_> {
 /// Matches reader fields to writer fields, and returns them in the writer's order.
 fn match_reader_fields(theirs: &Record, ours: &Record) -> Result<Vec<ReaderField>, Fault> {
     let mut parts = Vec::with_capacity(ours.fields.len());
+
     // Fields are usually in the same order, so try the next index before searching.
     let mut next = 0;
     for (position, (name, field)) in ours.fields.iter().enumerate() {
@@ -388,20 +398,24 @@ fn match_reader_fields(theirs: &Record, ours: &Record) -> Result<Vec<ReaderField
         } else {
             sources.next().unwrap_or(NO_WRITER_FIELD)
         };
+
         if !has_name(source) && sources.next().is_some() {
             return Err(
                 Fault::new("the field's aliases match several writer fields").in_field(name),
             );
         }
+
         if source != NO_WRITER_FIELD {
             next = source + 1;
         }
+
         parts.push(ReaderField {
             source,
             position,
             span: 0..0,
         });
     }
+
     parts.sort_unstable_by_key(|part| (part.source, part.position));
     Ok(parts)
 }

@@ -154,6 +154,7 @@ pub(super) fn expectation(node: &Node, notation: Notation) -> String {
     {
         return describe_expected;
     }
+
     match &node.kind {
         Kind::Null => "null".to_owned(),
         Kind::Boolean => "true or false".to_owned(),

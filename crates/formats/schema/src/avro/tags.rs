@@ -65,6 +65,7 @@ pub(crate) fn find(schema: &dyn Schema, found: &mut TagCollector) -> Result<(), 
             },
         }
     }
+
     Ok(())
 }
 
@@ -130,6 +131,7 @@ impl<'a> RecordIndex<'a> {
                     let Some(Json::Array(fields)) = json.get("fields") else {
                         continue;
                     };
+
                     for field in fields {
                         index.fields.insert(
                             (json.address(), text(field, "name").unwrap_or_default()),
@@ -141,6 +143,7 @@ impl<'a> RecordIndex<'a> {
                 _ => {}
             }
         }
+
         index
     }
 

@@ -57,6 +57,7 @@ fn avro_semantic_changes_are_found_at_any_nesting() {
     let suits =
         |symbols: &[&str]| json!({"type": "enum", "name": "E", "symbols": symbols, "default": "A"});
     let millis = logical("long", "timestamp-millis");
+
     let changes = [
         (decimal(9, 4), decimal(9, 2), "DECIMAL_SCALE_CHANGED"),
         (decimal(9, 2), decimal(5, 2), "DECIMAL_PRECISION_NARROWED"),
@@ -90,7 +91,9 @@ fn avro_semantic_changes_are_found_at_any_nesting() {
         (suits(&["A", "B"]), suits(&["A"]), "ENUM_SYMBOL_REMOVED"),
         (suits(&["A"]), suits(&["B", "A"]), ""),
     ];
+
     type WrapFn = fn(&Value) -> Value;
+
     let places: [(WrapFn, &str); 4] = [
         (Value::clone, "R.a"),
         (|of| json!(["null", of]), "R.a"),
@@ -103,6 +106,7 @@ fn avro_semantic_changes_are_found_at_any_nesting() {
             "In.b",
         ),
     ];
+
     for (old, new, kind) in &changes {
         for (wrap, field) in places {
             let [old, new] = [old, new].map(|of| record(json!([{"name": "a", "type": wrap(of)}])));
@@ -158,6 +162,7 @@ fn an_avro_field_that_is_renamed_and_moved_is_found() {
                 .collect(),
         )
     };
+
     let old = fields(&[("mail", "string"), ("id", "long")]);
     assert_eq!(
         list_hazards(&*old, &*fields(&[("id", "long"), ("email", "string")])),
@@ -171,6 +176,7 @@ fn an_avro_field_that_is_renamed_and_moved_is_found() {
         list_hazards(&*old, &*fields(&[("id", "long"), ("age", "int")])),
         ""
     );
+
     // Each removed field is paired with one new field, preferably the one at its position.
     assert_eq!(
         list_hazards(
@@ -350,6 +356,7 @@ fn a_changed_meaning_of_an_unset_protobuf_field_is_found() {
 fn a_protobuf_group_differs_from_a_length_prefixed_message() {
     let group = "optional group G = 1 {}";
     let message = "optional N g = 1;";
+
     // A registry prints an editions descriptor with its features but no `edition` statement.
     let delimited = "optional N g = 1 [features.message_encoding = DELIMITED];";
     let all_delimited = "option features.message_encoding = DELIMITED;";
@@ -435,6 +442,7 @@ fn tightened_json_constraints_that_the_registry_misses_are_reported() {
     let titled = |values: &[u8]| json!({"oneOf": values.iter().map(|value| json!({"const": value, "title": "t"})).collect::<Vec<_>>()});
     let or_null =
         |one: u8, other: u8| json!({"oneOf": [{"type": "null"}, {"const": one}, {"const": other}]});
+
     let changes = [
         (
             json!({"type": "string"}),
@@ -692,11 +700,13 @@ fn tightened_json_constraints_that_the_registry_misses_are_reported() {
             "CONSTRAINT_CHANGED a",
         ),
     ];
+
     let places: [fn(&Value) -> Value; 3] = [
         |of| json!({"properties": {"a": {"$ref": "#/definitions/b"}}, "definitions": {"b": {"$ref": "#/definitions/c"}, "c": of}}),
         |of| json!({"if": {"required": ["k"]}, "then": {"properties": {"a": of}}}),
         |of| json!({"type": "object", "if": {"required": ["k"]}, "else": {"allOf": [{"properties": {"a": of}}]}}),
     ];
+
     for (old, new, expected) in &changes {
         for wrap in places {
             assert_eq!(
@@ -761,6 +771,7 @@ fn tags_are_read_in_every_format() {
             &json!({"properties": {"R": {"properties": {"card": {"oneOf": [{"confluent:tags": ["PII"]}]}, "n": {}}}}}),
         ),
     ];
+
     for schema in schemas {
         let tags = collect_tags(&*schema).unwrap();
         assert!(

@@ -55,11 +55,13 @@ pub(super) fn diff_assertions(
         };
         Some((PathStep::Keyword(keyword), *change))
     };
+
     let pattern = match (old.pattern, new.pattern) {
         (None, Some(_)) => Some(Change("PATTERN_ADDED", Breakage::KeywordAdded)),
         (Some(_), None) => Some(Change("PATTERN_REMOVED", Breakage::None)),
         (old, new) => (old != new).then_some(Change("PATTERN_CHANGED", Breakage::ValueChanged)),
     };
+
     let multiple_of = match (&old.multiple_of, &new.multiple_of) {
         (None, None) => None,
         (None, Some(_)) => Some(Change("MULTIPLE_OF_ADDED", Breakage::KeywordAdded)),
@@ -73,6 +75,7 @@ pub(super) fn diff_assertions(
         }
         _ => Some(Change("MULTIPLE_OF_CHANGED", Breakage::ValueChanged)),
     };
+
     let flag = |old: bool, new: bool, set, cleared| {
         (old != new).then_some(if new {
             set
@@ -80,6 +83,7 @@ pub(super) fn diff_assertions(
             Change(cleared, Breakage::None)
         })
     };
+
     let integer = flag(
         old.is_integer,
         new.is_integer,

@@ -54,18 +54,23 @@ pub(super) fn bundle(
         states: 0,
         tolls: Vec::new(),
     };
+
     let root = copier.target(documents.root, "#");
     let mut definitions = Map::new();
     while let Some((index, schema)) = copier.targets.pop() {
         definitions.insert(index.to_string(), copier.copy(schema, index)?);
     }
+
     let (chain, order) = sort_and_measure_depth(&copier.subschemas)?;
+
     // A cycle through `contains` can hide part of a chain, so also check without following it.
     for follows_contains in [false, true] {
         check_unevaluated(&copier.subschemas, follows_contains)?;
     }
+
     check_evaluated_names(&copier.subschemas, &order)?;
     shorten_references(&mut definitions, &copier.subschemas, &order);
+
     // Nest under a custom keyword to skip meta-schema validation, which is stricter than a
     // registry.
     let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
@@ -161,13 +166,16 @@ impl<'a> BundleBuilder<'a> {
                 .map(|item| self.child(item, parent, keyword))
                 .collect();
         }
+
         let index = self.subschemas.len();
         self.subschemas.push(Subschema {
             place: self.subschemas[parent].place,
             ..Subschema::default()
         });
+
         let parent = &mut self.subschemas[parent];
         parent.has_unevaluated |= matches!(keyword, "unevaluatedProperties" | "unevaluatedItems");
+
         match keyword {
             "allOf" | "anyOf" | "oneOf" | "not" | "if" | "then" | "else" | "dependencies"
             | "dependentSchemas" => parent.applies.push(index),
@@ -178,6 +186,7 @@ impl<'a> BundleBuilder<'a> {
             }
             _ => parent.inner.push(index),
         }
+
         self.copy(value, index)
     }
 
@@ -186,6 +195,7 @@ impl<'a> BundleBuilder<'a> {
         let Some(members) = schema.members() else {
             return Ok(schema.to_value());
         };
+
         let draft = self.documents.draft(schema);
         let is_modern = draft == Draft::Modern;
         let mut copy = Map::new();
@@ -247,12 +257,14 @@ impl<'a> BundleBuilder<'a> {
                         }
                         map.insert(key, self.child(member, index, keyword)?);
                     }
+
                     Value::Object(map)
                 }
                 _ => self.child(value, index, name)?,
             };
             copy.insert(name.to_string(), copied);
         }
+
         Ok(self
             .extra_cost(schema, &copy, index)
             .attach(copy, &mut self.tolls))
@@ -310,14 +322,17 @@ impl<'a> BundleBuilder<'a> {
         if has_subroutine_call(&tree.expr) {
             return Err(SchemaError::Invalid(refusal("calls a group")));
         }
+
         self.states =
             (self.states + MIN_PATTERN_STATES).saturating_add(estimate_states(&tree.expr));
+
         if self.states > limits::JSON_PATTERN_STATES {
             return Err(SchemaError::TooLarge(refusal(&format!(
                 "and the preceding patterns need more than {} states",
                 limits::JSON_PATTERN_STATES
             ))));
         }
+
         Ok(MatchCost::new(&pattern, tree.expr))
     }
 
@@ -375,6 +390,7 @@ fn sort_and_measure_depth(
         .rev()
         .map(|index| (index, false))
         .collect();
+
     while let Some((index, is_leaving)) = stack.pop() {
         let Subschema { place, applies, .. } = &subschemas[index];
         let refusal = |why: &str| format!("cannot validate records: '{}' {why}", excerpt(place));
@@ -393,6 +409,7 @@ fn sort_and_measure_depth(
                     "applies more than {most} subschemas to a value"
                 ))));
             }
+
             sizes[index] = Some((chain, count));
             order.push(index);
         } else if !std::mem::replace(&mut is_entered[index], true) {
@@ -404,6 +421,7 @@ fn sort_and_measure_depth(
             )));
         }
     }
+
     Ok((
         sizes.iter().flatten().map(|size| size.0).max().unwrap_or(1),
         order,
@@ -421,6 +439,7 @@ fn check_unevaluated(
         .rev()
         .map(|index| (index, false))
         .collect();
+
     while let Some((index, is_leaving)) = stack.pop() {
         let Subschema {
             place,
@@ -429,6 +448,7 @@ fn check_unevaluated(
             has_unevaluated,
             ..
         } = &subschemas[index];
+
         let next = applies
             .iter()
             .copied()
@@ -450,6 +470,7 @@ fn check_unevaluated(
             stack.extend(next.map(|other| (other, false)));
         }
     }
+
     Ok(())
 }
 
@@ -467,11 +488,13 @@ fn check_evaluated_names(subschemas: &[Subschema<'_>], order: &[usize]) -> Resul
             has_unevaluated,
             ..
         } = &subschemas[index];
+
         names[index] = applies
             .iter()
             .map(|other| names[*other])
             .fold(1 + properties.len() + inner.len(), usize::saturating_add);
         copied = copied.saturating_add(if *has_unevaluated { names[index] } else { 0 });
+
         if copied > limits::JSON_UNEVALUATED_INPUTS {
             return Err(SchemaError::TooLarge(format!(
                 "cannot validate records: with '{}', unevaluatedProperties and unevaluatedItems \
@@ -482,6 +505,7 @@ fn check_evaluated_names(subschemas: &[Subschema<'_>], order: &[usize]) -> Resul
             )));
         }
     }
+
     Ok(())
 }
 
@@ -494,6 +518,7 @@ fn count_visits(subschemas: &[Subschema<'_>], order: &[usize], root: usize) -> V
     };
     let mut visits = Vec::new();
     let mut shallower = vec![0; subschemas.len()];
+
     for _ in 0..=limits::DEPTH {
         let mut counts = vec![0; subschemas.len()];
         for &index in order {
@@ -512,8 +537,10 @@ fn count_visits(subschemas: &[Subschema<'_>], order: &[usize], root: usize) -> V
                 .into_iter()
                 .fold(1, usize::saturating_add);
         }
+
         visits.push(counts[root]);
         shallower = counts;
     }
+
     visits
 }

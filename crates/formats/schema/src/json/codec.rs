@@ -40,6 +40,7 @@ impl JsonCodec {
     pub(super) fn validating(documents: &Documents<'_>) -> Result<JsonCodec, SchemaError> {
         let is_modern = documents.draft(documents.root) == Draft::Modern;
         let copy = bundle(documents, PatternSyntax::Ecma262)?;
+
         // Fall back to Java's regex syntax, for features that ECMA 262 lacks, such as `(?i)`.
         let validator = match (!copy.is_for_java)
             .then(|| compile(&copy, is_modern, PatternSyntax::Ecma262))
@@ -54,6 +55,7 @@ impl JsonCodec {
                 SchemaError::Invalid(format!("cannot validate records with this schema: {error}"))
             })?,
         };
+
         let mut quoted_bytes = 0;
         estimate_size(&copy.schema, &mut quoted_bytes);
         Ok(JsonCodec {
@@ -81,6 +83,7 @@ impl JsonCodec {
         if is_valid {
             return Ok(());
         }
+
         match self
             .can_locate_error(text)
             .then(|| meter::with_budget(steps, || validator.validate(MeteredValue(record))))

@@ -128,6 +128,7 @@ impl<'a> Documents<'a> {
             draft,
             is_dependency: false,
         };
+
         let mut documents = Documents {
             root,
             root_scope: root_scope.clone(),
@@ -138,8 +139,10 @@ impl<'a> Documents<'a> {
             uri_bytes: 0,
         };
         documents.index(root, &root_scope)?;
+
         let root_base = documents.scope(root).base.clone();
         let mut scopes = Vec::new();
+
         // Reference names take precedence over `$id`s, which schema versions often share.
         for (name, document) in dependencies {
             let base = resolve_uri(&root_base, without_fragment(name))?;
@@ -156,9 +159,11 @@ impl<'a> Documents<'a> {
                 },
             ));
         }
+
         for (document, scope) in scopes {
             documents.index(document, &scope)?;
         }
+
         Ok(documents)
     }
 
@@ -240,6 +245,7 @@ impl<'a> Documents<'a> {
                 .get(address)
                 .or_else(|| self.named.get(address.strip_prefix("./")?))
         };
+
         let Some(&resource) = self.resources.get(&uri).or_else(named) else {
             return meta_schema_url(&uri)
                 .map(|url| RefTarget::Meta(format!("{url}#{fragment}")))
@@ -251,6 +257,7 @@ impl<'a> Documents<'a> {
                     )
                 });
         };
+
         let found = match fragment {
             "" => Some(resource),
             _ => resolve_pointer(resource, fragment)
@@ -351,6 +358,7 @@ pub(super) fn resolve_uri(base: &str, address: &str) -> Result<String, SchemaErr
             limits::JSON_URI_BYTES
         )));
     }
+
     let (base_origin, base_path) = split_origin(base);
     let (origin, path) = split_origin(address);
     let (origin, directory) = match base_path.rfind('/') {
@@ -361,6 +369,7 @@ pub(super) fn resolve_uri(base: &str, address: &str) -> Result<String, SchemaErr
         None if base_origin.contains("//") => (base_origin, "/"),
         None => ("", ""),
     };
+
     let path = format!("{directory}{path}");
     let mut segments = Vec::new();
     for segment in path.split('/') {
@@ -370,5 +379,6 @@ pub(super) fn resolve_uri(base: &str, address: &str) -> Result<String, SchemaErr
             _ => segments.push(segment),
         }
     }
+
     Ok(format!("{origin}{}", segments.join("/")))
 }

@@ -54,6 +54,7 @@ impl ExtraCost {
                 .iter()
                 .chain(&self.names)
                 .any(|pattern| !pattern.is_cheap());
+
         // Charge the cost early through `allOf`, because the validator runs custom keywords last.
         if is_costly || self.divisor.is_some() || self.compiles {
             schema = Map::from_iter([(
@@ -68,6 +69,7 @@ impl ExtraCost {
         } else {
             return Value::Object(schema);
         }
+
         tolls.push(self);
         Value::Object(schema)
     }

@@ -35,6 +35,7 @@ pub(crate) fn find_hazards(
     ) else {
         return Ok(());
     };
+
     let (our_root, our_dependencies) = (
         documents::read(&reader.canonical)?,
         documents::read_all(&reader.dependencies)?,
@@ -50,6 +51,7 @@ pub(crate) fn find_hazards(
         [SchemaSide::reader(&ours), SchemaSide::writer(&theirs)],
         [SchemaSide::reader(&theirs), SchemaSide::writer(&ours)],
     ];
+
     let mut search = HazardSearch {
         reader: &ours,
         writer: &theirs,
@@ -61,12 +63,14 @@ pub(crate) fn find_hazards(
         fingerprints,
         retyped,
     };
+
     let place = Location {
         field: excerpt(reader.title.as_deref().unwrap_or_default()),
         branch: None,
         is_negated: false,
     };
     search.visit(&our_root, vec![&their_root], &place)?;
+
     while let Some((schema, written, place)) = search.waiting.pop_front() {
         (search.reader, search.writer) = if place.is_negated {
             (&theirs, &ours)
@@ -75,6 +79,7 @@ pub(crate) fn find_hazards(
         };
         search.pair(schema, &written, &place)?;
     }
+
     Ok(())
 }
 
@@ -94,14 +99,17 @@ fn collect_tags(schema: &Json, field: &str, report: &mut HazardReport) -> Result
             .iter()
             .try_for_each(|item| collect_tags(item, field, report));
     }
+
     let Some(members) = schema.members() else {
         return Ok(());
     };
+
     report.spend(1 + field.len() / 32)?;
     report.tag(
         field,
         crate::tags::parse_tag_list(schema.get(crate::tags::TAGS_PROPERTY)).unwrap_or_default(),
     );
+
     for (keyword, value) in members {
         match value
             .members()
@@ -116,6 +124,7 @@ fn collect_tags(schema: &Json, field: &str, report: &mut HazardReport) -> Result
             None => collect_tags(value, field, report)?,
         }
     }
+
     Ok(())
 }
 
@@ -211,6 +220,7 @@ impl<'a> HazardSearch<'a, '_> {
         {
             return Ok(());
         }
+
         let has = |keywords: [&str; 2]| {
             keywords
                 .iter()
@@ -220,6 +230,7 @@ impl<'a> HazardSearch<'a, '_> {
         let has_constants = has(["enum", "const"]);
         let lists_all = !has_alternatives || constant_lists(&written).next().is_some();
         let written_types = self.types(&read, &written, place)?;
+
         for schema in read {
             if matches!(schema, Json::Bool(false)) {
                 self.add(
@@ -228,9 +239,11 @@ impl<'a> HazardSearch<'a, '_> {
                     "the reader allows no value here, and the writer does".to_owned(),
                 );
             }
+
             if let Json::Array(_) = schema {
                 self.required(schema, &written, place)?;
             }
+
             for (keyword, value) in schema.members().into_iter().flatten() {
                 self.report.spend(1 + written.len() / 8)?;
                 let constrained =
@@ -238,12 +251,14 @@ impl<'a> HazardSearch<'a, '_> {
                 if constrained.is_some_and(|of| !allows_type(&written, of)) {
                     continue;
                 }
+
                 if let Some(allowed) =
                     constants(keyword, value).filter(|_| lists_all && keyword != "type")
                 {
                     self.constants(&allowed, &written, place)?;
                     continue;
                 }
+
                 // The writer's alternatives or constants may imply an omitted constraint.
                 self.descend(
                     schema,
@@ -252,6 +267,7 @@ impl<'a> HazardSearch<'a, '_> {
                     !has_alternatives && !has_constants,
                     place,
                 )?;
+
                 let is_stated = keyword_values(&written, keyword).next().is_some();
                 match &**keyword {
                     _ if has_constants || (has_alternatives && !is_stated) => {}
@@ -267,6 +283,7 @@ impl<'a> HazardSearch<'a, '_> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -415,11 +432,13 @@ impl<'a> HazardSearch<'a, '_> {
         {
             return Ok(());
         }
+
         let text = ours.fingerprint(&mut self.fingerprints);
         let theirs = keyword_values(written, "not").collect::<Vec<_>>();
         let alike = theirs
             .iter()
             .find(|other| other.fingerprint(&mut self.fingerprints) == text);
+
         let Some(&partner) = alike.or(theirs.first().filter(|_| theirs.len() == 1)) else {
             self.add(
                 "CONSTRAINT_ADDED",
@@ -428,6 +447,7 @@ impl<'a> HazardSearch<'a, '_> {
             );
             return Ok(());
         };
+
         self.visit(
             partner,
             vec![ours],
@@ -450,6 +470,7 @@ impl<'a> HazardSearch<'a, '_> {
             .chain(keyword_values(written, "oneOf"))
             .collect();
         let [theirs] = lists[..] else { return Ok(()) };
+
         let mut by_text = HashMap::new();
         let mut by_type = HashMap::<_, Vec<&Json>>::new();
         for alternative in ours {
@@ -459,6 +480,7 @@ impl<'a> HazardSearch<'a, '_> {
                 .or_default()
                 .push(alternative);
         }
+
         for alternative in array_items(Some(theirs)) {
             let alike = by_type
                 .get(&self.type_of(self.writer, alternative)?)
@@ -472,6 +494,7 @@ impl<'a> HazardSearch<'a, '_> {
                 self.visit(partner, vec![alternative], place)?;
             }
         }
+
         Ok(())
     }
 
@@ -500,12 +523,14 @@ impl<'a> HazardSearch<'a, '_> {
                 .is_some_and(|other| other.fingerprint(&mut self.fingerprints) == text)
         };
         let alike: Vec<&Json> = written.iter().copied().filter(is_alike).collect();
+
         if alike.is_empty() {
             let reason = "the reader has an \"if\" that the writer lacks, so its \"then\" or \
                           \"else\" may refuse records";
             self.add("CONDITION_CHANGED", place, reason.to_owned());
             return Ok(());
         }
+
         for branch in ["then", "else"] {
             let Some(ours) = schema.get(branch) else {
                 continue;
@@ -515,6 +540,7 @@ impl<'a> HazardSearch<'a, '_> {
                 .collect();
             self.visit(ours, theirs, &place.under_keyword(branch))?;
         }
+
         Ok(())
     }
 
@@ -579,6 +605,7 @@ impl<'a> HazardSearch<'a, '_> {
             .flat_map(|other| required_names(other))
             .collect();
         self.report.spend(present.len() / 4)?;
+
         // Registries allow a new required property with a default: Confluent's reader fills it in.
         let has_default = |name: &str| {
             schema
@@ -586,6 +613,7 @@ impl<'a> HazardSearch<'a, '_> {
                 .and_then(|properties| properties.get(name)?.get("default"))
                 .is_some()
         };
+
         for name in
             required_names(schema).filter(|name| !present.contains(name) && !has_default(name))
         {
@@ -596,6 +624,7 @@ impl<'a> HazardSearch<'a, '_> {
                 "the reader requires it, and the writer may leave it out".to_owned(),
             );
         }
+
         Ok(())
     }
 
@@ -609,12 +638,14 @@ impl<'a> HazardSearch<'a, '_> {
         if self.policy == Policy::Lenient || schema.get("patternProperties").is_some() {
             return Ok(());
         }
+
         let is_listed = |name: &str| {
             schema
                 .get("properties")
                 .is_some_and(|properties| properties.get(name).is_some())
         };
         let mut lost = None;
+
         for other in written
             .iter()
             .filter(|other| matches!(other.get("additionalProperties"), Some(Json::Bool(false))))
@@ -629,6 +660,7 @@ impl<'a> HazardSearch<'a, '_> {
                 return Ok(());
             }
         }
+
         let place = lost.map_or_else(
             || Ok(place.clone()),
             |(name, _)| self.child_location(place, name),
@@ -652,9 +684,11 @@ impl<'a> HazardSearch<'a, '_> {
         {
             return;
         }
+
         if is_redundant(keyword, ours, written) {
             return;
         }
+
         let (kind, theirs) = match keyword_values(written, keyword).next() {
             Some(theirs) => ("CONSTRAINT_CHANGED", format_value(theirs)),
             None => ("CONSTRAINT_ADDED", "not set".to_owned()),

@@ -49,6 +49,7 @@ impl Links {
                 )));
             }
         }
+
         let id = documents.base(&root).to_owned();
         let ids = documents.ids().map(str::to_owned).collect();
         Ok(Links {

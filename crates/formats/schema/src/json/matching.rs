@@ -53,25 +53,30 @@ impl MatchCost {
         } else {
             0
         };
+
         if !charge_steps(1 + self.places.saturating_mul(text.len()) / POSITIONS_PER_STEP)
             || !charge_steps(rescans)
         {
             return false;
         }
+
         let Some((pattern, compiled)) = &self.backtracking else {
             return true;
         };
+
         // The engine does not report its backtrack count, so try increasing limits to estimate it.
         for (limit, regex) in BACKTRACK_LIMITS.into_iter().zip(compiled) {
             if !charge_steps(limit.saturating_mul(scan)) {
                 return false;
             }
+
             let regex = regex.get_or_init(|| {
                 RegexBuilder::new(pattern)
                     .backtrack_limit(limit)
                     .build()
                     .ok()
             });
+
             if regex
                 .as_ref()
                 .is_some_and(|regex| regex.is_match(text).is_ok())
@@ -79,6 +84,7 @@ impl MatchCost {
                 return true;
             }
         }
+
         charge_steps(limits::JSON_BACKTRACKS.saturating_mul(scan))
     }
 }
@@ -204,6 +210,7 @@ fn estimate_cost(expr: &Expr, starts: usize) -> SubexprCost {
                     rescans: whole.rescans || part.rescans,
                 };
             }
+
             SubexprCost {
                 places: whole.places.min(widest.saturating_mul(whole.ends(starts))),
                 ..whole

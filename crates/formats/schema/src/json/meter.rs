@@ -299,6 +299,7 @@ mod tests {
             "",
             "1"
         ]);
+
         prop::sample::select(leaves.as_array().unwrap().clone()).prop_recursive(2, 4, 2, |inner| {
             let objects =
                 prop::collection::vec(("[ab]", inner.clone()), 0..3).prop_map(Value::from_iter);

@@ -41,6 +41,7 @@ pub(super) fn expand_posix_classes(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
     let mut is_in_class = false;
+
     while let Some(c) = chars.next() {
         let escaped = if c == '\\' { chars.next() } else { None };
         let class = classes
@@ -64,6 +65,7 @@ pub(super) fn expand_posix_classes(pattern: &str) -> String {
             }
         }
     }
+
     out
 }
 
@@ -76,6 +78,7 @@ fn format_class_ranges(bounds: &[u8], is_negated: bool) -> String {
             format!(r"\x{byte:02x}")
         }
     };
+
     let range = |first: u8, last: u8| format!("{}-{}", spelled(first), spelled(last));
     if !is_negated {
         return bounds
@@ -83,12 +86,14 @@ fn format_class_ranges(bounds: &[u8], is_negated: bool) -> String {
             .map(|pair| range(pair[0], pair[1]))
             .collect();
     }
+
     let mut gaps = String::new();
     let mut next = 0;
     for pair in bounds.chunks(2) {
         gaps.extend(pair[0].checked_sub(1).map(|last| range(next, last)));
         next = pair[1] + 1;
     }
+
     format!("{gaps}{}-{}", spelled(next), char::MAX)
 }
 
@@ -123,6 +128,7 @@ pub(super) fn make_classes_ascii(pattern: &str) -> String {
             Some(other) => out.extend([c, other]),
         }
     }
+
     out
 }
 

@@ -172,6 +172,7 @@ impl Change {
                 "only the reader lists it, and the writer's rule for what is not listed allows more"
             }
         };
+
         plain.to_owned()
     }
 }
@@ -228,6 +229,7 @@ impl Report<'_> {
                 Some(_) => {}
             }
         }
+
         found
     }
 }
@@ -260,11 +262,13 @@ fn to_incompatibility(change: Change, steps: &[PathStep<'_>], title: &str) -> In
             _ => Ok(()),
         };
     }
+
     let keyword = if let Some(PathStep::Keyword(keyword)) = steps.last() {
         keyword
     } else {
         ""
     };
+
     Incompatibility {
         kind: change.0,
         field: if field.is_empty() {

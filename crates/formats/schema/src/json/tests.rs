@@ -130,6 +130,7 @@ fn a_parse_error_reports_its_location() {
             message
         );
     }
+
     assert!(parse(r#"{"type":"text"}"#, &[], Strictness::Stored).is_ok());
 }
 
@@ -145,6 +146,7 @@ fn references_reach_dependencies_ids_and_anchors() {
         .map(|link| link.written)
         .collect();
     assert_eq!(Vec::from_iter(written), ["../money.json"]);
+
     let version = |of: &str| {
         parse_with_references(
             &root,
@@ -155,6 +157,7 @@ fn references_reach_dependencies_ids_and_anchors() {
         )
         .unwrap()
     };
+
     let found = version("integer")
         .incompatibilities(&*version("number"), Policy::Strict)
         .unwrap();
@@ -165,6 +168,7 @@ fn references_reach_dependencies_ids_and_anchors() {
             .collect::<Vec<_>>(),
         ["a", "c"]
     );
+
     let codec = validating_codec(&*version("integer")).unwrap();
     assert_eq!(
         encode(&*codec, r#"{"a": 1.5}"#).unwrap_err(),
@@ -368,6 +372,7 @@ fn the_patterns_of_a_validator_share_one_limit() {
             Err(SchemaError::TooLarge(_))
         ));
     }
+
     assert!(
         validating_codec(&*schema(
             &json!({"allOf": vec![json!({"pattern": "^.{1,1000000}$"}); 60]})
@@ -480,6 +485,7 @@ fn posix_classes_match_java() {
             }
         }
     }
+
     let names = json!({"patternProperties": {r"^\p{Alnum}+$": {"type": "null"}}});
     let codec = validating_codec(&*schema(&names)).unwrap();
     for (name, is_matched) in [("a", true), ("é", false)] {
@@ -507,6 +513,7 @@ fn a_pattern_finds_what_java_finds_except_for_the_known_differences() {
         r"(?i)(.)\1",
         "(?s:.).",
     ];
+
     let as_in_our_engine = [
         r"\R\n",
         r"(?U)\w+\s\d",
@@ -515,6 +522,7 @@ fn a_pattern_finds_what_java_finds_except_for_the_known_differences() {
         r"(?x) a [ b] \  # c",
         "a{2}{3}",
     ];
+
     let mut different = BTreeSet::new();
     let mut refused = 0;
     for line in include_str!("../../../../../tests/golden/regex/cases.jsonl").lines() {
@@ -527,6 +535,7 @@ fn a_pattern_finds_what_java_finds_except_for_the_known_differences() {
             None => refused += 1,
         }
     }
+
     assert_eq!(
         different,
         as_in_ecma_262
@@ -569,6 +578,7 @@ fn references_cannot_overflow_the_validators_stack() {
         ))
         .contains("applies more than")
     );
+
     for links in [1, 9, 45] {
         let looped = ref_chain(
             links,
@@ -610,6 +620,7 @@ fn a_chain_may_have_twelve_unevaluated_keywords() {
             &|next| json!({"contains": next, keyword: false}),
             &|next| json!({"$ref": next["$ref"], keyword: false}),
         ];
+
         for link in links {
             assert!(modern(ref_chain(12, link, json!({}))).is_ok());
             let Err(SchemaError::TooLarge(message)) = modern(ref_chain(13, link, json!({}))) else {
@@ -621,11 +632,14 @@ fn a_chain_may_have_twelve_unevaluated_keywords() {
                 "{message}"
             );
         }
+
         let longest = modern(ref_chain(12, links[0], json!({}))).unwrap();
         assert!(encode(&*longest, fits).is_ok() && encode(&*longest, unfit).is_err());
+
         // Sibling subschemas are on different chains.
         assert!(modern(json!({"anyOf": vec![json!({keyword: false}); 13]})).is_ok());
     }
+
     assert!(modern(json!({"contains": {"$ref": "#"}, "unevaluatedItems": false})).is_ok());
     let list =
         modern(json!({"properties": {"next": {"$ref": "#"}}, "unevaluatedProperties": false}))
@@ -708,11 +722,13 @@ fn only_costly_patterns_hit_the_step_limit() {
     for pattern in ["a[ab]{9000}c", "^(?:(?=.*b).)*$"] {
         assert_too_many_steps(json!({"pattern": pattern}), &long);
     }
+
     let backtracking = json!({"items": {"not": {"pattern": r"^(a|aa)+\1b"}}});
     assert_too_many_steps(
         backtracking,
         &(0..80).map(|more| "a".repeat(40 + more % 20)).collect(),
     );
+
     for pattern in [
         "^[a-z]{1,50000}$",
         "[a-z]{1,9000}",
@@ -746,6 +762,7 @@ fn large_enums_and_unique_items_have_linear_cost() {
         encode(&*codec, r#"[{"a":7}]"#).unwrap_err(),
         "#/0: the value is not one of the 20000 enum values"
     );
+
     let mut repeated = objects.as_array().unwrap()[..20].to_vec();
     repeated.push(json!({"b": [true], "a": 3.0}));
     assert!(
@@ -766,6 +783,7 @@ fn large_enums_and_unique_items_have_linear_cost() {
             })
             .collect::<Value>()
     };
+
     let unique = modern_codec(json!({"uniqueItems": true})).unwrap();
     assert!(
         encode(
@@ -774,6 +792,7 @@ fn large_enums_and_unique_items_have_linear_cost() {
         )
         .is_ok()
     );
+
     let one = nest(60, json!(0), |a| json!({"a": a, "b": 0, "c": 0}));
     let other = nest(60, json!(0), |a| json!({"a": a, "c": 0, "b": 0}));
     assert!(
@@ -808,6 +827,7 @@ fn cost_keywords_stay_out_of_errors_and_fit_the_stack() {
         encode(&*codec, "null").unwrap_err(),
         r#"#: {"anyOf":[{"type":"null"}]} is not allowed for the value"#
     );
+
     for links in [2, 45] {
         let link = |next| json!({"anyOf": [next, {"type": "null"}], "multipleOf": 0.5});
         let codec = validating_codec(&*schema(&ref_chain(

@@ -41,6 +41,7 @@ pub(super) fn normalize_numbers(
             }
         }
     });
+
     refused.map_or(Ok(root), |reason| {
         Err(SyntaxError {
             reason: reason.into(),

@@ -109,9 +109,11 @@ impl<'a> SchemaSide<'a> {
             if matches!(schema, Json::Bool(false)) {
                 return Ok(TypeSet::NONE);
             }
+
             if let Some(names) = schema.get("type") {
                 common.0 &= TypeSet::from_names(string_or_strings(Some(names))).0;
             }
+
             // The reader's `const` and `enum` values are checked by a separate warning.
             let constants = schema
                 .get("const")
@@ -120,6 +122,7 @@ impl<'a> SchemaSide<'a> {
                 report.spend(constants.len() / 16)?;
                 common.0 &= TypeSet::from_names(constants.iter().map(type_name)).0;
             }
+
             for list in ["anyOf", "oneOf"]
                 .into_iter()
                 .filter_map(|keyword| schema.get(keyword))
@@ -131,6 +134,7 @@ impl<'a> SchemaSide<'a> {
                 common.0 &= any.0;
             }
         }
+
         Ok(common)
     }
 
@@ -146,6 +150,7 @@ impl<'a> SchemaSide<'a> {
         } else {
             TypeSet::ALL
         };
+
         if let Some(types) = self
             .known
             .get(&schema.address())
@@ -154,6 +159,7 @@ impl<'a> SchemaSide<'a> {
         {
             return Ok(types);
         }
+
         // Insert a placeholder first, in case the alternative is recursive.
         self.known.insert(schema.address(), in_doubt);
         let types = self.common(
@@ -197,18 +203,21 @@ pub(super) fn expand_refs_and_all_of<'a>(
         if !seen.insert(schema.address()) {
             continue;
         }
+
         let reference = schema.get("$ref").and_then(Json::as_str);
         if let Some(Ok(RefTarget::Schema(target))) =
             reference.map(|reference| documents.resolve(schema, reference))
         {
             left.push(target);
         }
+
         // Up to draft 7, a `$ref` overrides its sibling keywords.
         if reference.is_none() || documents.draft(schema) == Draft::Modern {
             left.extend(array_items(schema.get("allOf")));
             all.push(schema);
         }
     }
+
     Ok(all)
 }
 

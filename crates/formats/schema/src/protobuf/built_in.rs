@@ -125,12 +125,14 @@ pub(super) fn files() -> &'static [(String, File)] {
                 descriptor::read(&bytes, &mut ElementBudget::default()),
             )
         });
+
         let copied = VENDORED_FILES.iter().map(|(name, text)| {
             (
                 format!("google/protobuf/{name}.proto"),
                 parser::parse(text, &mut ElementBudget::default()),
             )
         });
+
         let declared = INLINE_FILES.iter().map(|(stem, declarations)| {
             let package = stem
                 .rsplit_once('/')
@@ -142,11 +144,13 @@ pub(super) fn files() -> &'static [(String, File)] {
                 parser::parse(&text, &mut ElementBudget::default()),
             )
         });
+
         well_known
             .chain(copied)
             .chain(declared)
             .map(|(path, file)| (path, file.expect("a built-in file is valid")))
             .collect()
     });
+
     &FILES
 }

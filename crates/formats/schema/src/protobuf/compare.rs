@@ -35,6 +35,7 @@ pub(super) fn compare<'a>(reader: SchemaSide<'a>, writer: SchemaSide<'a>) -> Vec
         path: Vec::new(),
         depth: 0,
     };
+
     let mut comparison = Comparison {
         reader,
         writer,
@@ -44,6 +45,7 @@ pub(super) fn compare<'a>(reader: SchemaSide<'a>, writer: SchemaSide<'a>) -> Vec
         seen: HashSet::new(),
         postponed: Vec::new(),
     };
+
     if new.package != old.package {
         let [new, old] = [new, old].map(|file| file.package.as_deref().unwrap_or("none"));
         comparison.report(
@@ -53,10 +55,12 @@ pub(super) fn compare<'a>(reader: SchemaSide<'a>, writer: SchemaSide<'a>) -> Vec
             format!("the package is {new} for the reader and {old} for the writer"),
         );
     }
+
     comparison.messages(&root, &new.messages, &old.messages);
     while let Some((place, new, old)) = comparison.postponed.pop() {
         comparison.message(&place, new, old);
     }
+
     comparison.found
 }
 
@@ -257,6 +261,7 @@ impl<'a> Comparison<'a> {
         if self.found.len() == MAX_INCOMPATIBILITIES {
             return;
         }
+
         let mut path = Vec::new();
         let mut field = Vec::new();
         for step in &place.path {
@@ -269,6 +274,7 @@ impl<'a> Comparison<'a> {
                 PathStep::Number(number) => number.to_string(),
             });
         }
+
         field.extend(Some(name).filter(|name| !name.is_empty()));
         let (kind, description) = change.texts(&format!("#/{}", path.join("/")));
         let message = format!("{{errorType:\"{kind}\", description:\"{description}\"}}");
@@ -286,10 +292,13 @@ impl<'a> Comparison<'a> {
             .for_each(|message| pairs.entry(&message.name).or_default()[1] = Some(message));
         new.iter()
             .for_each(|message| pairs.entry(&message.name).or_default()[0] = Some(message));
+
         let mut pairs: Vec<_> = pairs.into_iter().collect();
+
         // The registry lists its findings in this order.
         sort_as_map(&mut pairs, |pair| pair.0);
         self.steps += pairs.len();
+
         for (name, pair) in pairs {
             let reader = self.reader.names.enter(outer.reader, name);
             let writer = self.writer.names.enter(outer.writer, name);
@@ -299,6 +308,7 @@ impl<'a> Comparison<'a> {
                 depth: outer.depth + 1,
                 ..outer.then(PathStep::Message(name))
             };
+
             match pair {
                 [Some(new), Some(old)] => self.message(&place, new, old),
                 [None, Some(old)] if old.map_entry().is_none() => {
@@ -318,6 +328,7 @@ impl<'a> Comparison<'a> {
         if self.open.contains(&place.writer) {
             return self.messages(place, &new.messages, &old.messages);
         }
+
         self.open.push(place.writer);
         let [new_fields, old_fields] = [new, old].map(|message| {
             message
@@ -329,6 +340,7 @@ impl<'a> Comparison<'a> {
         new.oneofs
             .iter()
             .for_each(|oneof| self.oneof(place, oneof, &old_fields));
+
         let kept = kept_oneofs(new, &new_fields, &old_fields);
         for number in new_fields.keys().chain(old_fields.keys()).collect_set() {
             match (new_fields.get(number), old_fields.get(number)) {
@@ -343,6 +355,7 @@ impl<'a> Comparison<'a> {
                 (None, None) => {}
             }
         }
+
         self.messages(place, &new.messages, &old.messages);
         self.open.pop();
     }
@@ -416,9 +429,11 @@ impl<'a> Comparison<'a> {
                 None => {}
             }
         }
+
         let mut independent: Vec<&Field> =
             free.values().chain(exclusive.values()).copied().collect();
         independent.shared_sort_by_key(|field| field.number);
+
         if let [first, second, ..] = independent[..] {
             let change = if free.len() > 1 {
                 Change::SeveralMovedToOneof
@@ -488,6 +503,7 @@ impl<'a> Comparison<'a> {
                             path: new.1.into_iter().map(PathStep::Message).collect(),
                             depth: place.depth + 1,
                         };
+
                         // Only recurse into imported messages. Local messages are compared at their
                         // declaration.
                         if (new.2 || old.2) && !self.compare_imported(inner, new.0, old.0) {

@@ -59,6 +59,7 @@ impl Features {
             lacks_groups: true,
             ..Features::default()
         };
+
         let defaults = match file.syntax {
             Some(Syntax::Proto3) => Features {
                 presence: Presence::Implicit,
@@ -74,6 +75,7 @@ impl Features {
             }
             None | Some(Syntax::Proto2) => Features::default(),
         };
+
         defaults.with(&file.options)
     }
 
@@ -143,6 +145,7 @@ fn feature_values(options: &[ProtoOption]) -> Vec<(&str, &str)> {
     fn text(value: &Value) -> &str {
         value.literal().unwrap_or_default()
     }
+
     let mut settings = Vec::new();
     for option in options.iter().filter(|option| !option.custom) {
         match (option.name.as_str(), &option.value) {
@@ -159,6 +162,7 @@ fn feature_values(options: &[ProtoOption]) -> Vec<(&str, &str)> {
             ),
         }
     }
+
     settings
 }
 
@@ -183,6 +187,7 @@ fn all_options(file: &File) -> Vec<&[ProtoOption]> {
             collect(&message.messages, &message.enums, &message.extends, all);
         }
     }
+
     let mut all = vec![&file.options[..]];
     collect(&file.messages, &file.enums, &file.extends, &mut all);
     all

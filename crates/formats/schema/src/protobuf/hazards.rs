@@ -23,6 +23,7 @@ pub(crate) fn between(
     ) else {
         return Ok(());
     };
+
     let ours = reader.names();
     let theirs = writer.names();
     let mut search = HazardSearch {
@@ -33,12 +34,14 @@ pub(crate) fn between(
         seen: HashSet::new(),
         waiting: VecDeque::new(),
     };
+
     let file = reader.record_file();
     search.declared(
         [ours.package(file), theirs.package(writer.record_file())],
         &file.messages,
         &file.enums,
     )?;
+
     while let Some(scopes) = search.waiting.pop_front() {
         match (
             ours.node(scopes[0]).definition,
@@ -53,6 +56,7 @@ pub(crate) fn between(
             _ => {}
         }
     }
+
     Ok(())
 }
 
@@ -62,11 +66,13 @@ pub(crate) fn within(schema: &dyn Schema, report: &mut HazardReport) -> Result<(
         file.enums
             .iter()
             .try_for_each(|enumeration| report_duplicate_constants(enumeration, report))?;
+
         for message in all_messages(file) {
             message
                 .enums
                 .iter()
                 .try_for_each(|enumeration| report_duplicate_constants(enumeration, report))?;
+
             let mut names = HashMap::new();
             for (Field { name, number, .. }, _) in message.all_fields() {
                 let place = report.name(&message.name, name)?;
@@ -82,6 +88,7 @@ pub(crate) fn within(schema: &dyn Schema, report: &mut HazardReport) -> Result<(
             }
         }
     }
+
     Ok(())
 }
 
@@ -235,6 +242,7 @@ impl HazardSearch<'_> {
             .map(|(field, _)| field.name.as_str())
             .collect();
         self.report.spend(by_name.len())?;
+
         for (field, _) in ours.all_fields() {
             let place = self.report.name(&ours.name, &field.name)?;
             let number = field.number;
@@ -281,6 +289,7 @@ impl HazardSearch<'_> {
                 (None, None) => {}
             }
         }
+
         self.encodings(scopes, ours, theirs)?;
         self.declared(scopes, &ours.messages, &ours.enums)
     }
@@ -328,6 +337,7 @@ impl HazardSearch<'_> {
                 "the writer can write several values, and the reader keeps at most one".to_owned(),
             );
         }
+
         let is_required = |names: &SymbolTable<'_>, scope, field| {
             names.node(scope).features.of_field(field).presence == Presence::Required
         };
@@ -339,6 +349,7 @@ impl HazardSearch<'_> {
                 "the reader requires it, and the writer may leave it out".to_owned(),
             );
         }
+
         if !(is_always_written || is_repeated(ours) || is_repeated(theirs)) {
             let (read, read_number) = field_default(self.reader, scopes[0], ours, self.report)?;
             let (written, written_number) =
@@ -351,6 +362,7 @@ impl HazardSearch<'_> {
                 self.report.add("DEFAULT_CHANGED", place, reason);
             }
         }
+
         self.types(scopes, place, &ours.kind, &theirs.kind)
     }
 
@@ -376,6 +388,7 @@ impl HazardSearch<'_> {
                     (Some(read), Some(written)) => written.0 < read.0 || written.1 > read.1,
                     _ => read == "string" && written == "bytes",
                 };
+
                 if is_narrower {
                     let reason = format!(
                         "the writer writes {written}, and the reader takes {read}, which cannot \
@@ -383,6 +396,7 @@ impl HazardSearch<'_> {
                     );
                     self.report.add("TYPE_NARROWED", place, reason);
                 }
+
                 self.visit(ours, theirs)
             }
             _ => Ok(()),
@@ -397,6 +411,7 @@ impl HazardSearch<'_> {
             .collect();
         let used: HashSet<i32> = numbers.values().copied().collect();
         self.report.spend(numbers.len())?;
+
         for constant in &theirs.constants {
             let place = self.report.name(&ours.name, &constant.name)?;
             let written = constant.number;
@@ -421,6 +436,7 @@ impl HazardSearch<'_> {
                 _ => {}
             }
         }
+
         Ok(())
     }
 }
@@ -441,6 +457,7 @@ fn encodings(
             .and_then(|name| names.find_type(scope, name))
             .is_some_and(is_plain_message)
     };
+
     let oneofs = message.oneofs.iter().map(|oneof| {
         (
             node.features.resolve_for_oneof(oneof),
@@ -448,6 +465,7 @@ fn encodings(
             &oneof.groups,
         )
     });
+
     let mut found = BTreeMap::new();
     for (features, fields, groups) in
         oneofs.chain([(node.features, &message.fields, &message.groups)])
@@ -466,6 +484,7 @@ fn encodings(
                 .map(|group| (group.number, (group.as_field().name, true))),
         );
     }
+
     found
 }
 
@@ -492,6 +511,7 @@ fn field_default<'a>(
             return Ok((&constant.name, Some(constant.number.into())));
         }
     }
+
     Ok(match (type_name, stated) {
         ("string" | "bytes", None | Some("")) => ("\"\"", None),
         ("string" | "bytes", Some(text)) => (text, None),

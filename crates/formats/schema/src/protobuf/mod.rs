@@ -48,6 +48,7 @@ pub(crate) fn parse(
 ) -> Result<Arc<dyn Schema>, SchemaError> {
     let mut budget = ElementBudget::default();
     let file = parse_file(text, &mut budget)?;
+
     let mut imported = Vec::new();
     for Dependency { name, text } in dependencies {
         imported.push((
@@ -56,17 +57,20 @@ pub(crate) fn parse(
                 .map_err(|error| error.within(&format!("in the reference {name:?}")))?,
         ));
     }
+
     let schema = ProtobufSchema {
         canonical: printer::print(&file, PrintMode::Everything)?,
         file,
         dependencies: imported,
     };
+
     if strictness == Strictness::New {
         schema.normalized()?;
         // Check that the canonical text parses, because the registry stores and reloads it.
         parser::parse(&schema.canonical, &mut ElementBudget::default())
             .map_err(|error| error.within("in the canonical text"))?;
     }
+
     Ok(Arc::new(schema))
 }
 
@@ -151,11 +155,13 @@ impl ProtobufSchema {
             public_imports,
             ..
         } = &self.file;
+
         let is_empty = messages.is_empty()
             && enums.is_empty()
             && imports.is_empty()
             && services.is_empty()
             && extends.is_empty();
+
         match &public_imports[..] {
             [only] if is_empty => self
                 .importable_files()

@@ -38,6 +38,7 @@ fn check_scope(
     for extend in extends {
         budget.spend(extend.name.len() / BYTES_OF_DECLARATION * extend.fields.len())?;
     }
+
     for name in extends
         .iter()
         .flat_map(|extend| &extend.fields)
@@ -46,6 +47,7 @@ fn check_scope(
     {
         check_name(name, parts, budget)?;
     }
+
     for message in messages {
         check_scope(
             check_name(&message.name, parts, budget)?,
@@ -55,6 +57,7 @@ fn check_scope(
             budget,
         )?;
     }
+
     Ok(())
 }
 
@@ -149,6 +152,7 @@ impl<'a> SymbolTable<'a> {
                 node.features = features;
             }
         }
+
         for message in messages {
             let own = self.declare(scope, &message.name);
             self.nodes[own.0].definition = Some((Definition::Message(message), file));
@@ -162,6 +166,7 @@ impl<'a> SymbolTable<'a> {
                 &message.extends,
             );
         }
+
         for enumeration in enums {
             let own = self.declare(scope, &enumeration.name);
             self.nodes[own.0].definition = Some((Definition::Enum(enumeration), file));

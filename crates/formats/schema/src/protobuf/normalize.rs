@@ -29,6 +29,7 @@ pub(super) fn normalize(file: &File, names: &SymbolTable<'_>) -> NormalizeResult
     let scope = names.package(file);
     let mut file = file.clone();
     file.syntax = file.syntax.filter(|&syntax| syntax != Syntax::Proto2);
+
     for imports in [
         &mut file.imports,
         &mut file.public_imports,
@@ -37,9 +38,11 @@ pub(super) fn normalize(file: &File, names: &SymbolTable<'_>) -> NormalizeResult
         imports.shared_sort();
         imports.dedup();
     }
+
     normalizer.options(scope, &mut file.options)?;
     normalizer.types(scope, &mut file.messages, &mut file.enums)?;
     normalizer.extends(scope, &mut file.extends)?;
+
     for service in &mut file.services {
         normalizer.options(scope, &mut service.options)?;
         for method in &mut service.methods {
@@ -50,6 +53,7 @@ pub(super) fn normalize(file: &File, names: &SymbolTable<'_>) -> NormalizeResult
             normalizer.options(scope, &mut method.options)?;
         }
     }
+
     Ok(file)
 }
 
@@ -138,14 +142,17 @@ impl<'a> Normalizer<'a> {
         self.fields(scope, &mut message.fields)?;
         self.groups(scope, &mut message.groups)?;
         message.oneofs.retain(|oneof| !oneof.fields.is_empty());
+
         for oneof in &mut message.oneofs {
             self.options(scope, &mut oneof.options)?;
             self.fields(scope, &mut oneof.fields)?;
             self.groups(scope, &mut oneof.groups)?;
         }
+
         message
             .oneofs
             .shared_sort_by_key(|oneof| oneof.fields[0].number);
+
         for Extensions { spans, mut options } in take(&mut message.extensions) {
             self.options(scope, &mut options)?;
             let ranges = spans
@@ -157,6 +164,7 @@ impl<'a> Normalizer<'a> {
                 options: options.clone(),
             }));
         }
+
         message
             .extensions
             .shared_sort_by_key(|extensions| extensions.spans[0].bounds().map(|bounds| bounds.0));
@@ -209,6 +217,7 @@ impl<'a> Normalizer<'a> {
                     None => Type::Named(self.absolute(found)?),
                 };
             }
+
             if let Type::Map(_, value) = &mut field.kind {
                 field.label = None;
                 // The registry accepts an undefined map value type.
@@ -219,11 +228,13 @@ impl<'a> Normalizer<'a> {
                     **value = Type::Named(self.absolute(found)?);
                 }
             }
+
             field.options.extend(field.pseudo_options());
             field.default = None;
             field.json_name = None;
             self.options(scope, &mut field.options)?;
         }
+
         Ok(())
     }
 
@@ -243,6 +254,7 @@ impl<'a> Normalizer<'a> {
             }
             by_name.entry(option.name.clone()).or_default().push(option);
         }
+
         by_name.sort_keys();
         for (name, same) in by_name {
             match self
@@ -260,6 +272,7 @@ impl<'a> Normalizer<'a> {
                 None => options.extend(same),
             }
         }
+
         options
             .iter_mut()
             .try_for_each(|option| self.option_value(scope, &mut option.value))
@@ -305,6 +318,7 @@ impl<'a> Normalizer<'a> {
         if let Some(name) = key.strip_prefix('[').and_then(|key| key.strip_suffix(']')) {
             return self.extension(scope, name);
         }
+
         let found = self
             .names
             .find_type(outer.scope, outer.field.kind.name()?)?;
@@ -366,6 +380,7 @@ impl<'a> Normalizer<'a> {
                 map.sort_keys();
             }
         }
+
         Ok(())
     }
 }

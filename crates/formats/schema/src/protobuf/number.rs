@@ -21,24 +21,28 @@ pub(super) fn normal(text: &str) -> Option<String> {
     if !text.contains(['.', 'e', 'E', 'f', 'F', 'd', 'D']) {
         return None;
     }
+
     let digits = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
     let double = digits
         .parse::<f64>()
         .ok()
         .filter(|double| double.is_finite())?;
     let single = digits.parse::<f32>().ok()?;
+
     // Java parses a number as a float if that prints the same, which exposes its rounding error.
     let is_single = single.is_finite()
         && (text.ends_with(['f', 'F'])
             || !text.ends_with(['d', 'D']) && single.to_string() == double.to_string());
     let value = if is_single { f64::from(single) } else { double };
     let shortest = value.to_string();
+
     if shortest
         .split_once('.')
         .is_none_or(|parts| parts.1.len() <= 3)
     {
         return Some(shortest);
     }
+
     Some(
         format!("{value:.3}")
             .trim_end_matches('0')

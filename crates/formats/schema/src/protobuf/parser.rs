@@ -39,12 +39,14 @@ impl<'a> Parser<'a> {
         let mut file = File::default();
         let mut declared = HashSet::new();
         self.input.peek()?;
+
         let start = self.input.offset();
         while self.input.peek()?.is_some() {
             let is_first = self.input.offset() == start;
             if self.input.take(';')? {
                 continue;
             }
+
             self.budget.spend(1)?;
             let word = self.input.word()?;
             let (visibility, word) = self.visibility(word)?;
@@ -83,6 +85,7 @@ impl<'a> Parser<'a> {
                 }
             }
         }
+
         Ok(file)
     }
 
@@ -237,6 +240,7 @@ impl<'a> Parser<'a> {
         if label.is_some() && word == "map" {
             return Err(self.input.error("a map field must not have a label"));
         }
+
         let kind = self.field_type(word, 1)?;
         let name = self.input.word()?;
         let mut field = Field::new(label, kind, name.to_owned(), self.parse_field_number(name)?);
@@ -255,6 +259,7 @@ impl<'a> Parser<'a> {
             })?;
             *slot = Some(literal.to_owned());
         }
+
         self.input.expect(';')?;
         Ok(field)
     }
@@ -294,6 +299,7 @@ impl<'a> Parser<'a> {
                 "editions have no groups; use a message with features.message_encoding = DELIMITED",
             ));
         }
+
         let name = self.input.word()?;
         let mut group = Group {
             label,
@@ -302,12 +308,14 @@ impl<'a> Parser<'a> {
             fields: Vec::new(),
         };
         self.input.expect('{')?;
+
         while let Some(word) = self.statement()? {
             match self.label(word)? {
                 (_, "group") => return Err(self.input.error("a group cannot hold another group")),
                 (label, word) => group.fields.push(self.field(label, word)?),
             }
         }
+
         Ok(group)
     }
 
@@ -406,6 +414,7 @@ impl<'a> Parser<'a> {
             ..Enum::default()
         };
         self.input.expect('{')?;
+
         while let Some(word) = self.statement()? {
             match word {
                 "option" => enumeration.options.push(self.option_statement()?),
@@ -421,6 +430,7 @@ impl<'a> Parser<'a> {
                 }
             }
         }
+
         Ok(enumeration)
     }
 
@@ -450,6 +460,7 @@ impl<'a> Parser<'a> {
         if self.input.word()? != "returns" {
             return Err(self.input.error("expected 'returns'"));
         }
+
         let mut method = Method {
             name,
             request,
@@ -460,6 +471,7 @@ impl<'a> Parser<'a> {
             self.input.expect(';')?;
             return Ok(method);
         }
+
         while let Some(word) = self.statement()? {
             if word != "option" {
                 return Err(self
@@ -468,6 +480,7 @@ impl<'a> Parser<'a> {
             }
             method.options.push(self.option_statement()?);
         }
+
         Ok(method)
     }
 
@@ -509,11 +522,14 @@ impl<'a> Parser<'a> {
             }
             self.check_depth(depth + members.len())?;
         }
+
         self.budget.spend(members.len())?;
+
         // In the text format the colon before a message is optional.
         if separator == '=' || self.input.peek()? != Some('{') {
             self.input.expect(separator)?;
         }
+
         let mut value = self.value(depth + members.len())?;
         for (name, custom) in members.into_iter().rev() {
             value = Value::Member(Box::new(ProtoOption {
@@ -522,6 +538,7 @@ impl<'a> Parser<'a> {
                 value,
             }));
         }
+
         Ok(ProtoOption {
             name,
             custom,

@@ -92,9 +92,11 @@ impl Printer {
                 "\";\n",
             ]);
         }
+
         if let Some(package) = &file.package {
             self.put(&["package ", package, ";\n"]);
         }
+
         self.section(
             !file.imports.is_empty()
                 || !file.public_imports.is_empty()
@@ -109,6 +111,7 @@ impl Printer {
         file.option_imports
             .iter()
             .for_each(|path| self.put(&["import option \"", path, "\";\n"]));
+
         let options = self.shown(&file.options);
         self.section(!options.is_empty());
         options
@@ -116,10 +119,12 @@ impl Printer {
             .for_each(|option| self.option_statement(option));
         self.section(!file.messages.is_empty() || !file.enums.is_empty());
         self.types(&file.messages, &file.enums);
+
         if self.show == PrintMode::Everything {
             self.section(!file.extends.is_empty());
             file.extends.iter().for_each(|extend| self.extend(extend));
         }
+
         self.section(!file.services.is_empty());
         file.services
             .iter()
@@ -238,10 +243,12 @@ impl Printer {
         self.shown(&enumeration.options)
             .iter()
             .for_each(|option| self.option_statement(option));
+
         for constant in &enumeration.constants {
             self.put(&[&constant.name, " = ", &constant.number.to_string()]);
             self.end_with_options(self.shown(&constant.options));
         }
+
         self.indent -= 1;
         self.put(&["}\n"]);
     }
@@ -249,6 +256,7 @@ impl Printer {
     fn service(&mut self, service: &Service) {
         self.put(&["service ", &service.name, " {"]);
         self.option_statements(&service.options);
+
         self.print_indented(&service.methods, |printer, method| {
             let payload = |payload: &RpcMessageType| {
                 format!(
@@ -257,6 +265,7 @@ impl Printer {
                     payload.name
                 )
             };
+
             printer.put(&[
                 "rpc ",
                 &method.name,
@@ -265,6 +274,7 @@ impl Printer {
                 " returns ",
                 &payload(&method.response),
             ]);
+
             if !printer.shown(&method.options).is_empty() {
                 printer.put(&[" {"]);
                 printer.option_statements(&method.options);
@@ -272,6 +282,7 @@ impl Printer {
             }
             printer.put(&[";\n"]);
         });
+
         self.put(&["}\n"]);
     }
 

@@ -50,6 +50,7 @@ fn find_in_messages<'a>(
             || outer.join("."),
             read_tags(&message.options, Entity::Record),
         )?;
+
         for field in message
             .oneofs
             .iter()
@@ -62,9 +63,11 @@ fn find_in_messages<'a>(
                 read_tags(&field.options, Entity::Field),
             )?;
         }
+
         find_in_messages(&message.messages, outer, found)?;
         outer.pop();
     }
+
     Ok(())
 }
 
@@ -190,6 +193,7 @@ fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
             value: Value::Map(IndexMap::from([(TAGS.to_owned(), tags)])),
         });
     }
+
     let mut by_name: IndexMap<String, Vec<ProtoOption>> = IndexMap::new();
     for option in take(options) {
         by_name
@@ -197,9 +201,11 @@ fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
             .or_default()
             .push(option);
     }
+
     // `HashMap.merge` puts a new key before the others in its bucket.
     let mut groups: Vec<_> = by_name.into_iter().rev().collect();
     sort_as_map(&mut groups, |(name, _)| name.as_str());
+
     for (name, same) in groups {
         let mut joined = merge_options(same, name == meta);
         if name == meta && !edit.removed.is_empty() {
@@ -222,6 +228,7 @@ fn merge_options(mut same: Vec<ProtoOption>, repeats_are_lists: bool) -> Vec<Pro
     let Some(last) = same.pop_if(|last| last.custom && can_join) else {
         return same;
     };
+
     let member = |mut values: Vec<Value>| {
         if values.len() == 1 {
             values.remove(0)
@@ -229,6 +236,7 @@ fn merge_options(mut same: Vec<ProtoOption>, repeats_are_lists: bool) -> Vec<Pro
             Value::List(distinct_items(values))
         }
     };
+
     vec![ProtoOption {
         value: Value::Map(
             group_by_key(values)

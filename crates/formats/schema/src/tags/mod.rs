@@ -176,6 +176,7 @@ pub(crate) fn group_edits_by_path<'a>(
             changed.extend(tags.iter().map(String::as_str));
         }
     }
+
     edits.into_values().collect()
 }
 

@@ -56,6 +56,7 @@ fn avro_tags_go_to_records_and_fields_at_any_depth() {
             r#"{{"type":"record","name":"Order","namespace":"a","fields":[{{"name":"id","type":"double","default":1.5{id}}},{lines}]{order}}}"#
         )
     };
+
     let plain = parse(Avro, &text([""; 4]));
     let added = [
         "field Line.card C",
@@ -64,6 +65,7 @@ fn avro_tags_go_to_records_and_fields_at_any_depth() {
         "field a.Order.id I gone",
         "field b.Line.card D",
     ];
+
     let edited = edit(&*plain, &added, &["field Order.id gone"]);
     let properties = [r#""Z","A""#, r#""I""#, r#""L""#, r#""C","D""#]
         .map(|tags| format!(r#","confluent:tags":[{tags}]"#));
@@ -71,6 +73,7 @@ fn avro_tags_go_to_records_and_fields_at_any_depth() {
         edited.canonical(),
         text(properties.each_ref().map(String::as_str))
     );
+
     let all = [
         "record a.Order Z A",
         "field a.Order.id I",
@@ -140,6 +143,7 @@ fn protobuf_tags_merge_into_existing_options() {
             message Line {}
         }"#,
     );
+
     let added = [
         "field .Order.id C A",
         "field Order.pay.card P",
@@ -165,6 +169,7 @@ fn protobuf_tags_merge_into_existing_options() {
             "record Order.Line L"
         ])
     );
+
     assert_unmatched(
         &*schema,
         &[
@@ -193,6 +198,7 @@ fn other_protobuf_options_keep_their_meaning() {
         &["field M.a T"],
         &[],
     );
+
     let text: String = edited.canonical().split_whitespace().collect();
     for option in [
         "deprecated=true",
@@ -221,7 +227,9 @@ fn json_tag_paths_number_members_by_kind_and_content() {
         },
         "definitions": {"a.b": object("d")},
     });
+
     let plain = parse(Json, &schema.to_string());
+
     // The last column is the path that `find_tags` returns, if it differs.
     for (entry, pointer, listed) in [
         ("record object", "", ""),
@@ -288,6 +296,7 @@ fn json_tag_paths_number_members_by_kind_and_content() {
             plain.canonical()
         );
     }
+
     assert_unmatched(
         &*plain,
         &[
@@ -329,6 +338,7 @@ fn json_schemas() -> impl Strategy<Value = (Value, Value)> {
         json!({"$ref": "#"}),
         json!({"enum": [1], "minimum": 0}),
     ]);
+
     leaves.prop_map(|leaf| (leaf.clone(), leaf)).prop_recursive(4, 20, 2, |inner| {
         (inner.clone(), inner, 0..7, "[A-Z]{3}").prop_map(|(a, b, shape, tag)| {
             let build = |a: Value, b: Value, tag: Option<&str>| {

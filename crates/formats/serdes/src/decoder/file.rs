@@ -234,6 +234,7 @@ fn map_messages(written: &ProtobufMessages, own: &ProtobufMessages) -> HashMap<V
             .and_modify(|only| *only = None)
             .or_insert(Some(path));
     }
+
     let place = |name: &str| {
         by_full_name
             .get(name)

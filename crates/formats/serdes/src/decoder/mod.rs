@@ -171,6 +171,7 @@ impl Decoder {
             let fetched = writers::fetch(registry, topic, self.part, id, &self.notices).await;
             let fetched =
                 fetched.and_then(|schema| Ok((schema.parse().map_err(about)?, schema.size())));
+
             match &mut self.source {
                 SchemaSource::Registry(_, writers) => {
                     let reader = fetched.and_then(|(schema, size)| {

@@ -156,6 +156,7 @@ fn an_id_that_cannot_be_checked_is_mentioned_once() {
         error_code: 40403,
         message: "no schema 7".to_owned(),
     };
+
     for (decoder, expected) in [
         (local_decoder(r#""int""#), "only a registry could compare"),
         (

@@ -41,6 +41,7 @@ impl AvroFiles {
                     )
                 })?;
         }
+
         if self.searched == Some(SearchDepth::Folders) && !self.definers.contains_key(wanted) {
             let advice = "correct the name, or name its folder as an include folder";
             self.search(folders, SearchDepth::Subfolders)
@@ -48,6 +49,7 @@ impl AvroFiles {
                     format!("which no file at the top of a folder defines, and {limit}; {advice}")
                 })?;
         }
+
         let mut files: Vec<&AvroFile> = self
             .definers
             .get(wanted)
@@ -55,6 +57,7 @@ impl AvroFiles {
             .flatten()
             .map(|index| &self.files[*index])
             .collect();
+
         let rank = |file: &AvroFile| {
             let stem = file.path.file_stem().unwrap_or_default();
             let is_named_so = stem.eq_ignore_ascii_case(wanted)
@@ -66,9 +69,11 @@ impl AvroFiles {
                 is_named_so,
             )
         };
+
         let best = files.iter().map(|file| rank(file)).max();
         files.retain(|file| Some(rank(file)) == best);
         files.dedup_by_key(|file| file.text_hash);
+
         match files[..] {
             [] => Ok(None),
             [file] => Ok(Some((file.name.clone(), file.path.clone()))),
@@ -92,11 +97,13 @@ impl AvroFiles {
             searched: Some(reach),
             ..AvroFiles::default()
         };
+
         folders.search("avsc", reach, |path, text, found_in, text_hash| {
             let defined = scan_names(text).defined;
             let Some(name) = defined.first().cloned() else {
                 return;
             };
+
             let index = self.files.len();
             self.files.push(AvroFile {
                 path,
@@ -104,6 +111,7 @@ impl AvroFiles {
                 is_in_subfolder: found_in == SearchDepth::Subfolders,
                 text_hash,
             });
+
             for name in defined {
                 let definers = self.definers.entry(name).or_default();
                 if definers.last() != Some(&index) {

@@ -102,16 +102,19 @@ impl ImportFolders {
             else {
                 continue;
             };
+
             bytes += size;
             if bytes > MAX_SEARCH_BYTES {
                 return Err(format!(
                     "the .{wanted} files to search have more than {MAX_SEARCH_BYTES} bytes"
                 ));
             }
+
             if let Ok(text) = read_text(&path) {
                 visit(path, &text, found_in, hasher.hash_one(&text));
             }
         }
+
         Ok(())
     }
 
@@ -129,10 +132,12 @@ impl ImportFolders {
         let mut files = Vec::new();
         let mut entered = HashSet::new();
         let mut listed = 0;
+
         while let Some((folder, found_in)) = waiting.pop_front() {
             if !entered.insert(folder.clone()) {
                 continue;
             }
+
             let descends = reach == SearchDepth::Subfolders && self.flat.as_ref() != Some(&folder);
             let mut here = Vec::new();
             let mut below = Vec::new();
@@ -143,6 +148,7 @@ impl ImportFolders {
                         "the folders to search have more than {MAX_SEARCH_ENTRIES} entries"
                     ));
                 }
+
                 let path = entry.path();
                 let name = entry.file_name();
                 if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
@@ -158,6 +164,7 @@ impl ImportFolders {
                     below.extend(Some(path).filter(|path| !self.skipped.contains(path)));
                 }
             }
+
             here.shared_sort();
             below.shared_sort();
             files.extend(here.into_iter().map(|path| (path, found_in)));
@@ -167,6 +174,7 @@ impl ImportFolders {
                     .map(|path| (path, SearchDepth::Subfolders)),
             );
         }
+
         Ok(files)
     }
 }

@@ -76,12 +76,14 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
     if let Some(schema_type) = from_extension(path) {
         return Format::Evident(schema_type);
     }
+
     let is_named_json = extension(path) == "json";
     let as_json = if is_named_json {
         Format::Evident(SchemaType::Json)
     } else {
         Format::Guessed(SchemaType::Json)
     };
+
     let Some(json) = json else {
         // Let the parser report the syntax error.
         return if is_named_json || text.trim_start().starts_with(['{', '[', '"']) {
@@ -90,6 +92,7 @@ pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
             Format::Guessed(SchemaType::Protobuf)
         };
     };
+
     let api = API_FORMATS
         .iter()
         .find(|(member, _)| json[*member].is_string() || json[*member].is_number());

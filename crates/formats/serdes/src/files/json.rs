@@ -43,6 +43,7 @@ impl JsonFiles {
                 .into_iter()
                 .next()
         });
+
         if let Some(path) = &spelled
             && (!is_absolute(uri)
                 || !is_absolute(self.id(path))
@@ -50,15 +51,18 @@ impl JsonFiles {
         {
             return Ok(spelled);
         }
+
         let similar = find_by_url_suffix(folders, referrer, uri);
         if let Some(path) = similar.iter().find(|path| matches_name(self.id(path), uri)) {
             return Ok(Some(path.clone()));
         }
+
         // A URL that merely ends in the referrer's file name is not a self-reference.
         let unnamed = similar
             .iter()
             .find(|path| path.as_path() != referrer && !is_absolute(self.id(path)))
             .cloned();
+
         match self.by_id.get_or_insert_with(|| index_by_id(folders)) {
             Ok(by_id) => match by_id
                 .get(uri)
@@ -82,6 +86,7 @@ impl JsonFiles {
             }
             Err(_) => {}
         }
+
         let alike = similar
             .iter()
             .find(|path| path.as_path() != referrer && is_equivalent_url(self.id(path), uri))
@@ -114,6 +119,7 @@ impl JsonFiles {
             .to_string_lossy()
             .to_lowercase();
         let id = self.id(path);
+
         // Use the `$id` only if it contains the file name. Some generators reuse one for all files.
         let is_own_id = is_absolute(id)
             && !is_absolute(uri)
@@ -127,6 +133,7 @@ impl JsonFiles {
         })
         .filter(|name| is_absolute(name))
         .map(str::to_owned);
+
         let root = folders.roots.iter().find(|root| path.starts_with(root));
         let relative = root
             .into_iter()

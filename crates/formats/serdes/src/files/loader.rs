@@ -73,6 +73,7 @@ impl Loader {
             .iter()
             .map(|dependency| dependency.name.clone())
             .collect();
+
         if schema_type == SchemaType::Avro {
             provided.extend(
                 registered
@@ -81,6 +82,7 @@ impl Loader {
                     .flat_map(|dependency| scan_names(&dependency.text).defined),
             );
         }
+
         let (imports, documents, positions, files, subjects, avro_files, json_files) =
             Default::default();
         Loader {
@@ -110,10 +112,12 @@ impl Loader {
                 }
                 continue;
             }
+
             self.close(&mut current)?;
             let Some(parent) = above.pop() else {
                 return Ok(current.import);
             };
+
             let OpenFile {
                 import,
                 document,
@@ -142,6 +146,7 @@ impl Loader {
                 .collect(),
             ..Links::default()
         };
+
         let links = match self.schema_type {
             SchemaType::Avro => Ok(of_names(scan_names(&import.text).foreign)),
             SchemaType::Json => Links::parse(&import.text),
@@ -158,6 +163,7 @@ impl Loader {
             ids,
             targets: Vec::new(),
         };
+
         Ok(OpenFile {
             import,
             document,
@@ -183,6 +189,7 @@ impl Loader {
                 link.written
             )))
         };
+
         let uri = links::resolve(&current.uri, &link.uri)
             .map_err(|error| refusal(format!("but {error}")))?;
         if let Some(name) = [&link.written, &uri]
@@ -192,14 +199,17 @@ impl Loader {
             current.add(name.clone(), None);
             return Ok(None);
         }
+
         if self.schema_type == SchemaType::Protobuf && protobuf::is_built_in(&link.written) {
             return Ok(None);
         }
+
         let (name, path) = self.find(&link, &uri, &referrer).map_err(refusal)?;
         if path == referrer && self.schema_type == SchemaType::Json {
             current.own.push(link);
             return Ok(None);
         }
+
         if path == referrer || above.iter().any(|open| open.document.path == path) {
             return Err(refusal(
                 "which needs it in turn (a circular import); a registry cannot hold schemas that \
@@ -207,10 +217,12 @@ impl Loader {
                     .to_owned(),
             ));
         }
+
         if let Some(&position) = self.positions.get(&(name.clone(), path.clone())) {
             current.link(link, name, position);
             return Ok(None);
         }
+
         let subject = self.subject(&name, &path, &uri).map_err(refusal)?;
         let text = read_import(&path)?;
         if self.imports.len() + above.len() >= limits::DEPENDENCIES
@@ -222,6 +234,7 @@ impl Loader {
                 limits::TOTAL_BYTES
             )));
         }
+
         let open = self.open(
             path,
             Import {
@@ -231,6 +244,7 @@ impl Loader {
                 needs: Vec::new(),
             },
         )?;
+
         Ok(Some(OpenFile {
             reached_by: link,
             uri: if is_absolute(&uri) {
@@ -263,6 +277,7 @@ impl Loader {
                 .find_map(|root| folders.resolve_inside(&root.join(&link.written)))
                 .map(as_written),
         };
+
         found.ok_or_else(|| {
             let roots: Vec<String> = folders
                 .roots
@@ -283,6 +298,7 @@ impl Loader {
             (SchemaType::Json, None) => self.json_files.subjects(&self.folders, path, uri),
             _ => vec![name.to_owned()],
         };
+
         let Some(subject) = choices
             .into_iter()
             .find(|subject| self.files.get(subject).is_none_or(|other| other == path))
@@ -297,6 +313,7 @@ impl Loader {
                 path.display()
             ));
         };
+
         self.files.insert(subject.clone(), path.to_owned());
         self.subjects.insert(path.to_owned(), subject.clone());
         Ok(subject)
@@ -307,6 +324,7 @@ impl Loader {
         if self.schema_type != SchemaType::Json {
             return Ok(());
         }
+
         let OpenFile {
             import,
             document,
@@ -314,11 +332,13 @@ impl Loader {
             ..
         } = open;
         let refusal = |problem: String| invalid_schema(problem).about(document.path.display());
+
         if !own.is_empty() {
             import.text = links::localize_self_refs(&import.text, own)
                 .map_err(|error| refusal(error.to_string()))?
                 .into();
         }
+
         let mut check = ShadowingCheck {
             top: document,
             imports: &self.imports,

@@ -71,6 +71,7 @@ impl SchemaFile {
         if let Some(json) = json.as_ref().filter(|json| format::is_rest_envelope(json)) {
             return SchemaFile::unwrap(path, stated, json.clone());
         }
+
         let (schema_type, is_guessed) = match stated.map_or_else(
             || format::guess(path, &text, json.as_ref()),
             Format::Evident,
@@ -103,6 +104,7 @@ impl SchemaFile {
                 ));
             }
         };
+
         let (references, others) = Default::default();
         Ok(SchemaFile {
             path: path.to_owned(),
@@ -124,6 +126,7 @@ impl SchemaFile {
                  in each reference",
             ));
         };
+
         if let Some(stated) = stated.filter(|stated| has_type && *stated != schema.schema_type) {
             return Err(file_error(
                 path,
@@ -133,11 +136,13 @@ impl SchemaFile {
                 ),
             ));
         }
+
         let named = if has_type {
             Some(schema.schema_type)
         } else {
             stated.or_else(|| format::from_extension(path))
         };
+
         Ok(SchemaFile {
             path: path.to_owned(),
             // A registry treats a request without `schemaType` as Avro.

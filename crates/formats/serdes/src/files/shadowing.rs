@@ -73,6 +73,7 @@ impl<'a> ShadowingCheck<'a> {
     fn shadowed_file(&mut self, needs: &[UnversionedRef]) -> Result<Option<&'a Path>, String> {
         let top = self.top;
         let documents = self.documents;
+
         // The root schema is the first entry. As in a registry, names take precedence over `$id`s.
         let mut entries = vec![(String::new(), top)];
         let mut by_uri: HashMap<String, usize> = top.ids.iter().map(|id| (id.clone(), 0)).collect();
@@ -83,11 +84,13 @@ impl<'a> ShadowingCheck<'a> {
             by_uri.entry(base.clone()).or_insert(entries.len());
             entries.push((base, &documents[import]));
         }
+
         for (entry, (base, document)) in entries.iter().enumerate().skip(1) {
             for id in &document.ids {
                 by_uri.entry(self.resolve(base, id)?).or_insert(entry);
             }
         }
+
         let mut waiting = vec![0];
         let mut seen = HashSet::from([0]);
         while let Some(entry) = waiting.pop() {
@@ -106,6 +109,7 @@ impl<'a> ShadowingCheck<'a> {
                 }
             }
         }
+
         Ok(None)
     }
 
@@ -113,6 +117,7 @@ impl<'a> ShadowingCheck<'a> {
     fn references_from_root(&mut self) -> Result<Vec<UnversionedRef>, String> {
         let top = self.top;
         let documents = self.documents;
+
         let mut waiting = Vec::new();
         for (link, import) in &top.targets {
             let name = if self.resolve(&top.id, &link.written)? == link.uri {
@@ -122,26 +127,31 @@ impl<'a> ShadowingCheck<'a> {
             };
             waiting.push((name.clone(), *import));
         }
+
         let mut all = Vec::new();
         let mut seen = HashSet::new();
         while let Some((name, import)) = waiting.pop() {
             if !seen.insert(name.clone()) {
                 continue;
             }
+
             if seen.len() > limits::DEPENDENCIES {
                 return Err(format!(
                     "the schema files have more than {} reference names",
                     limits::DEPENDENCIES
                 ));
             }
+
             for (link, target) in &documents[import].targets {
                 waiting.push((self.resolve(&name, &link.uri)?, *target));
             }
+
             all.push(UnversionedRef {
                 name,
                 import: Some(import),
             });
         }
+
         Ok(all)
     }
 
@@ -161,6 +171,7 @@ impl<'a> ShadowingCheck<'a> {
                 .or_default()
                 .extend(inner.import.map(|import| documents[import].path.as_path()));
         }
+
         let mut hidden = HashSet::new();
         for UnversionedRef { name, import } in needs {
             let own = import.map(|import| documents[import].path.as_path());
@@ -171,6 +182,7 @@ impl<'a> ShadowingCheck<'a> {
                 hidden.insert(name.clone());
             }
         }
+
         Ok(hidden)
     }
 }

@@ -37,6 +37,7 @@ impl Side {
                 &parent_folder(&other.path)?,
             ));
         }
+
         let mut roots = Vec::new();
         let mut foreign = Vec::new();
         for include in includes {
@@ -45,6 +46,7 @@ impl Side {
                 .iter()
                 .filter_map(|trees| trees.counterpart(&include))
                 .collect();
+
             if counterparts.is_empty() {
                 roots.push(include);
             } else {
@@ -56,9 +58,11 @@ impl Side {
                 foreign.push(include);
             }
         }
+
         // Do not search the subfolders of a lone file in a folder such as /tmp.
         let flat = (!foreign.is_empty() && !roots.contains(&folder)).then(|| folder.clone());
         roots.push(folder.clone());
+
         let skipped: Vec<PathBuf> = all_trees.into_iter().map(|trees| trees.other).collect();
         let load = |roots: Vec<PathBuf>| {
             file.load_from(
@@ -70,6 +74,7 @@ impl Side {
                 References::default(),
             )
         };
+
         let (schema, files) = match load(roots.clone()) {
             // Fall back to the other tree, in case this version was saved without its imports.
             Err(error) if !foreign.is_empty() => load([roots, foreign].concat()).map_err(|_| error),
@@ -88,6 +93,7 @@ impl Side {
         let Some(trees) = VersionRoots::from_paths(&self.folder, &other.folder) else {
             return Vec::new();
         };
+
         let mut shared = Vec::new();
         for path in self.files.iter().filter(|path| other.files.contains(path)) {
             let is_mine = trees.is_in_own_tree(path);
@@ -99,6 +105,7 @@ impl Side {
             };
             let twin = rebase_path(path, &home.folder, &away.folder)
                 .filter(|twin| twin != path && twin.is_file());
+
             match twin {
                 Some(twin) if read_text(&twin) == read_text(path) => {}
                 None if !is_owned => {}
@@ -108,6 +115,7 @@ impl Side {
                 }),
             }
         }
+
         shared
     }
 }

@@ -93,6 +93,7 @@ fn accepts_record(schema: &LocalSchema, value: &Value) -> bool {
 #[test]
 fn the_format_is_detected_from_content_if_the_extension_is_ambiguous() {
     use SchemaType::{Avro, Json, Protobuf};
+
     let order = record("Order", r#""int""#);
     let proto = "// An order.\nsyntax = \"proto3\"; message M {}";
     for (name, text, expected) in [
@@ -221,6 +222,7 @@ fn a_data_file_is_not_mistaken_for_a_schema() {
             "{text}"
         );
     }
+
     assert!(
         SchemaFile::read(
             &TempTree::from_files(&[("a.json", r#"{"id": 1}"#)]).path("a.json"),
@@ -282,6 +284,7 @@ fn no_field_of_a_saved_request_is_silently_dropped() {
                 .contains(problem)
         );
     }
+
     let saved = json!({"schemaType": "JSON", "schema": r#"{"type": "integer"}"#});
     let tree = TempTree::from_files(&[("a.json", json!({"$ref": "b.json"})), ("b.json", saved)]);
     assert!(
@@ -320,16 +323,19 @@ fn an_avro_type_is_found_in_the_file_that_defines_it() {
         ("below/Address.avsc", record("Address", r#""long""#)),
         ("broken.avsc", "{".to_owned()),
     ]);
+
     assert_eq!(
         tree.imports("order.json", &[]).unwrap(),
         ["shop.Address", "shop.Customer"]
     );
+
     tree.write("a2.avsc", &record("Address", r#""int""#));
     assert!(
         tree.imports("order.json", &[])
             .unwrap_err()
             .ends_with("a2.avsc define; call only the right file Address.avsc")
     );
+
     // The fix suggested in the error must work even if an earlier file has identical content.
     tree.write("address.avsc", &record("Address", r#""int""#));
     assert!(
@@ -353,6 +359,7 @@ fn an_avro_type_is_found_in_a_subfolder() {
         tree.imports("shop/order.avsc", &["types"]).unwrap(),
         ["shop.Money"]
     );
+
     tree.write("types/old/Money.avsc", &money(r#""int""#));
     assert!(
         tree.imports("shop/order.avsc", &["types"])
@@ -409,6 +416,7 @@ fn an_import_comes_only_from_the_named_folders() {
             .unwrap_err()
             .contains("needs money.proto, which is not in")
     );
+
     for name in ["shop/order.json", "shop/url.json"] {
         assert!(
             tree.imports(name, &[])
@@ -458,6 +466,7 @@ fn a_ref_leads_to_the_file_with_its_id() {
         ("plain.json", json!({"const": "plain"})),
         ("my file.json", json!({"const": "mine"})),
     ]);
+
     let refer = |id: &str, reference: &str| {
         tree.write(
             "event.json",
@@ -465,6 +474,7 @@ fn a_ref_leads_to_the_file_with_its_id() {
         );
         tree.load("event.json", &[])
     };
+
     for (id, reference, value) in [
         ("", "https://example.com/v2/user.json", "second"),
         ("", "https://example.com/user.json#", "first"),
@@ -487,6 +497,7 @@ fn a_ref_leads_to_the_file_with_its_id() {
             "{reference} in {id}"
         );
     }
+
     assert!(
         refer("", "https://example.com/v9/user.json")
             .unwrap_err()
@@ -497,12 +508,14 @@ fn a_ref_leads_to_the_file_with_its_id() {
             .unwrap_err()
             .contains("which is not in")
     );
+
     tree.write("twice.json", &json!({"$id": "urn:shop:money"}).to_string());
     assert!(
         refer("", "urn:shop:money")
             .unwrap_err()
             .contains("have that $id")
     );
+
     tree.write(
         "both.json",
         &json!({"anyOf": [{"$ref": "https://a.example/plain.json"}, {"$ref": "https://b.example/plain.json"}]}).to_string(),
@@ -551,6 +564,7 @@ fn linked_schema_tree(edges: &[bool], has_ids: bool) -> (TempTree, Value) {
         if has_ids {
             schema["$id"] = format!("https://example.com/{name}").into();
         }
+
         records[from] = json!({"name": name});
         for to in (from + 1..LAYOUT.len()).filter(|to| edges[from * LAYOUT.len() + to]) {
             let reference = match name.split_once('/') {
@@ -564,6 +578,7 @@ fn linked_schema_tree(edges: &[bool], has_ids: bool) -> (TempTree, Value) {
         }
         files.push((*name, schema));
     }
+
     (TempTree::from_files(&files), records.swap_remove(0))
 }
 
@@ -685,6 +700,7 @@ fn a_shared_import_is_reported_with_its_counterpart() {
             .map(|shared| shared.twin)
             .collect::<Vec<_>>()
     };
+
     let twin = fs::canonicalize(tree.path("old/common/money.proto")).ok();
     assert_eq!(
         twins(["new/shop/order.proto", "old/store/order.proto"], &["new"]),
@@ -702,6 +718,7 @@ fn a_shared_import_is_reported_with_its_counterpart() {
         ),
         [None]
     );
+
     ["new/order.avsc", "single/order.avsc"]
         .iter()
         .for_each(|name| tree.write(name, &order_schema_files(false)[1][0].1));
@@ -710,6 +727,7 @@ fn a_shared_import_is_reported_with_its_counterpart() {
         twins(["new/order.avsc", "single/order.avsc"], &["new/common"]),
         [None]
     );
+
     tree.write("other/shop/order.proto", &order_schema_files(false)[0][0].1);
     assert_eq!(
         twins(

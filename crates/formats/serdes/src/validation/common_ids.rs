@@ -21,6 +21,7 @@ pub(super) fn common_ids(
         let (_attributes, mut record) = read_nullable_bytes(&mut records)??.split_first()?;
         let _timestamp_delta = read_zigzag_varint(&mut record)?;
         let _offset_delta = read_zigzag_varint(&mut record)?;
+
         let key = read_nullable_bytes(&mut record)?;
         let value = read_nullable_bytes(&mut record)?;
         if (checks_keys && !has_same_prefix(key, &mut of_keys))
@@ -28,6 +29,7 @@ pub(super) fn common_ids(
         {
             return None;
         }
+
         for _ in 0..read_zigzag_varint(&mut record)? >> 1 {
             // A header starting with `__` may carry a different schema id, so use the slow path.
             if let [b'_', b'_', ..] = read_nullable_bytes(&mut record)?? {
@@ -36,6 +38,7 @@ pub(super) fn common_ids(
             read_nullable_bytes(&mut record)?;
         }
     }
+
     let id = |prefix: Option<Prefix>| match prefix {
         Some(prefix) => Framed::with_header(None, &prefix).map(|framed| Some(framed.id)),
         None => Some(None),

@@ -70,6 +70,7 @@ impl IdQuery<'_> {
         let Some(number) = self.id_in_context(&context).await? else {
             return Ok(self.unknown());
         };
+
         let fixed_subject = subject_name(strategy, self.topic, self.part, None).ok();
         let usages = self
             .registry
@@ -94,6 +95,7 @@ impl IdQuery<'_> {
                 RecordChecks::default()
             }));
         }
+
         let (name, permit) = self.load(number, None).await?;
         if matches!(permit.codec, Some((SchemaType::Protobuf, _))) {
             let size = permit.size + subjects.iter().map(String::len).sum::<usize>();
@@ -103,6 +105,7 @@ impl IdQuery<'_> {
                 ..permit
             }));
         }
+
         let subject = subject_name(strategy, self.topic, self.part, name.as_deref())
             .map_err(invalid_schema)?;
         let is_registered = self
@@ -159,6 +162,7 @@ impl IdQuery<'_> {
                 error
             }
         })?;
+
         let Rule { strategy, is_full } = self.rule;
         let prepare = move || {
             let schema = resolved.parse()?;
@@ -167,6 +171,7 @@ impl IdQuery<'_> {
             if !(is_full || names_message) {
                 return Ok((schema.name(), RecordChecks::default()));
             }
+
             // Use plain JSON for Protobuf, because Confluent's format omits groups and extensions.
             let plain_json = schema.schema_type() == SchemaType::Protobuf;
             let codec = schema
@@ -176,6 +181,7 @@ impl IdQuery<'_> {
                     ..CodecOptions::default()
                 })
                 .map_err(invalid_schema)?;
+
             Ok((
                 schema.name(),
                 RecordChecks {
@@ -185,6 +191,7 @@ impl IdQuery<'_> {
                 },
             ))
         };
+
         // Parse on a blocking thread, because large schemas are slow to parse.
         tokio::task::spawn_blocking(prepare)
             .await

@@ -108,6 +108,7 @@ impl Lookups {
                 )),
             }
         };
+
         match &outcome {
             Ok(_)
                 if self
@@ -122,6 +123,7 @@ impl Lookups {
                 self.record_outage(use_broker_property_names(&error.to_string()));
             }
         }
+
         outcome.ok()
     }
 
@@ -255,6 +257,7 @@ impl TopicLookups {
         let mut refusals = 0;
         for (position, &wanted) in ids.iter().enumerate() {
             let is_refused = || self.refusal_since(wanted, arrived).is_some();
+
             // Skip the id if a lookup for another batch resolved it in the meantime.
             if is_refused()
                 || self
@@ -263,6 +266,7 @@ impl TopicLookups {
             {
                 continue;
             }
+
             let _slot = self.lookups.slots.acquire().await;
             let asked = Instant::now();
             let is_answered = self.answer(wanted, asked).await;
@@ -270,6 +274,7 @@ impl TopicLookups {
             if !is_answered || refusals == MAX_REFUSED_IDS || position + 1 == ids.len() {
                 done = None;
             }
+
             sleep_until(
                 asked
                     + if is_answered {
@@ -279,6 +284,7 @@ impl TopicLookups {
                     },
             )
             .await;
+
             if done.is_none() {
                 return;
             }
@@ -292,6 +298,7 @@ impl TopicLookups {
         let Some(rule) = self.rules[part as usize] else {
             return true;
         };
+
         match lookups
             .ask(IdQuery {
                 registry: &lookups.registry,
@@ -321,6 +328,7 @@ impl TopicLookups {
             }
             None => return false,
         }
+
         true
     }
 }

@@ -208,6 +208,7 @@ impl Findings<'_> {
         let Some((schema_type, codec)) = &accepted.permit.codec else {
             return Ok(());
         };
+
         let id = framed.id;
         let mut path = &[][..];
         let mut data = framed.data();
@@ -220,6 +221,7 @@ impl Findings<'_> {
                 }
             }
         }
+
         if let Some(subjects) = &accepted.permit.subjects {
             match subject_name(
                 rule.strategy,
@@ -245,9 +247,11 @@ impl Findings<'_> {
                 }
             }
         }
+
         if !rule.is_full {
             return Ok(());
         }
+
         // Only Avro's validation time is bounded by the record size.
         self.work += match schema_type {
             SchemaType::Avro => AVRO_WORK_UNITS,
@@ -257,6 +261,7 @@ impl Findings<'_> {
         if let Err(error) = codec.validate(path, data, &mut self.scratch) {
             self.refuse(part, &format_args!("it does not fit schema {id}: {error}"));
         }
+
         Ok(())
     }
 }
@@ -281,6 +286,7 @@ impl<'a> BatchScan<'a> {
             path: [0; limits::DEPTH],
             scratch: Vec::new(),
         };
+
         BatchScan {
             ids: IdStatuses::default(),
             findings,
@@ -317,6 +323,7 @@ impl<'a> BatchScan<'a> {
         let (Some(rule), Some(bytes)) = (findings.topic.rules[part as usize], bytes) else {
             return Ok(());
         };
+
         let header = record
             .headers()
             .filter(|(name, _)| *name == part.header().as_bytes())
@@ -326,6 +333,7 @@ impl<'a> BatchScan<'a> {
             findings.refuse(part, &NO_ID_ERROR);
             return Ok(());
         };
+
         let has_enough = findings.unknown.len() == MAX_UNKNOWN_IDS;
         match self.ids.id_status(
             findings.topic,
@@ -339,6 +347,7 @@ impl<'a> BatchScan<'a> {
             Some(IdStatus::Refused(reason)) => findings.refuse(part, reason),
             Some(IdStatus::Unknown) | None => findings.queue_lookup((part, framed.id)),
         }
+
         Ok(())
     }
 
@@ -351,6 +360,7 @@ impl<'a> BatchScan<'a> {
             unknown,
             ..
         } = self.findings;
+
         let Some(&(_, first_unknown)) = unknown
             .first()
             .filter(|_| self.ids.refused < MAX_REFUSED_IDS)
@@ -361,15 +371,18 @@ impl<'a> BatchScan<'a> {
                 BatchValidity::Invalid { count, errors }
             };
         };
+
         let outage = topic.outage();
         if outage.is_some() || !attempt.may_wait {
             topic.look_up_if_idle(&unknown, attempt.arrived);
         } else if let Some(lookups) = topic.look_up(unknown, attempt.arrived) {
             return BatchValidity::Pending(lookups);
         }
+
         if count > 0 {
             return BatchValidity::Invalid { count, errors };
         }
+
         let cause = outage.unwrap_or_else(|| "too many schema id lookups are pending".to_owned());
         BatchValidity::Unavailable(format!(
             "schema {first_unknown} cannot be looked up now: {cause}"

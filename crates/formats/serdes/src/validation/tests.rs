@@ -55,6 +55,7 @@ impl Fixture {
     fn start(ids: &[i32], more: &[(&str, &str)]) -> Fixture {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
+
         let held = Arc::new(Mutex::new(MockState {
             ids: ids.to_vec(),
             failure: None,
@@ -75,6 +76,7 @@ impl Fixture {
                 );
             }
         });
+
         let properties = [&[("confluent.schema.registry.url", url.as_str())], more].concat();
         let validator = Validator::new(
             &properties
@@ -84,6 +86,7 @@ impl Fixture {
             |_| {},
         )
         .unwrap();
+
         let topic = validator.for_topic(
             "t",
             None,
@@ -92,6 +95,7 @@ impl Fixture {
                 is_full: false,
             }),
         );
+
         Fixture {
             held,
             validator,
@@ -107,6 +111,7 @@ impl Fixture {
                 .append(0, None, Some(&[&[0][..], &id.to_be_bytes()].concat()), &[])
                 .unwrap();
         }
+
         let batch = builder.finish_vec().unwrap();
         let attempt = attempt();
         loop {
@@ -214,12 +219,14 @@ async fn validation_errors_are_distinguishable_from_other_broker_errors() {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.append(0, Some(b"text"), None, &[]).unwrap();
     builder.append(0, None, Some(b"text"), &[]).unwrap();
+
     let batch = builder.finish_vec().unwrap();
     let Ok(BatchValidity::Invalid { errors, .. }) =
         topic.check(&BatchView::parse(&batch).unwrap(), &attempt())
     else {
         panic!("no refusal")
     };
+
     assert_eq!(
         errors
             .iter()

@@ -130,6 +130,7 @@ async fn responses_have_confluents_order_of_fields() {
             format!("{{{start}{schema}{end}}}")
         );
     }
+
     let refusal = registry
         .text(r#"POST /subjects/s/versions {"schema":"\"string\""}"#)
         .await;
@@ -231,6 +232,7 @@ async fn validate_fields_requires_protobuf_imports() {
             .await["id"],
         2
     );
+
     registry.ask(r#"PUT /config {"validateFields":true}"#).await;
     assert_eq!(
         registry
@@ -276,6 +278,7 @@ async fn rules_are_merged_inherited_and_validated() {
         registry.ask(&register(rules("own", "UPGRADE"))).await,
         42210
     );
+
     let both = json!({"ruleSet": {"domainRules": [{"name": "own", "kind": "TRANSFORM"}, {"name": "last"}]}});
     assert!(matches_expected(
         &registry.ask(&register(rules("own", "WRITE"))).await,
@@ -328,6 +331,7 @@ async fn registrations_at_the_same_time_get_one_id_for_each_schema() {
             )
         });
     }
+
     let pairs: BTreeSet<_> = tasks.join_all().await.into_iter().collect();
     assert_eq!(
         (
@@ -375,6 +379,7 @@ async fn settings_take_effect() {
     for subject in ["a", "b", "c"] {
         registry.register(subject, 0).await;
     }
+
     assert_eq!(registry.register(":.c:", 0).await, 42208);
     assert_eq!(
         registry.ask(r#"PUT /mode {"mode":"READONLY"}"#).await,

@@ -72,6 +72,7 @@ async fn an_edit_registers_a_copy_of_a_version() {
             .await["schemaTags"],
         json!([b])
     );
+
     for request in [
         "GET /schemas/ids/2",
         "GET /schemas/ids/2?findTags=NONE",
@@ -92,6 +93,7 @@ async fn an_edit_registers_a_copy_of_a_version() {
         latest_tags(&registry).await,
         json!([field("R.a", &["PII"])])
     );
+
     let answer = edit(&registry, "1", json!({})).await;
     assert!(
         matches_expected(
@@ -120,6 +122,7 @@ async fn an_edit_is_refused_like_a_registration() {
     ] {
         assert_eq!(edit(&registry, version, body.clone()).await, code, "{body}");
     }
+
     assert_eq!(
         registry.ask("POST /subjects/t/versions/1/tags {}").await,
         40401
@@ -131,12 +134,14 @@ async fn an_edit_is_refused_like_a_registration() {
         2
     );
     assert_eq!(edit(&registry, "1", json!({})).await, 40901);
+
     for mode in ["READONLY", "IMPORT"] {
         registry
             .ask(&format!("PUT /mode/s?force=true {}", json!({"mode": mode})))
             .await;
         assert_eq!(edit(&registry, "2", json!({})).await, 42205);
     }
+
     assert_eq!(
         registry.ask("GET /subjects/s/versions").await,
         json!([1, 2])
@@ -165,6 +170,7 @@ async fn an_edit_changes_the_latest_rules_by_name() {
             "{answer}"
         );
     }
+
     edit(&registry, "1", json!({"rulesToRemove": ["e"]})).await;
     assert_eq!(
         registry.ask("GET /subjects/s/versions/6").await["ruleSet"],
@@ -181,23 +187,28 @@ async fn a_registration_edits_and_propagates_tags() {
         register(&registry, added).await["metadata"]["properties"]["confluent:version"],
         "2"
     );
+
     let propagating =
         |names: &[&str]| json!({"schema": record(names), "propagateSchemaTags": true});
+
     // Version 1 has the same text, but this request also propagates the tags.
     assert_eq!(
         register(&registry, propagating(&["a", "b"])).await["version"],
         2
     );
+
     for _ in 0..2 {
         assert_eq!(
             register(&registry, propagating(&["a", "c"])).await["version"],
             3
         );
     }
+
     assert_eq!(
         latest_tags(&registry).await,
         json!([field("R.a", &["PII"])])
     );
+
     let refusal = registry
         .text(&format!(
             "POST /subjects/s/versions {}",
@@ -229,6 +240,7 @@ async fn the_tags_of_a_reference_do_not_stop_the_propagation() {
         json!({"tagsToAdd": [field("R.a", &["PII"])]}),
     )
     .await;
+
     for (version, text) in [(1, r#"["R"]"#), (2, r#"["R","null"]"#)] {
         let body = json!({"schema": text, "references": [{"name": "R", "subject": "s", "version": 2}], "propagateSchemaTags": true});
         assert_eq!(
@@ -238,6 +250,7 @@ async fn the_tags_of_a_reference_do_not_stop_the_propagation() {
             version
         );
     }
+
     assert_eq!(
         registry
             .ask("GET /subjects/t/versions/2?findTags=PII")

@@ -18,6 +18,7 @@ async fn records_have_confluents_bytes() {
     ] {
         registry.ask(request).await;
     }
+
     let expected = [
         r#"{"keytype":"CONTEXT","tenant":"default","context":".c","magic":0} {"tenant":"default","context":".c"}"#,
         concat!(
@@ -74,6 +75,7 @@ async fn a_version_of_an_old_release_stays_deleted() {
             .await,
         1
     );
+
     let registry = Registry::start(registry.topic.compacted());
     assert_eq!(registry.ask("GET /subjects?deleted=true").await, json!([]));
     assert_eq!(registry.register("s", 0).await["id"], 22);
@@ -97,6 +99,7 @@ async fn a_skipped_record_still_reserves_its_id_and_version() {
         ),
         ("\u{0}", None),
     ]));
+
     assert_eq!(registry.instance.skipped.lock().len(), 4);
     assert_eq!(
         registry.instance.store.read().counts(),
@@ -107,6 +110,7 @@ async fn a_skipped_record_still_reserves_its_id_and_version() {
         }
     );
     assert_eq!(registry.text("GET /schemas/ids/21/schema").await, "\"int\"");
+
     let answer = registry.register("u", 0).await;
     assert_eq!((&answer["id"], &answer["version"]), (&json!(31), &json!(5)));
     assert_eq!(registry.register(":.c:v", 0).await["id"], 8);

@@ -19,6 +19,7 @@ pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
     if !config.has_secured_listener() {
         return Vec::new();
     }
+
     let is_local = |host: &str| {
         host == "localhost"
             || host
@@ -28,6 +29,7 @@ pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
     let is_exposed = |endpoint: &&Endpoint| {
         !endpoint.security_protocol.uses_tls() && !endpoint.host.as_deref().is_some_and(is_local)
     };
+
     let warning = |Endpoint {
                        listener,
                        security_protocol,
@@ -40,6 +42,7 @@ pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
             "listener {listener} has neither TLS nor a login, and other machines can reach it"
         ),
     };
+
     config
         .listeners
         .iter()
@@ -100,16 +103,19 @@ pub(super) fn expiring_certificates(security: &ListenerSecurity, now_ms: i64) ->
             days @ 1..EXPIRY_WARNING_DAYS => format!("expires within {} days", days + 1),
             EXPIRY_WARNING_DAYS.. => return None,
         };
+
         if certificate.store == "crl" {
             return Some(format!(
                 "listener {}: the revocation list of \"{}\" {when}",
                 security.listener, certificate.subject
             ));
         }
+
         Some(format!(
             "listener {}: the certificate \"{}\" in its {} {when}",
             security.listener, certificate.subject, certificate.store
         ))
     });
+
     warnings.collect()
 }

@@ -40,6 +40,7 @@ impl Authentication {
             advice::restart_warnings(&earlier, &config)
                 .iter()
                 .for_each(|warning| warn!("{warning}"));
+
             if !self.secured_listeners().is_empty() || !self.outgoing.with_tls().is_empty() {
                 let this = Arc::clone(&self);
                 let config = Arc::clone(&config);
@@ -52,6 +53,7 @@ impl Authentication {
                     .for_each(|warning| warn!("{warning}"));
                 logged = warnings;
             }
+
             tokio::select! {
                 _ = configs.changed(&config) => {}
                 () = self.reload_wanted.notified() => {}
@@ -75,6 +77,7 @@ impl Authentication {
                     .map(|error| format!("listener {listener} keeps its certificates: {error}")),
             );
         });
+
         warnings.extend(self.save_crl_issuers(config).err().map(|error| error.0));
         warnings.extend(
             self.secured_listeners()
@@ -155,6 +158,7 @@ impl Authentication {
                      ListenerName({listener})"
                 ));
             }
+
             let prefix = format!("listener.name.{}.", listener.to_lowercase());
             let mut changed = new
                 .differences(old)
@@ -166,6 +170,7 @@ impl Authentication {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -187,9 +192,11 @@ impl Authentication {
             }
             Ok(())
         };
+
         for security in self.secured_listeners() {
             check(&security).map_err(|error| format!("listener {}: {error}", security.listener))?;
         }
+
         if is_changed("sasl.") {
             self.outgoing.validate(new).map_err(|error| error.0)
         } else {
@@ -226,8 +233,10 @@ fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
 impl Reconfigurable for Authentication {
     fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
         self.validate_fixed_settings(old, new)?;
+
         // Always reload: in Kafka, setting the same path again requests a reload.
         self.reload_wanted.notify_one();
+
         let refuse = |listener: &str, error: SettingError| format!("listener {listener}: {error}");
         let is_changed = |listener: &str| {
             let prefix = format!("listener.name.{}.ssl.", listener.to_lowercase());
@@ -247,6 +256,7 @@ impl Reconfigurable for Authentication {
                     .map_err(|error| refuse(listener, error))?;
             }
         }
+
         self.validate_for_restart(old, new)?;
         let mut verdict = Ok(());
         self.for_each_tls_listener(new, |listener, link| {

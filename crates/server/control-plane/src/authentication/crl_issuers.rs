@@ -29,6 +29,7 @@ fn read(config: &BrokerConfig) -> Result<BTreeMap<String, CrlIssuers>, SettingEr
         .map_err(|error| SettingError(error.to_string()))?
         .unwrap_or_default();
     let mut noted: BTreeMap<String, CrlIssuers> = BTreeMap::new();
+
     for line in String::from_utf8_lossy(&bytes)
         .lines()
         .filter(|line| !line.is_empty())
@@ -47,6 +48,7 @@ fn read(config: &BrokerConfig) -> Result<BTreeMap<String, CrlIssuers>, SettingEr
             .or_default()
             .insert(name.to_owned(), kind == "trusted");
     }
+
     Ok(noted)
 }
 
@@ -92,6 +94,7 @@ impl Authentication {
         if current.is_empty() {
             return Ok(());
         }
+
         let mut noted = read(config)?;
         if current.iter().all(|(listener, listed)| {
             noted
@@ -100,6 +103,7 @@ impl Authentication {
         }) {
             return Ok(());
         }
+
         noted.extend(current);
         let mut lines = Vec::new();
         for (listener, listed) in &noted {
@@ -110,6 +114,7 @@ impl Authentication {
                 )
             }));
         }
+
         block_for_sync(|| fs::write_atomically(&path(config), lines.concat().as_bytes())).map_err(
             |error| {
                 SettingError(format!(

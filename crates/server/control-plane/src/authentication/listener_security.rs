@@ -71,6 +71,7 @@ impl ListenerSecurity {
         } else {
             None
         };
+
         let max_session_ms = |mechanism| {
             Ok((
                 mechanism,
@@ -79,6 +80,7 @@ impl ListenerSecurity {
                     .number("connections.max.reauth.ms", 0)?,
             ))
         };
+
         let number = |key: &str| settings.number(key, config.long(key));
         let first_message_ms =
             settings.number(FIRST_MESSAGE_TIMEOUT, DEFAULT_FIRST_MESSAGE_TIMEOUT_MS)?;

@@ -131,6 +131,7 @@ impl Authentication {
                 _ => {}
             }
         }
+
         outdated
     }
 

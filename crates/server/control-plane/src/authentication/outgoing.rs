@@ -94,6 +94,7 @@ impl InterNodeCredentials {
         {
             return;
         }
+
         for (current, target) in [&self.brokers, &self.controllers]
             .into_iter()
             .zip(target_listeners(config))

@@ -175,9 +175,11 @@ impl BrokerCommand {
                 from.string(true, "path")?,
             ))
         };
+
         let number = from.i64()?;
         let deletes_strays = from.bool()?;
         let directories = from.array(true, "directories", directory)?;
+
         // Older controllers omit both fields, and allow deletion without `balancer.delete.strays`.
         let metadata_offset = from.i64().unwrap_or(-1);
         let stored = from.i32().ok();
@@ -244,6 +246,7 @@ impl DirectoryReport {
                 end: from.i64()?,
             })
         };
+
         Ok(DirectoryReport {
             path: from.string(true, "path")?,
             total_bytes: from.i64()?.cast_unsigned(),
@@ -275,6 +278,7 @@ mod tests {
             start: -1,
             end: 9,
         };
+
         let topics = vec![("é".to_owned(), vec![replica; 3])];
         let directory = DirectoryReport {
             path: "/a".to_owned(),
@@ -285,6 +289,7 @@ mod tests {
             is_cordoned: true,
             topics,
         };
+
         let report = BrokerReport {
             number: 5,
             error_codes: vec![0, 9],
@@ -292,6 +297,7 @@ mod tests {
             has_directory_rate: true,
             directories: vec![directory; 2],
         };
+
         let request = Poll {
             broker_id: 1,
             broker_epoch: 2,
@@ -302,6 +308,7 @@ mod tests {
             Poll::from_request(&request).and_then(|poll| poll.report),
             Some(report)
         );
+
         let bytes = &request.unknown_tagged_fields.as_slice()[0].data;
         let mut random = Random::new(1);
         for end in 0..bytes.len() {
@@ -332,12 +339,14 @@ mod tests {
                 "/b".to_owned(),
             )],
         };
+
         for answer in [Ok(None), Ok(Some(order)), Err(ErrorCode::StaleBrokerEpoch)] {
             assert_eq!(
                 PollResponse::from_response(&PollResponse(answer.clone()).into_response()).0,
                 answer
             );
         }
+
         assert_eq!(
             PollResponse::from_response(&AssignReplicasToDirsResponse::default()).0,
             Err(ErrorCode::UnsupportedVersion)

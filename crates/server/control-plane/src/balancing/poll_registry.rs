@@ -41,6 +41,7 @@ impl PollRegistry {
         {
             return PollResponse(Err(ErrorCode::StaleBrokerEpoch));
         }
+
         self.0.send_if_modified(|state| {
             state.silent.remove(&id);
             let Some(report) = poll.report.filter(|report| report.number == state.number) else {
@@ -50,6 +51,7 @@ impl PollRegistry {
             state.reports.insert(id, report);
             state.orders.keys().all(|id| state.silent.contains(id))
         });
+
         let mut state = self.0.subscribe();
         let order = async {
             state
@@ -94,8 +96,10 @@ impl PollRegistry {
                     )
                 })
                 .collect();
+
             state.reports.clear();
         });
+
         let mut state = self.0.subscribe();
         let reported = async {
             drop(
@@ -104,6 +108,7 @@ impl PollRegistry {
                     .await,
             )
         };
+
         let _ = timeout(REPORT_TIMEOUT, reported).await;
         let mut reports = BTreeMap::new();
         self.0.send_if_modified(|state| {

@@ -148,6 +148,7 @@ impl BalancerStatus {
                 );
             }
         };
+
         if let Some(failure) = &self.failure {
             return (
                 "stalled",
@@ -161,6 +162,7 @@ impl BalancerStatus {
                 advice("see 'ottla health' and the controller's log"),
             );
         }
+
         let none = RoundSummary::default();
         let sight = self.sight.as_ref().unwrap_or(&none);
         let planned = format!(
@@ -168,6 +170,7 @@ impl BalancerStatus {
             format_move_count(sight.planned_moves),
             HumanBytes(sight.planned_bytes)
         );
+
         let under_way = if sight.moving.is_empty() {
             String::new()
         } else {
@@ -176,11 +179,13 @@ impl BalancerStatus {
                 format_move_count(sight.moving.len())
             )
         };
+
         let next_timer = sight
             .timers
             .iter()
             .filter(|(_, at_ms)| *at_ms > now_ms)
             .min_by_key(|(_, at_ms)| *at_ms);
+
         if let Some((it, problem)) = sight
             .moving
             .iter()
@@ -289,6 +294,7 @@ impl SharedBalancerStatus {
             shown.state(&config, now_ms),
             shown.sight.as_ref().unwrap_or(&none),
         );
+
         let moving = |it: &StartedMove| {
             started_move_json(
                 it,
@@ -300,6 +306,7 @@ impl SharedBalancerStatus {
                 now_ms.saturating_sub(it.since_ms),
             )
         };
+
         let planned = |one: &Move| {
             let mut fields = move_to_json(one);
             fields["state"] = "planned".into();
@@ -311,6 +318,7 @@ impl SharedBalancerStatus {
             fields["timestamp"] = it.timestamp_ms.into();
             fields
         };
+
         json!({
             "controllerId": node.node_id,
             "mode": config.as_ref().ok().map(|it| it.rules.mode.name()),
@@ -340,6 +348,7 @@ impl SharedBalancerStatus {
         if shown.overdue_at_ms.is_none() {
             return;
         }
+
         let (state, ..) = shown.state(
             &BalancerConfig::with_overrides(node.originals(), &stored_settings(image)),
             now_ms,
@@ -355,17 +364,20 @@ impl SharedBalancerStatus {
             "Moves that are planned or advised, and have not begun.",
             sight.planned_moves as f64,
         );
+
         out.value(
             "ottla_balancer_planned_bytes",
             "Bytes that the planned moves would copy.",
             sight.planned_bytes as f64,
         );
+
         let mut unresolved: BTreeMap<(&str, &str), f64> = BTreeMap::new();
         sight.unresolved.iter().for_each(|it| {
             *unresolved
                 .entry((it.kind.name(), it.cause.kind()))
                 .or_default() += 1.0
         });
+
         let unresolved = unresolved
             .into_iter()
             .map(|((kind, cause), count)| (Labels::new([("kind", kind), ("cause", cause)]), count));
@@ -374,6 +386,7 @@ impl SharedBalancerStatus {
             "Problems that the balancer does not resolve.",
             unresolved,
         );
+
         let each = |value: &dyn Fn(&StartedMove) -> f64| -> Vec<(Labels, f64)> {
             let labels = |Move { name, reason, .. }: &Move| {
                 Labels::new([
@@ -388,6 +401,7 @@ impl SharedBalancerStatus {
                 .map(|it| (labels(&it.one), value(it)))
                 .collect()
         };
+
         out.gauge(
             "ottla_balancer_move_bytes",
             "Total bytes that a running replica move must copy.",
@@ -398,12 +412,14 @@ impl SharedBalancerStatus {
             "Bytes that a running replica move has copied.",
             each(&|it| it.copied as f64),
         );
+
         let seconds = each(&|it| now_ms.saturating_sub(it.since_ms) as f64 / 1000.0);
         out.gauge(
             "ottla_balancer_move_seconds",
             "The elapsed time of a running replica move.",
             seconds,
         );
+
         let totals = shown.totals.iter().map(|((reason, state), count)| {
             (
                 Labels::new([("reason", *reason), ("state", *state)]),

@@ -53,6 +53,7 @@ pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
             })
             .collect();
     };
+
     let mut warnings = Vec::new();
     if let Some(class) = settings
         .text(CLASS_NAME)
@@ -63,12 +64,14 @@ pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
              instead"
         ));
     }
+
     if authorizer.is_super_user(&Principal::anonymous()) {
         warnings.push(format!(
             "{SUPER_USERS} has User:ANONYMOUS, so every client without a login or a certificate \
              may do everything"
         ));
     }
+
     if settings.text(SUPER_USERS).is_some_and(|users| {
         users
             .split(',')
@@ -79,6 +82,7 @@ pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
             "{SUPER_USERS}: a comma is part of a name; separate users with semicolons"
         ));
     }
+
     warnings
 }
 

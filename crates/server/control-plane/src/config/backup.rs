@@ -48,6 +48,7 @@ impl BackupConfig {
         let is_on = |name: &str| {
             text(name).map_or(Ok(false), |text| text.to_ascii_lowercase().parse::<bool>())
         };
+
         if !is_on(ENABLE).map_err(|_| invalid(ENABLE, "expected true or false"))? {
             let orphan = CONFIG_NAMES
                 .into_iter()
@@ -59,6 +60,7 @@ impl BackupConfig {
                 ))
             });
         }
+
         if is_on("remote.log.storage.system.enable") != Ok(true) {
             return Err(invalid(
                 ENABLE,
@@ -66,6 +68,7 @@ impl BackupConfig {
                  remote.log.storage.system.enable=true",
             ));
         }
+
         let interval_ms = text(INTERVAL_MS).map_or(Some(60_000), |text| {
             text.parse::<u32>().ok().filter(|&ms| ms > 0)
         });

@@ -56,6 +56,7 @@ impl BalancerConfig {
             exclude,
             delete_strays,
         ] = NAMES;
+
         let text = |name: &str| properties.get(name).map(|text| text.trim());
         let invalid = |name: &str, reason: &str| {
             ConfigError::Config(format!(
@@ -63,6 +64,7 @@ impl BalancerConfig {
                 text(name).unwrap_or_default()
             ))
         };
+
         let number = |name: &str, range: RangeInclusive<u64>, default: u64| {
             let (least, most) = range.clone().into_inner();
             let bounds = if most > u64::from(u32::MAX) {
@@ -75,6 +77,7 @@ impl BalancerConfig {
             });
             number.ok_or_else(|| invalid(name, &format!("expected a whole number {bounds}")))
         };
+
         let time = |name: &str, default: Duration| {
             number(name, DURATION_RANGE_MS, default.as_millis() as u64).map(Duration::from_millis)
         };
@@ -94,6 +97,7 @@ impl BalancerConfig {
                 .map_or(Ok(false), |text| text.to_ascii_lowercase().parse())
                 .map_err(|_| invalid(name, "expected true or false"))
         };
+
         let excluded = text(exclude)
             .filter(|text| !text.is_empty())
             .map(|text| Pattern::whole(&excluded_topics(text).join("|")));

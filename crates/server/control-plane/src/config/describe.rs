@@ -47,6 +47,7 @@ pub fn describe(
         Ok(configs) => (ErrorCode::None.code(), Some(String::new()), configs),
         Err((code, message)) => (code.code(), message, Vec::new()),
     };
+
     if let Some(wanted) = resource
         .configuration_keys
         .as_deref()
@@ -54,14 +55,17 @@ pub fn describe(
     {
         configs.retain(|entry| wanted.contains(&entry.name));
     }
+
     for entry in &mut configs {
         let documentation =
             config::documentation::of(&entry.name).filter(|_| include_documentation);
         entry.documentation = documentation.map(str::to_owned);
     }
+
     if !include_synonyms {
         configs.iter_mut().for_each(|entry| entry.synonyms.clear());
     }
+
     DescribeConfigsResult {
         error_code,
         error_message,
@@ -89,6 +93,7 @@ impl Describer<'_> {
         let Some(type_) = ConfigResourceType::from_code(resource.resource_type) else {
             return invalid_request(ErrorCode::InvalidRequest.message().to_owned());
         };
+
         let none = Properties::new();
         let set = image
             .configs
@@ -97,6 +102,7 @@ impl Describer<'_> {
                 name: name.to_owned(),
             })
             .map_or(&none, |set| set);
+
         match type_ {
             ConfigResourceType::Topic => {
                 topic_name::validate(name)
@@ -204,10 +210,12 @@ impl Describer<'_> {
                         .and_then(|value| value.to_text())
                 })
                 .filter(|_| !definition.is_sensitive());
+
             let mut synonyms = below(definition);
             if own.is_some() {
                 synonyms.insert(0, synonym(definition.name, value.clone(), source));
             }
+
             DescribeConfigsResourceResult {
                 name: definition.name.to_owned(),
                 value,
@@ -218,6 +226,7 @@ impl Describer<'_> {
                 ..Default::default()
             }
         };
+
         let hidden = definitions
             .iter()
             .filter(|definition| definition.internal && set.contains_key(definition.name));
@@ -294,6 +303,7 @@ impl Describer<'_> {
         ];
         let shown = |text: String| Some(text).filter(|_| !is_sensitive);
         let mut found = Vec::new();
+
         for (layer, source) in layers {
             found.extend(
                 names.iter().filter_map(|name| {
@@ -301,6 +311,7 @@ impl Describer<'_> {
                 }),
             );
         }
+
         let default = |name: &str| match config::broker().get(name)?.default {
             DefaultValue::Text(text) => Some(text.to_owned()),
             DefaultValue::Required | DefaultValue::Null => None,
@@ -310,6 +321,7 @@ impl Describer<'_> {
                 .iter()
                 .filter_map(|name| Some(synonym(name, shown(default(name)?), DEFAULT))),
         );
+
         // Kafka's list begins with the config's own name, even if a synonym has a higher priority.
         let first = found
             .iter()
@@ -394,6 +406,7 @@ mod tests {
             ("share.coordinator.state.topic.min.isr", "1"),
             ("group.initial.rebalance.delay.ms", "0"),
         ];
+
         let properties = properties
             .into_iter()
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -406,6 +419,7 @@ mod tests {
             topic_id: Uuid::from_u128(id),
             ..Default::default()
         };
+
         let set =
             |type_: ConfigResourceType, resource: &str, name: &str, value: &str| ConfigRecord {
                 resource_type: type_.code(),
@@ -414,12 +428,14 @@ mod tests {
                 value: Some(value.to_owned()),
                 ..Default::default()
             };
+
         let mut delta = MetadataDelta::new(Arc::default());
         for record in [topic("plain", 1000), topic("tuned", 1001)] {
             delta
                 .replay(&MetadataRecord::from(record))
                 .expect("replayed");
         }
+
         for record in [
             set(ConfigResourceType::Broker, "", "min.insync.replicas", "1"),
             set(ConfigResourceType::Topic, "tuned", "retention.ms", "1000"),
@@ -434,6 +450,7 @@ mod tests {
                 .replay(&MetadataRecord::from(record))
                 .expect("replayed");
         }
+
         let image = Arc::new(delta.apply(Provenance::default()));
         assert!(config.update(&image));
         (config, image)
@@ -449,6 +466,7 @@ mod tests {
         };
         let mut result = describe(&config, &image, &resource, true, false);
         assert_eq!(result.error_code, 0, "{:?}", result.error_message);
+
         result.configs.shared_sort_by(|a, b| a.name.cmp(&b.name));
         let sources = [
             "",
@@ -458,6 +476,7 @@ mod tests {
             "STATIC_BROKER_CONFIG",
             "DEFAULT_CONFIG",
         ];
+
         let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "null".to_owned());
         let synonym = |synonym: &DescribeConfigsSynonym| {
             format!(
@@ -467,6 +486,7 @@ mod tests {
                 text(&synonym.value)
             )
         };
+
         let mut lines = vec![format!(
             "All configs for {} {name} are:",
             type_.name().to_lowercase()
@@ -481,6 +501,7 @@ mod tests {
                 synonyms.join(", ")
             )
         }));
+
         lines.join("\n") + "\n"
     }
 
@@ -561,6 +582,7 @@ mod tests {
                 Some("Client metrics subscription name must not be empty".to_owned())
             )
         );
+
         assert_eq!(
             describe_error(32, ""),
             (42, Some("Group name must not be empty".to_owned()))
@@ -577,6 +599,7 @@ mod tests {
             ..Default::default()
         };
         let result = describe(&config, &image, &resource, false, true);
+
         let entries: Vec<_> = result
             .configs
             .iter()

@@ -254,6 +254,7 @@ impl DynamicConfig {
         if seen == last.seen {
             return false;
         }
+
         last.seen = seen;
         let ParsedLayers {
             layers: wanted,
@@ -267,14 +268,17 @@ impl DynamicConfig {
         for error in errors.difference(&last.logged) {
             tracing::error!("{error}");
         }
+
         last.logged = errors;
         self.has_lacked_timestamp_type
             .fetch_or(lacks_timestamp_type, Ordering::Relaxed);
+
         if layers == last.applied {
             self.lacks_timestamp_type
                 .store(lacks_timestamp_type, Ordering::Release);
             return false;
         }
+
         let [defaults, broker] = to_properties(&layers);
         self.snapshot.send_replace(Arc::new(Snapshot {
             defaults,
@@ -295,6 +299,7 @@ impl DynamicConfig {
             name: self.static_config.node_id.to_string(),
         };
         let mut reading = ParsedLayers::default();
+
         for (resource, per_broker, scope) in [
             (ConfigResource::broker_default(), false, "all brokers"),
             (own, true, "this broker"),
@@ -302,6 +307,7 @@ impl DynamicConfig {
             let Some(set) = image.configs.resource(&resource) else {
                 continue;
             };
+
             let at = usize::from(per_broker);
             for (name, text) in set.iter() {
                 let known = applied[at].get(name).filter(|entry| entry.text == *text);
@@ -311,6 +317,7 @@ impl DynamicConfig {
                 };
                 let decides_timestamps =
                     name == TIMESTAMP_TYPE && (value.is_ok() || is_provider_reference(text));
+
                 if value.is_err() && is_provider_reference(text) && self.static_config.is_broker() {
                     let advice = "mend or delete it before one of them runs";
                     reading.errors.insert(format!(
@@ -318,6 +325,7 @@ impl DynamicConfig {
                          {DROPPED_CONFIGS_WARNING}; {advice}"
                     ));
                 }
+
                 let entry = match value {
                     Ok(value) => Some(ConfigEntry {
                         text: text.clone(),
@@ -343,12 +351,14 @@ impl DynamicConfig {
                         stand_in.map(ConfigEntry::literal)
                     }
                 };
+
                 if decides_timestamps {
                     reading.lacks_timestamp_type = entry.is_none();
                 }
                 reading.layers[at].extend(entry.map(|entry| (name.clone(), entry)));
             }
         }
+
         reading
     }
 
@@ -365,6 +375,7 @@ impl DynamicConfig {
             .chain(wanted)
             .flat_map(BTreeMap::keys)
             .map(String::as_str);
+
         let changed = names
             .filter(|name| {
                 applied
@@ -373,6 +384,7 @@ impl DynamicConfig {
                     .any(|(old, new)| old.get(*name) != new.get(*name))
             })
             .collect_set();
+
         let (of_listeners, others): (Vec<&str>, Vec<&str>) =
             changed.into_iter().partition(|name| {
                 LISTENER_PREFIXES
@@ -384,6 +396,7 @@ impl DynamicConfig {
             .map(|name| vec![name])
             .chain([of_listeners])
             .collect();
+
         let mut reached = (applied.clone(), self.current());
         let mut take = |names: &[&str], stand_in: Option<&str>| -> Result<(), ConfigError> {
             let mut layers = reached.0.clone();
@@ -398,10 +411,12 @@ impl DynamicConfig {
                     };
                 }
             }
+
             let current = Arc::new(self.build_config(&layers)?);
             reached = (layers, current);
             Ok(())
         };
+
         // Repeat, because one change may make another valid.
         loop {
             let before = steps.len();
@@ -410,6 +425,7 @@ impl DynamicConfig {
                 break;
             }
         }
+
         for names in &steps {
             let Err(error) = take(names, None) else {
                 continue;
@@ -425,6 +441,7 @@ impl DynamicConfig {
                 names.join(", ")
             ));
         }
+
         reached
     }
 
@@ -453,6 +470,7 @@ impl DynamicConfig {
                 names.join(", ")
             )))
         };
+
         let named = |wanted: fn(&str) -> bool| {
             configs
                 .keys()
@@ -467,6 +485,7 @@ impl DynamicConfig {
              listener prefix",
         )?;
         super::balancer::check_dynamic_configs(configs, per_broker)?;
+
         let snapshot = self.snapshot();
         references::check_request(
             configs,
@@ -477,6 +496,7 @@ impl DynamicConfig {
             },
             &self.static_config,
         )?;
+
         validate_values(&resolve_all(configs, &self.static_config)?)?;
         if !per_broker {
             none(
@@ -484,6 +504,7 @@ impl DynamicConfig {
                 "Cannot update these configs at default cluster level, broker id must be specified",
             )?;
         }
+
         let merged = if per_broker {
             self.merged(&[&snapshot.defaults, configs])
         } else {
@@ -546,6 +567,7 @@ impl DynamicConfig {
                 )));
             }
         }
+
         let old = current.log_cleaner_threads;
         let new_threads = new.log_cleaner_threads;
         if new_threads < 1 {
@@ -562,6 +584,7 @@ impl DynamicConfig {
                  {old}"
             )));
         }
+
         for (name, whole, local) in [
             (
                 "retention.ms",
@@ -584,11 +607,13 @@ impl DynamicConfig {
                 }
                 _ => continue,
             };
+
             return Err(reconfiguration_error(
                 &ConfigError::invalid_value(&format!("log.local.{name}"), local, &reason)
                     .to_string(),
             ));
         }
+
         for (unit, retention) in [
             ("ms", new.log_retention_ms()),
             ("bytes", new.long("log.retention.bytes")),
@@ -597,12 +622,14 @@ impl DynamicConfig {
                 ottla_log::internal::check_remote_copy_lag(unit, retention, &|name| new.long(name));
             checked.map_err(|error| reconfiguration_error(&error.to_string()))?;
         }
+
         let moved = |new: &&Endpoint| {
             self.static_config
                 .listeners
                 .iter()
                 .any(|old| old.listener == new.listener && old != *new)
         };
+
         if let Some(Endpoint { listener, .. }) = new.listeners.iter().find(moved) {
             let text = format!(
                 "listener {listener} has its address in the node's properties, and only a restart \
@@ -610,12 +637,14 @@ impl DynamicConfig {
             );
             return Err(reconfiguration_error(&text));
         }
+
         let names = |endpoints: &[Endpoint]| {
             endpoints
                 .iter()
                 .map(|endpoint| endpoint.listener.clone())
                 .collect::<Vec<_>>()
         };
+
         // Differs: if `advertised.listeners` is not set, it has the value of `listeners`, and Kafka
         // then refuses to remove any listener. This broker allows it.
         let advertised = if current.originals().contains_key("advertised.listeners") {
@@ -625,6 +654,7 @@ impl DynamicConfig {
         };
         let advertised = names(advertised);
         let listeners = names(&new.listeners);
+
         if !advertised
             .iter()
             .all(|listener| listeners.contains(listener))
@@ -635,6 +665,7 @@ impl DynamicConfig {
                 sets.0, sets.1
             )));
         }
+
         self.reconfigurable.get().map_or(Ok(()), |part| {
             part.validate(&current, new)
                 .map_err(|reason| reconfiguration_error(&reason))

@@ -14,6 +14,7 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
         ] {
             check_within_bounds(values, kind, setting)?;
         }
+
         let heartbeat = format!("group.{kind}.heartbeat.interval.ms");
         let session = format!("group.{kind}.session.timeout.ms");
         if get_long(values, &heartbeat) >= get_long(values, &session) {
@@ -22,6 +23,7 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
             )));
         }
     }
+
     for setting in [
         "delivery.count.limit",
         "partition.max.record.locks",
@@ -29,16 +31,19 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
     ] {
         check_within_bounds(values, "share", setting)?;
     }
+
     let assignors = values
         .get("group.share.assignors")
         .and_then(ConfigValue::as_list)
         .unwrap_or_default()
         .len();
+
     if assignors != 1 {
         return Err(ConfigError::Config(format!(
             "group.share.assignors must contain exactly one assignor, but found {assignors}"
         )));
     }
+
     check_not_above(
         values,
         "group.streams.num.standby.replicas",
@@ -54,11 +59,13 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
         "group.streams.num.warmup.replicas",
         "group.streams.max.warmup.replicas",
     )?;
+
     check_not_below(
         values,
         "group.share.max.share.sessions",
         "group.share.max.size",
     )?;
+
     let protocols = values
         .get("group.coordinator.rebalance.protocols")
         .and_then(ConfigValue::as_list)
@@ -68,6 +75,7 @@ pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
             "Disabling the 'classic' protocol is not supported.".to_owned(),
         ));
     }
+
     Ok(())
 }
 

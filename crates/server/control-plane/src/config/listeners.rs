@@ -30,11 +30,13 @@ pub(super) fn security_protocols(
     values: &ConfigValues,
 ) -> Result<Protocols, ConfigError> {
     const NAME: &str = "listener.security.protocol.map";
+
     let text = values
         .get(NAME)
         .and_then(ConfigValue::as_str)
         .unwrap_or_default();
     let mut protocols = Protocols::new();
+
     for pair in text
         .split(',')
         .map(str::trim)
@@ -55,9 +57,11 @@ pub(super) fn security_protocols(
         })?;
         protocols.insert(listener.to_uppercase(), protocol);
     }
+
     if originals.contains_key(NAME) {
         return Ok(protocols);
     }
+
     let is_secured = |name: &str| matches!(name, "SSL" | "SASL_SSL" | "SASL_PLAINTEXT");
     let controllers = get_list(values, "controller.listener.names");
     let listener_is_secured = |listener: &String| {
@@ -65,6 +69,7 @@ pub(super) fn security_protocols(
             .split_once(':')
             .is_some_and(|(name, _)| is_secured(&name.to_uppercase()))
     };
+
     if !controllers.iter().any(|name| is_secured(name))
         && !get_list(values, "listeners")
             .iter()
@@ -76,6 +81,7 @@ pub(super) fn security_protocols(
                 .map(|name| (name.clone(), SecurityProtocol::Plaintext)),
         );
     }
+
     Ok(protocols)
 }
 
@@ -91,6 +97,7 @@ pub(super) fn parse_endpoints(
             texts.join(", ")
         ))
     };
+
     let endpoint = |text: &String| {
         let (name, host, port) = split(text)
             .ok_or_else(|| error(format!("Unable to parse {text} to a broker endpoint")))?;
@@ -100,6 +107,7 @@ pub(super) fn parse_endpoints(
                 "No security protocol defined for listener {listener}"
             ))
         })?;
+
         // Differs: Kafka accepts an invalid port here and fails later, when it opens the listener.
         let port = port.parse().map_err(|_| {
             error(format!(
@@ -113,6 +121,7 @@ pub(super) fn parse_endpoints(
             port,
         })
     };
+
     let endpoints: Vec<Endpoint> = texts
         .iter()
         .map(endpoint)
@@ -122,14 +131,17 @@ pub(super) fn parse_endpoints(
         .map(|endpoint| &endpoint.listener)
         .collect_set();
     let all = texts.join(", ");
+
     if names.len() != endpoints.len() {
         return Err(error(format!(
             "Each listener must have a different name, listeners: [{all}]"
         )));
     }
+
     if distinct_ports {
         check_ports(&endpoints, &all).map_err(error)?;
     }
+
     Ok(endpoints)
 }
 
@@ -139,6 +151,7 @@ fn check_ports(endpoints: &[Endpoint], all: &str) -> Result<(), String> {
     for endpoint in endpoints.iter().filter(|endpoint| endpoint.port != 0) {
         by_port.entry(endpoint.port).or_default().push(endpoint);
     }
+
     for (port, sharing) in by_port.into_iter().filter(|(_, sharing)| sharing.len() > 1) {
         let addresses: Vec<IpAddr> = sharing
             .iter()
@@ -146,11 +159,13 @@ fn check_ports(endpoints: &[Endpoint], all: &str) -> Result<(), String> {
             .filter_map(|host| host.parse().ok())
             .collect();
         let names = sharing.len() - addresses.len();
+
         if names > 1 {
             return Err(format!(
                 "Each listener must have a different port, listeners: [{all}]"
             ));
         }
+
         match addresses[..] {
             [] => {}
             [first, second] if names == 0 && first.is_ipv4() != second.is_ipv4() => {}
@@ -168,6 +183,7 @@ fn check_ports(endpoints: &[Endpoint], all: &str) -> Result<(), String> {
             }
         }
     }
+
     Ok(())
 }
 
@@ -182,6 +198,7 @@ pub(super) fn inter_broker_listener_name(
             .unwrap_or("PLAINTEXT")
             .to_owned());
     };
+
     if originals.contains_key("security.inter.broker.protocol") {
         return Err(ConfigError::Config(
             "Only one of inter.broker.listener.name and security.inter.broker.protocol should be \
@@ -189,6 +206,7 @@ pub(super) fn inter_broker_listener_name(
                 .to_owned(),
         ));
     }
+
     let name = name.to_uppercase();
     if !protocols.contains_key(&name) {
         return Err(ConfigError::Config(format!(
@@ -196,6 +214,7 @@ pub(super) fn inter_broker_listener_name(
              listener.security.protocol.map."
         )));
     }
+
     Ok(name)
 }
 
@@ -219,10 +238,12 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
             Err(ConfigError::Requirement(text.to_owned()))
         }
     };
+
     let bootstrap = config
         .value("controller.quorum.bootstrap.servers")
         .as_list()
         .unwrap_or_default();
+
     let voter_ids: BTreeSet<i32> = config.quorum_voters().map(|(id, _)| id).collect_set();
     let voter_set = || {
         format!(
@@ -234,6 +255,7 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
                 .join(", ")
         )
     };
+
     let node_id = config.node_id;
     if config.roles_are_given {
         if voter_ids.is_empty() && bootstrap.is_empty() {
@@ -244,6 +266,7 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
                     .to_owned(),
             ));
         }
+
         let has_controller_listener = config.controller_listeners().next().is_some();
         match (config.is_broker(), config.is_controller()) {
             (true, false) => {
@@ -255,6 +278,7 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
                         voter_set()
                     ),
                 )?;
+
                 require(
                     !has_controller_listener,
                     "controller.listener.names must not contain a value appearing in the \
@@ -273,6 +297,7 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
                     "The listeners config must only contain KRaft controller listeners from \
                      controller.listener.names when process.roles=controller",
                 )?;
+
                 require(
                     voter_ids.is_empty() || voter_ids.contains(&node_id),
                     &format!(
@@ -281,11 +306,13 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
                         voter_set()
                     ),
                 )?;
+
                 require(
                     has_controller_listener,
                     "controller.listener.names must contain at least one value appearing in the \
                      'listeners' configuration when running the KRaft controller role",
                 )?;
+
                 let every_name = |name: &String| {
                     config
                         .listeners
@@ -300,6 +327,7 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
             }
         }
     }
+
     if config.is_broker() {
         let names = |endpoints: &mut dyn Iterator<Item = &Endpoint>| {
             endpoints
@@ -313,6 +341,7 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
             "There must be at least one broker advertised listener. Perhaps all listeners appear \
              in controller.listener.names?",
         )?;
+
         require(
             config
                 .advertised_listeners
@@ -324,12 +353,14 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
                  are {advertised}"
             ),
         )?;
+
         let is_listener = |advertised: &Endpoint| {
             config
                 .listeners
                 .iter()
                 .any(|endpoint| endpoint.listener == advertised.listener)
         };
+
         require(
             config.advertised_listeners.iter().all(is_listener),
             &format!(
@@ -340,6 +371,7 @@ pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
             ),
         )?;
     }
+
     require(
         !config
             .advertised_listeners

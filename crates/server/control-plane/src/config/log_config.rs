@@ -60,6 +60,7 @@ impl BrokerConfig {
                 long(name)
             }
         };
+
         TierConfig {
             local_retention_ms: local("local.retention.ms", "retention.ms"),
             local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
@@ -79,6 +80,7 @@ pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
     let boolean = |name: &str| value(name).as_bool().unwrap_or_default();
     let policies = value("cleanup.policy").as_list().unwrap_or_default();
     let has_policy = |policy: &str| policies.iter().any(|set| set == policy);
+
     LogConfig {
         // Kafka's tests use the internal config to go below the minimum of `segment.bytes`.
         segment_bytes: value("internal.segment.bytes")

@@ -49,6 +49,7 @@ impl MetricsConfig {
                 ));
             }
         }
+
         let login = match (settings.raw(USERNAME), settings.raw(PASSWORD)) {
             (None, None) => None,
             (Some(username), _) if username.contains(':') => {
@@ -63,6 +64,7 @@ impl MetricsConfig {
                 ));
             }
         };
+
         Ok(MetricsConfig {
             // Reuse the SASL mechanism prefix lookup for the `metrics.` prefix.
             tls: (scheme == Some("https")).then(|| settings.of_mechanism("metrics")),

@@ -232,17 +232,20 @@ impl BrokerConfig {
         properties: &BTreeMap<String, String>,
     ) -> Result<BrokerConfig, ConfigError> {
         let mut originals = properties.clone();
+
         // Directory names are validated at startup instead, which accepts existing directories.
         let matters =
             |name: &str| is_known(name) && !directory_names::DIRECTORY_CONFIGS.contains(&name);
         let unresolved = config_providers::resolve_strictly(&mut originals, matters)
             .map_err(|error| ConfigError::Config(error.to_string()))?;
+
         // Validate before copying the id to its synonym, so that an error has the original name.
         if let (Some(definition), Some(id)) =
             (config::broker().get("node.id"), originals.get("node.id"))
         {
             definition.parse(id)?;
         }
+
         match (
             originals.get("broker.id").cloned(),
             originals.get("node.id").cloned(),
@@ -255,6 +258,7 @@ impl BrokerConfig {
             }
             (Some(_), Some(_)) => None,
         };
+
         let roles_are_given = originals.contains_key("process.roles");
         if !roles_are_given {
             for name in SINGLE_NODE_REPLICA_CONFIGS {
@@ -263,6 +267,7 @@ impl BrokerConfig {
                     .or_insert_with(|| "1".to_owned());
             }
         }
+
         if originals
             .get("remote.log.storage.system.enable")
             .is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
@@ -273,6 +278,7 @@ impl BrokerConfig {
                 .entry(log_config::SKIP_UPLOADED.to_owned())
                 .or_insert_with(|| "true".to_owned());
         }
+
         originals
             .entry("process.roles".to_owned())
             .or_insert_with(|| "broker,controller".to_owned());
@@ -285,6 +291,7 @@ impl BrokerConfig {
         if !unresolved.is_empty() {
             config.warnings.push(unresolved.join("; "));
         }
+
         config.warnings.extend(
             config
                 .topic_policy
@@ -294,12 +301,14 @@ impl BrokerConfig {
             &config.originals,
             config.is_controller(),
         )?);
+
         // Check listener prefixes only in static properties. A dynamic config may target a listener
         // that is added later, and must not block the other dynamic configs.
         config.warnings.extend(prefixes::check(&config)?);
         structured::check_properties(&config)?;
         parse_trust_compressed_batches(&config.originals)?;
         parse_hang_timeout(&config.originals)?;
+
         // Check only static properties, because Kafka does not validate dynamic compaction lags.
         config::rules::compaction_lags(&config.topic_values)?;
         Ok(config)
@@ -370,6 +379,7 @@ impl BrokerConfig {
                 .and_then(ConfigValue::as_i64)
                 .unwrap_or_default()
         };
+
         let boolean = |name: &str| {
             values
                 .get(name)
@@ -382,6 +392,7 @@ impl BrokerConfig {
                 .and_then(ConfigValue::as_str)
                 .map(str::to_owned)
         };
+
         let list = |name: &str| {
             values
                 .get(name)
@@ -400,6 +411,7 @@ impl BrokerConfig {
                 }
             })
             .collect();
+
         let log_dirs: Vec<PathBuf> = list("log.dirs")
             .or_else(|| list("log.dir"))
             .unwrap_or_default()
@@ -421,6 +433,7 @@ impl BrokerConfig {
         let (advertised_controller_listeners, advertised_listeners) = advertised
             .into_iter()
             .partition(|endpoint| controller_listener_names.contains(&endpoint.listener));
+
         let inter_broker_listener_name =
             listeners::inter_broker_listener_name(&originals, &values, &protocols)?;
 
@@ -690,6 +703,7 @@ impl BrokerConfig {
                 .or_else(|| self.value("log.flush.scheduler.interval.ms").to_text()),
             _ => self.value(broker_config).to_text(),
         };
+
         config::topic()
             .iter()
             .filter_map(|definition| {
@@ -718,6 +732,7 @@ impl BrokerConfig {
                 "{DEATH_WATCH_ENABLE}={text}: expected true or false"
             )));
         }
+
         if let (Some(text), None) = (
             self.originals.get(BOOTSTRAP_TIMEOUT),
             self.bootstrap_timeout_ms(),
@@ -726,11 +741,13 @@ impl BrokerConfig {
                 "{BOOTSTRAP_TIMEOUT}={text}: expected milliseconds, or -1 for no limit"
             )));
         }
+
         ScrubConfig::of(&self.originals)?;
         BackupConfig::from_properties(&self.originals)?;
         self.originals.iter().try_for_each(|(name, text)| {
             definition(name).map_or(Ok(()), |definition| definition.check_effect(text))
         })?;
+
         let require = |holds: bool, text: &str| {
             if holds {
                 Ok(())
@@ -738,11 +755,13 @@ impl BrokerConfig {
                 Err(ConfigError::Requirement(text.to_owned()))
             }
         };
+
         if self.value("broker.id") != self.value("node.id") {
             return Err(ConfigError::Config(
                 "You must set `node.id` to the same value as `broker.id`.".to_owned(),
             ));
         }
+
         require(
             self.hours_as_ms("log.roll.ms", "log.roll.hours") >= 1,
             "log.roll.ms must be greater than or equal to 1",
@@ -759,12 +778,14 @@ impl BrokerConfig {
             !self.log_dirs.is_empty(),
             "At least one log directory must be defined via log.dirs or log.dir.",
         )?;
+
         // Kafka cannot start with 0 cleaner threads (division by zero). ottla uses at least one.
         require(
             self.log_cleaner_dedupe_buffer_size / i64::from(self.log_cleaner_threads.max(1))
                 > 1024 * 1024,
             "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.",
         )?;
+
         let fetch_wait_ms = self.long("replica.fetch.wait.max.ms");
         require(
             fetch_wait_ms <= self.long("replica.socket.timeout.ms"),
@@ -781,6 +802,7 @@ impl BrokerConfig {
                 || self.queued_max_request_bytes >= i64::from(self.socket_request_max_bytes),
             "queued.max.bytes must be larger or equal to socket.request.max.bytes",
         )?;
+
         require(
             self.max_connections_per_ip != 0
                 || self
@@ -790,6 +812,7 @@ impl BrokerConfig {
             "max.connections.per.ip can be set to zero only if max.connections.per.ip.overrides \
              property is set.",
         )?;
+
         let delay_ms = self.long("connection.failed.authentication.delay.ms");
         require(
             self.connections_max_idle_ms < 0 || delay_ms < self.connections_max_idle_ms,
@@ -800,6 +823,7 @@ impl BrokerConfig {
                 self.connections_max_idle_ms
             ),
         )?;
+
         self.validate_cordoned_log_dirs()?;
         group_bounds::validate(&self.values)?;
         listeners::validate(self)
@@ -819,6 +843,7 @@ impl BrokerConfig {
                 )),
             };
         }
+
         let unknown: Vec<_> = cordoned
             .iter()
             .filter(|dir| !self.log_dirs.contains(&PathBuf::from(dir)))
@@ -827,6 +852,7 @@ impl BrokerConfig {
         if unknown.is_empty() {
             return Ok(());
         }
+
         Err(ConfigError::Requirement(format!(
             "All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing \
              entries : {}",
@@ -940,6 +966,7 @@ fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
         .keys()
         .filter(|name| !is_known(name) && !tiering::has_custom_prefix(originals, name))
         .collect();
+
     match unknown[..] {
         [] => {}
         [name] => warnings.push(unknown_config_warning(name)),
@@ -959,17 +986,20 @@ fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
             ));
         }
     }
+
     let without_effect = originals.iter().filter_map(|(name, text)| {
         let reason = definition(name)?.no_effect(text)?;
         Some(format!("{name}={text} ({reason})"))
     });
     let without_effect: Vec<String> = without_effect.collect();
+
     if !without_effect.is_empty() {
         warnings.push(format!(
             "these settings have no effect: {}",
             without_effect.join(", ")
         ));
     }
+
     let selector = originals
         .get("replica.selector.class")
         .map(|class| class.trim());
@@ -981,6 +1011,7 @@ fn warnings(originals: &BTreeMap<String, String>) -> Vec<String> {
              RackAwareReplicaSelector"
         ));
     }
+
     warnings.extend(access_settings::warnings(originals));
     warnings
 }
@@ -1018,6 +1049,7 @@ mod tests {
             ),
             (1, 1, 50)
         );
+
         let [listener] = &config.listeners[..] else {
             panic!("{:?}", config.listeners)
         };
@@ -1174,6 +1206,7 @@ mod tests {
             ("inter.broker.listener.name", "INT"),
         ])
         .expect("valid");
+
         let advertised: Vec<_> = config
             .advertised_listeners
             .iter()
@@ -1208,6 +1241,7 @@ mod tests {
             config.warnings(),
             ["unknown configuration 'num.partitons' is ignored; did you mean 'num.partitions'?"]
         );
+
         let config = parse(&[
             ("num.partitons", "3"),
             ("foo", "1"),

@@ -68,6 +68,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
         .originals()
         .get("listener.security.protocol.map")
         .is_some_and(|map| map.trim() == GENERATED_PROTOCOL_MAP);
+
     for (name, value) in config
         .originals()
         .iter()
@@ -80,6 +81,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
         else {
             continue;
         };
+
         if may_be_meant
             && !["", "none"].contains(&value.trim())
             && !is_stale_generated_setting(config, name)
@@ -90,6 +92,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
         }
         warnings.push(format!("{name} has no effect: {problem}"));
     }
+
     Ok(warnings)
 }
 
@@ -145,6 +148,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
     if !lower.starts_with("listener") {
         return None;
     }
+
     let guard = ACCESS_CONFIG_PREFIXES.into_iter().find(|guard| {
         lower.contains(&format!(".{guard}")) && is_restriction_required(config, guard)
     });
@@ -152,6 +156,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
         guard.is_some_and(|guard| protocol_uses_config(endpoint.security_protocol, guard))
     };
     let readers: Vec<&Endpoint> = config.listeners.iter().filter(could_read).collect();
+
     let Some((listener, rest)) = name
         .strip_prefix("listener.name.")
         .and_then(|rest| rest.split_once('.'))
@@ -163,6 +168,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
             may_be_meant: !readers.is_empty(),
         });
     };
+
     let own = config
         .listeners
         .iter()
@@ -171,6 +177,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
     let mut own: Vec<String> = own.map(|name| name.to_lowercase()).collect();
     own.shared_sort();
     own.dedup();
+
     if !own.iter().any(|name| name == listener) {
         let hint = suggest::closest(listener, own.iter().map(String::as_str))
             .map(|near| format!(" (did you mean {near}?)"));
@@ -179,6 +186,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
             own.join(", "),
             hint.unwrap_or_default()
         );
+
         // The map usually contains the protocol names even if no listener has such a name. The user
         // then probably meant a custom-named listener that lacks the setting.
         let has_its_own = |endpoint: &Endpoint| {
@@ -200,6 +208,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
             may_be_meant: !readers.is_empty() && !is_of_other_node,
         });
     }
+
     let base = variables::strip_prefixes(name);
     let protocol = config.security_protocol(listener);
     let is_read = guard.is_some_and(|guard| protocol_uses_config(protocol, guard));
@@ -214,6 +223,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
             may_be_meant: is_read,
         });
     }
+
     if !base.starts_with("ssl.")
         && !base.starts_with("sasl.")
         && !PER_LISTENER_CONFIGS.contains(&base)
@@ -223,6 +233,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
             may_be_meant: is_read,
         });
     }
+
     (!protocol_uses_config(protocol, base)).then(|| UnusedSetting {
         problem: format!("that listener's protocol is {protocol}"),
         may_be_meant: false,

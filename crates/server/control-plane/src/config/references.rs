@@ -72,12 +72,14 @@ pub(super) fn check_request(
     if named != providers_of(stored) {
         look_up("", "", &named)?;
     }
+
     let mut confined = own.clone();
     confined.extend(
         named
             .into_iter()
             .map(|(name, provider)| (name, apply_allowlists(provider, &own))),
     );
+
     for (name, text) in configs.iter().filter(|(name, text)| {
         stored.get(*name) != Some(*text) && has_reference(name, text, &confined)
     }) {
@@ -90,6 +92,7 @@ pub(super) fn check_request(
             ));
         }
     }
+
     Ok(())
 }
 
@@ -141,6 +144,7 @@ pub(super) fn certificate_references(layers: &[&Properties], node: &BrokerConfig
             all.insert(key.clone(), text);
         }
     }
+
     all.extend(as_properties(&providers));
     config_providers::reloadable_ssl_values(&all)
 }

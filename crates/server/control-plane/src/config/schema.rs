@@ -46,12 +46,14 @@ impl NodeConfigSchema {
         if let Some(value) = topic.get(definition.name) {
             return (Some(value.clone()), DYNAMIC_TOPIC);
         }
+
         let synonyms = synonyms::of_topic_config(definition.name);
         let layers = [
             (broker, DYNAMIC_BROKER),
             (cluster, DYNAMIC_DEFAULT_BROKER),
             (self.config.static_config().originals(), STATIC_BROKER),
         ];
+
         for (layer, source) in layers {
             // Differs: Kafka's controller also counts a stored `log.retention.hours`, which brokers
             // ignore.
@@ -64,6 +66,7 @@ impl NodeConfigSchema {
                 return (Some(to_millis_string(value, unit_ms)), source);
             }
         }
+
         (default_text(definition), DEFAULT)
     }
 }
@@ -117,12 +120,14 @@ impl ConfigSchema for NodeConfigSchema {
                 .filter(|(_, value)| value.is_none())
                 .map(|(name, _)| name.as_str())
                 .collect();
+
             if nulls.is_empty() {
                 return Ok(configs
                     .iter()
                     .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
                     .collect_map());
             }
+
             let kind = match resource.type_ {
                 ConfigResourceType::Topic => "topic",
                 ConfigResourceType::ClientMetrics => "client metrics",
@@ -133,6 +138,7 @@ impl ConfigSchema for NodeConfigSchema {
                 nulls.join(",")
             )))
         };
+
         let checked = match resource.type_ {
             ConfigResourceType::Topic => set().and_then(|configs| {
                 let current = self.config.current();
@@ -152,6 +158,7 @@ impl ConfigSchema for NodeConfigSchema {
             }),
             ConfigResourceType::Broker | ConfigResourceType::BrokerLogger => Ok(()),
         };
+
         checked.map_err(InvalidConfig::from)
     }
 
@@ -210,6 +217,7 @@ fn validate_name(resource: &ConfigResource) -> Result<(), InvalidConfig> {
             message: message.to_owned(),
         })
     };
+
     match resource.type_ {
         ConfigResourceType::Topic if resource.name.is_empty() => {
             invalid_request("Default topic resources are not allowed.")
@@ -273,6 +281,7 @@ mod tests {
     fn the_nearest_layer_gives_the_value_of_a_topic_config() {
         let schema = schema(&[("log.retention.hours", "2"), ("log.retention.minutes", "5")]);
         let none = Properties::new();
+
         let value = |topic: &Properties, broker: &Properties, cluster: &Properties| {
             schema.resolve(
                 config::topic().get("retention.ms").expect("defined"),
@@ -285,11 +294,13 @@ mod tests {
             value(&none, &none, &none),
             (Some("300000".to_owned()), STATIC_BROKER)
         );
+
         let cluster = properties(&[("log.retention.ms", "3")]);
         assert_eq!(
             value(&none, &none, &cluster),
             (Some("3".to_owned()), DYNAMIC_DEFAULT_BROKER)
         );
+
         let ignored = properties(&[
             ("log.retention.hours", "-1"),
             ("log.retention.minutes", "-1"),
@@ -298,11 +309,13 @@ mod tests {
             value(&none, &ignored, &ignored),
             (Some("300000".to_owned()), STATIC_BROKER)
         );
+
         let broker = properties(&[("log.retention.ms", "3600000")]);
         assert_eq!(
             value(&none, &broker, &cluster),
             (Some("3600000".to_owned()), DYNAMIC_BROKER)
         );
+
         let topic = properties(&[("retention.ms", "1")]);
         assert_eq!(
             value(&topic, &broker, &cluster),
@@ -317,6 +330,7 @@ mod tests {
     #[test]
     fn refusals_have_kafkas_code_and_text() {
         use ConfigResourceType::{Broker, Group, Topic};
+
         assert_eq!(
             validation_error((Topic, "t"), &[("nope", Some("1"))]),
             (
@@ -339,6 +353,7 @@ mod tests {
                 "Null value not supported for topic configs: retention.ms".to_owned()
             )
         );
+
         assert_eq!(
             validation_error((Topic, ""), &[]),
             (

@@ -38,6 +38,7 @@ impl LoggedWarnings {
                     .flat_map(|set| set.iter())
             };
             configs().for_each(|(name, text)| self.warn_if_ignored(resource, name, text));
+
             if resource.type_ == ConfigResourceType::Broker
                 && !validation_backup::is_backup(resource)
             {
@@ -78,6 +79,7 @@ impl LoggedWarnings {
             ConfigResourceType::Broker => super::definition(name),
             ConfigResourceType::BrokerLogger => return,
         };
+
         // The warning does not contain the value of an unknown config, which may be a secret.
         let said = match definition {
             Some(definition)
@@ -95,6 +97,7 @@ impl LoggedWarnings {
             None if super::is_known(name) => None,
             None => Some(super::unknown_config_warning(name)),
         };
+
         let Some(said) = said else { return };
         if self.ignored.lock().insert(name.to_owned()) {
             let kind = resource.type_.name();

@@ -44,6 +44,7 @@ pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigErro
                 })?;
         }
     }
+
     configs.get(PER_IP_OVERRIDES).map_or(Ok(()), |text| {
         split_pairs(text).try_for_each(|pair| parse_host_and_limit(pair).map(drop))
     })
@@ -73,6 +74,7 @@ pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError>
             }
         }
     }
+
     connection_overrides(config)
         .into_iter()
         .try_for_each(|limit| limit.map(drop))

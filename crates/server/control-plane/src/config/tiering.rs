@@ -34,6 +34,7 @@ impl TieringConfig {
         if !config.is_remote_storage_enabled() || !config.is_broker() {
             return Ok(None);
         }
+
         let text = |name: &str| config.value(name).as_str().unwrap_or_default().trim();
         let keeper = text("remote.log.metadata.manager.class.name");
         if keeper != TOPIC_BASED_RLMM_CLASS {
@@ -42,6 +43,7 @@ impl TieringConfig {
                  which uses a topic"
             ));
         }
+
         let class = text("remote.log.storage.manager.class.name");
         let prefix = text("remote.log.storage.manager.impl.prefix");
         let of_store = configs_with_prefix(config.originals(), prefix);
@@ -51,6 +53,7 @@ impl TieringConfig {
                  {prefix}storage.url=s3://BUCKET/PREFIX"
             ));
         }
+
         let class = if class.is_empty() {
             ottla_tiered_storage::AIVEN_CLASS
         } else {
@@ -71,6 +74,7 @@ impl TieringConfig {
         let mut settings = configs_with_prefix(config.originals(), &prefix);
         let client = metadata_client_config(config, &settings)
             .map_err(|reason| format!("{prefix}common.client.*: {reason}"))?;
+
         let mut number = |name: &str, default: i64, least: i64, most: i64| {
             let Some(text) = settings.remove(name) else {
                 return Ok(default);
@@ -84,6 +88,7 @@ impl TieringConfig {
                 format!("{prefix}{name}={text}: expected a whole number from {least} to {most}")
             })
         };
+
         // Differs: Kafka's defaults are 3 and 2, with which a smaller cluster never tiers.
         let replicas = number(
             "topic.replication.factor",
@@ -91,6 +96,7 @@ impl TieringConfig {
             1,
             i16::MAX.into(),
         )?;
+
         let mut tiering = TieringConfig {
             partitions: number("topic.num.partitions", 50, 1, i32::MAX.into())? as i32,
             replication_factor: replicas as i16,
@@ -108,6 +114,7 @@ impl TieringConfig {
             client,
             storage,
         };
+
         // Kafka stops if the topic is not ready in time. ottla keeps serving and retrying.
         settings.retain(|name, _| {
             !name.starts_with("initialization.retry.")
@@ -150,6 +157,7 @@ fn metadata_client_config(
                 .any(|server| port_of(server) == Some(it.port))
         })
     });
+
     let named = config
         .value("remote.log.metadata.manager.listener.name")
         .as_str()
@@ -158,6 +166,7 @@ fn metadata_client_config(
         .map(|endpoint| endpoint.listener.clone())
         .or(named)
         .unwrap_or_else(|| config.inter_broker_listener_name.clone());
+
     if config
         .broker_listeners()
         .all(|endpoint| endpoint.listener != listener)
@@ -166,6 +175,7 @@ fn metadata_client_config(
             "remote.log.metadata.manager.listener.name={listener} is not a listener of this broker"
         ));
     }
+
     let protocol = config.security_protocol(&listener);
     let has_login = properties
         .keys()
@@ -173,6 +183,7 @@ fn metadata_client_config(
     if protocol == SecurityProtocol::Plaintext || !has_login {
         return Ok(None);
     }
+
     let credentials =
         Credentials::new(protocol, &properties.iter().collect()).map_err(|error| error.0)?;
     Ok(Some((listener, credentials)))

@@ -114,6 +114,7 @@ pub fn original_client(ctx: &RequestContext, request: &EnvelopeRequest) -> Resul
         .map(IpAddr::from)
         .or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
     let ip = ip.map_err(|_| ErrorCode::InvalidRequest)?;
+
     // An unknown API key and a non-forwardable one get different errors.
     let key = request
         .request_data
@@ -123,6 +124,7 @@ pub fn original_client(ctx: &RequestContext, request: &EnvelopeRequest) -> Resul
     if !is_forwardable(key.ok_or(ErrorCode::UnsupportedVersion)?) {
         return Err(ErrorCode::InvalidRequest);
     }
+
     Ok(Peer {
         address: SocketAddr::new(ip, 0),
         listener_name: Arc::clone(&ctx.listener_name),

@@ -51,6 +51,7 @@ impl HeartbeatTrigger {
             .cluster
             .broker(id)
             .filter(|broker| broker.epoch == epoch);
+
         let stopping =
             image.cluster.brokers.values().filter(|broker| {
                 broker.in_controlled_shutdown && !broker.fenced && broker.id != id
@@ -63,12 +64,14 @@ impl HeartbeatTrigger {
                     .any(|partition| serves(partition, broker.id))
             })
         });
+
         let supports = |feature: fn(MetadataVersion) -> bool| {
             image
                 .features
                 .metadata_version
                 .is_some_and(|level| feature(MetadataVersion(level)))
         };
+
         let is_predecessor = |broker: &BrokerRegistration| {
             let has_listeners = broker
                 .listeners
@@ -81,6 +84,7 @@ impl HeartbeatTrigger {
                         .iter()
                         .any(|id| place.directories.contains(id)))
         };
+
         HeartbeatTrigger {
             leader: leader.clone(),
             is_registered: own.is_some(),
@@ -139,6 +143,7 @@ pub fn directories_request(
             ..Default::default()
         });
     }
+
     let directories = by_directory.into_iter().map(|(id, topics)| DirectoryData {
         id,
         topics: topics
@@ -151,6 +156,7 @@ pub fn directories_request(
             .collect(),
         ..Default::default()
     });
+
     AssignReplicasToDirsRequest {
         broker_id,
         broker_epoch,
@@ -182,6 +188,7 @@ mod tests {
                 .into(),
             )
             .expect("a topic");
+
         let partition = PartitionRecord {
             topic_id,
             partition_id: 0,
@@ -190,10 +197,12 @@ mod tests {
             ..Default::default()
         };
         delta.replay(&partition.into()).expect("a partition");
+
         let untold = |directory| {
             unreported_directories(1, delta.next(), [(topic_id, 0, directory)].into_iter())
         };
         assert_eq!(untold(old_disk), []);
+
         // A broker whose only disk was replaced must report the new directory too.
         assert_eq!(untold(new_disk), [(topic_id, 0, new_disk)]);
         assert_eq!(untold(Uuid::ZERO), []);
@@ -207,6 +216,7 @@ mod tests {
             address: None,
         };
         let mut image = MetadataImage::default();
+
         let mut update = |registered: i64, fenced| {
             let broker = BrokerRegistration {
                 id: 1,
@@ -215,6 +225,7 @@ mod tests {
                 ..Default::default()
             };
             image.cluster.brokers.insert(1, Arc::new(broker));
+
             HeartbeatTrigger::new(
                 (1, 20),
                 BrokerLocation {
@@ -226,10 +237,13 @@ mod tests {
                 Vec::new,
             )
         };
+
         assert!(update(21, true).wants_registration());
+
         // The metadata does not show this process yet.
         assert!(!update(19, true).wants_registration());
         assert!(!update(20, true).wants_registration());
+
         // Another broker with this ID is alive.
         assert!(!update(21, false).wants_registration());
     }
@@ -241,6 +255,7 @@ mod tests {
             epoch: 1,
             address: None,
         };
+
         let listeners = |host: &str| {
             vec![Endpoint {
                 name: "PLAINTEXT".to_owned(),
@@ -249,6 +264,7 @@ mod tests {
                 security_protocol: 0,
             }]
         };
+
         let own = Uuid::from_u128(1_000);
         let other = Uuid::from_u128(2_000);
         for (host, directory, registers) in [
@@ -266,6 +282,7 @@ mod tests {
                 ..Default::default()
             };
             image.cluster.brokers.insert(1, Arc::new(broker));
+
             let update = HeartbeatTrigger::new(
                 (1, 20),
                 BrokerLocation {

@@ -123,6 +123,7 @@ impl Lifecycle {
         } else {
             State::Starting
         });
+
         let task = LifecycleTask {
             controller: controller.clone(),
             metadata: Arc::clone(&metadata),
@@ -131,6 +132,7 @@ impl Lifecycle {
             state: sender,
             is_unanswered: false,
         };
+
         Lifecycle {
             controller,
             metadata,
@@ -240,10 +242,12 @@ impl LifecycleTask {
                         if refusal.replace(code) != Some(code) {
                             self.log_registration_failure(code);
                         }
+
                         REGISTRATION_BACKOFF
                     }
                 }
             };
+
             let changed = async {
                 while self.trigger(&images.borrow_and_update(), &leader.borrow_and_update())
                     == trigger
@@ -291,6 +295,7 @@ impl LifecycleTask {
             .controller
             .register_broker(self.options.registration.registration_request(id))
             .await;
+
         let code = match ErrorCode::from_code(response.error_code) {
             // The controller runs in this process, so the old session's process must be dead.
             ErrorCode::DuplicateBrokerRegistration
@@ -307,6 +312,7 @@ impl LifecycleTask {
             }
             code => code,
         };
+
         match code {
             ErrorCode::None => {
                 info!(epoch = response.broker_epoch, "registered as broker {id}");
@@ -361,6 +367,7 @@ impl LifecycleTask {
         let response = self.controller.heartbeat(request).await;
         let code = ErrorCode::from_code(response.error_code);
         let is_unanswered = code == ErrorCode::RequestTimedOut;
+
         match (
             std::mem::replace(&mut self.is_unanswered, is_unanswered),
             is_unanswered,
@@ -372,6 +379,7 @@ impl LifecycleTask {
             (true, false) => info!("the controller answers the heartbeats of this broker again"),
             _ => {}
         }
+
         match code {
             ErrorCode::None if response.is_fenced => FENCED_HEARTBEAT_INTERVAL,
             ErrorCode::None => {

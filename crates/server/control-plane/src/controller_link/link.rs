@@ -201,6 +201,7 @@ impl ControllerLink {
             if !self.may_forward() {
                 return Some(request.refuse(ErrorCode::NotController));
             }
+
             if let Some((host, port)) = &leader.address {
                 let answered = self
                     .send_to_leader((host, *port), request, &leader, search.deadline)
@@ -214,6 +215,7 @@ impl ControllerLink {
                     Err(SendError::Lost(reason)) => log_lost_request(Q::API, leader.id, &reason),
                 }
             }
+
             if !search.wait().await {
                 return Some(request.refuse(ErrorCode::RequestTimedOut));
             }
@@ -323,6 +325,7 @@ impl ControllerLink {
                 .await
                 .map_err(NodeError::from)?);
         };
+
         // Forward at the client's version. Derived requests use the highest common version.
         let version = match client.api == Q::API {
             true => client.api_version,
@@ -376,6 +379,7 @@ impl ControllerLink {
         let Some((host, port)) = &leader.address else {
             return ErrorCode::NotController;
         };
+
         let partition = describe_quorum_request::PartitionData {
             partition_index: 0,
             ..Default::default()
@@ -389,6 +393,7 @@ impl ControllerLink {
             topics: vec![topic],
             ..Default::default()
         };
+
         let Ok(response) = self
             .connections
             .call(
@@ -401,6 +406,7 @@ impl ControllerLink {
         else {
             return ErrorCode::NetworkException;
         };
+
         let partition = response
             .topics
             .first()
@@ -408,12 +414,14 @@ impl ControllerLink {
         let Some(partition) = partition else {
             return ErrorCode::from_code(response.error_code);
         };
+
         let mut published = self.published_offset.clone();
         let is_published = partition.high_watermark >= 0
             && published
                 .wait_for(|&offset| offset + 1 >= partition.high_watermark)
                 .await
                 .is_ok();
+
         if is_published {
             ErrorCode::from_code(partition.error_code)
         } else {

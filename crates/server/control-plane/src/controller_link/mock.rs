@@ -62,6 +62,7 @@ impl Mock {
                 connections.spawn(async move { drop(serve(stream, answer).await) });
             }
         });
+
         Mock {
             leader: QuorumLeader {
                 id,
@@ -90,12 +91,14 @@ async fn serve(mut stream: TcpStream, answer: impl Fn(&mut MockRequest)) -> std:
             api_keys: supported_api_versions(),
             ..Default::default()
         });
+
         answer(&mut asked);
         if asked.stalls {
             return tokio::io::copy(&mut stream, &mut tokio::io::sink())
                 .await
                 .map(drop);
         }
+
         let Some(response) = asked.response else {
             return Ok(());
         };

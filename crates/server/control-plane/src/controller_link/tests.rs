@@ -118,6 +118,7 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
                     ),
                     ("User:alice", "10.1.2.3")
                 );
+
                 let mut reader = Reader::new(request.request_data);
                 let header = decode_request_header(&mut reader).expect("a header");
                 assert_eq!(
@@ -125,6 +126,7 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
                     (5, Some("me")),
                     "as the client has sent it"
                 );
+
                 let request = CreateTopicsRequest::decode(&mut reader, 5).expect("a request");
                 let frame = encode_response(
                     header.correlation_id,
@@ -137,6 +139,7 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
                     ..Default::default()
                 }
             });
+
             asked.on(|_: DescribeQuorumRequest| {
                 committed.notify_one();
                 let partition = describe_quorum_response::PartitionData {
@@ -154,6 +157,7 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
             });
         })
     };
+
     let mock = mock.await;
     let node = node(&mock.leader);
     let is_published = AtomicBool::new(false);
@@ -164,6 +168,7 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
         is_published.store(true, Ordering::SeqCst);
         node.published.send_replace(7);
     };
+
     let create = async {
         let response = node
             .controller
@@ -194,6 +199,7 @@ async fn a_request_finds_the_next_leader() {
     });
     let new = new.await;
     let node = node(&old.leader);
+
     let elected = async {
         node.leader.send_replace(QuorumLeader {
             id: -1,
@@ -203,6 +209,7 @@ async fn a_request_finds_the_next_leader() {
         tokio::task::yield_now().await;
         node.leader.send_replace(new.leader.clone());
     };
+
     let (response, ()) = tokio::join!(
         node.controller
             .create_topics(create_topics_request("a"), None),
@@ -292,6 +299,7 @@ fn an_envelope_carries_only_what_brokers_forward() {
         }),
         Some(ErrorCode::InvalidRequest)
     );
+
     for principal in [None, Some(vec![0].into()), Some(vec![0, 9, 1].into())] {
         let request = EnvelopeRequest {
             request_principal: principal,
@@ -309,6 +317,7 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
     let metadata = Arc::new(MetadataCache::new());
     let log = Arc::new(Mutex::new(Vec::new()));
     let registrations = Arc::new(AtomicUsize::new(0));
+
     let write = {
         let metadata = Arc::clone(&metadata);
         let offset = Arc::new(Mutex::new(0_i64));
@@ -327,6 +336,7 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
             );
         }
     };
+
     let mock = {
         let write = write.clone();
         let log = Arc::clone(&log);
@@ -338,6 +348,7 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
                         ..Default::default()
                     };
                 }
+
                 let record = RegisterBrokerRecord {
                     broker_id: request.broker_id,
                     broker_epoch: 40,
@@ -350,6 +361,7 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
                     ..Default::default()
                 }
             });
+
             asked.on(|request: BrokerHeartbeatRequest| {
                 assert_eq!((request.broker_id, request.broker_epoch), (1, 40));
                 log.lock().push(request.want_shut_down);
@@ -368,6 +380,7 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
             });
         })
     };
+
     let mock = mock.await;
     let node = node(&mock.leader);
     let options = lifecycle_options();
@@ -379,6 +392,7 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
 
     let heartbeats = || log.lock().len();
     let before = heartbeats();
+
     write(
         RegisterBrokerRecord {
             broker_id: 3,
@@ -387,9 +401,11 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
         }
         .into(),
     );
+
     while heartbeats() == before {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
+
     lifecycle.controlled_shutdown(Duration::from_secs(60)).await;
     assert_eq!(log.lock().last(), Some(&true));
 }
@@ -460,7 +476,9 @@ async fn a_silent_connection_is_closed_even_after_its_caller_gave_up() {
         });
         asked.stalls = is_first;
     });
+
     let mock = mock.await;
+
     // The request timeout is much shorter than the connection's response timeout.
     let controller = node(&mock.leader)
         .controller

@@ -99,6 +99,7 @@ impl ControllerParameters {
         if in_transaction {
             controller.resume_transaction();
         }
+
         let activation = controller.activation_records(&self.bootstrap);
         let decision = Decision::from_activation(&controller, &activation);
         let mut active = ActiveController::new(controller, clock, leadership.epoch, self.intervals);
@@ -106,6 +107,7 @@ impl ControllerParameters {
             .decisions
             .extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append(activation, usize::MAX, log)?;
+
         let reconciled = active.controller.reconcile_backups();
         let decision = Decision::from_restored_configs(&active.controller, &reconciled);
         active
@@ -114,6 +116,7 @@ impl ControllerParameters {
         active.append_in_batches(reconciled, MAX_CONFIGS_PER_SPLIT_BATCH, usize::MAX, log)?;
         active.append(active.controller.user_revocation_records(), usize::MAX, log)?;
         active.append(active.controller.user_import_records(), usize::MAX, log)?;
+
         // An old metadata.version rejects controller registrations, which is harmless.
         active.execute(
             &self.registration.clone().into(),
@@ -121,6 +124,7 @@ impl ControllerParameters {
             usize::MAX,
             log,
         )?;
+
         let elections = active.controller.missed_election_records();
         let decision = Decision::from_missed_elections(&active.controller, &elections);
         active
@@ -228,6 +232,7 @@ impl ActiveController {
             awaits_publication,
             reply,
         } = submitted;
+
         let refusal = if deadline_ms
             .is_some_and(|deadline_ms| self.clock.monotonic_ms() >= deadline_ms)
         {
@@ -238,11 +243,13 @@ impl ActiveController {
                 Some(mut quota) => self.execute(&operation, &mut *quota, MAX_BATCH_BYTES, log),
                 None => self.execute(&operation, &mut unlimited, MAX_BATCH_BYTES, log),
             };
+
             if let Some((_, decision)) = self.decisions.get_mut(earlier_decisions)
                 && let Some(requester) = &requester
             {
                 decision.set_requester(requester);
             }
+
             match executed {
                 // Even a read-only response must wait, because it may reflect uncommitted records.
                 Ok(response) => {
@@ -265,11 +272,13 @@ impl ActiveController {
                 Err(error) => return Err(error),
             }
         };
+
         tracing::debug!(
             operation = operation.name(),
             error = refusal.name(),
             "refused"
         );
+
         // The send fails harmlessly if the client has disconnected.
         let _ = reply.send(Err(refusal));
         Ok(())
@@ -296,6 +305,7 @@ impl ActiveController {
                 "appending"
             );
         }
+
         let decision = Decision::of(&self.controller, operation, &records)
             .map(|decision| (log.end_offset(), decision));
         let together = if may_span_batches(operation) {
@@ -337,6 +347,7 @@ impl ActiveController {
         if records.is_empty() {
             return Ok(());
         }
+
         let base_offset = log.end_offset();
         let epoch = self.epoch;
         let timestamp_ms = self.clock.now_ms();
@@ -347,11 +358,13 @@ impl ActiveController {
             timestamp_ms,
             values.map_err(QuorumError::Unwritable)?,
         )?;
+
         if batch.len() > max_batch_bytes {
             return Err(QuorumError::BatchTooLarge {
                 size_bytes: batch.len(),
             });
         }
+
         log.append_as_leader(&batch, epoch)?;
         let records: Vec<MetadataRecord> =
             records.into_iter().map(|record| record.record).collect();
@@ -368,6 +381,7 @@ impl ActiveController {
             size_bytes: batch.len() as u64,
             records,
         });
+
         Ok(())
     }
 
@@ -405,6 +419,7 @@ impl ActiveController {
     ) -> Result<(), QuorumError> {
         let now = self.clock.monotonic_ms();
         self.controller.set_time(now);
+
         if now >= self.next_fencing_ms
             && self
                 .controller
@@ -414,12 +429,14 @@ impl ActiveController {
             let has_more = self.run_periodic(PeriodicTask::FenceStaleBroker, log)?;
             self.next_fencing_ms = now + if has_more { 0 } else { DISK_FULL_RETRY_MS };
         }
+
         if let Some(interval_ms) = self.intervals.balance_ms
             && now >= self.next_balance_ms
         {
             let has_more = self.run_periodic(PeriodicTask::BalanceLeaders, log)?;
             self.next_balance_ms = now.saturating_add(if has_more { 0 } else { interval_ms });
         }
+
         if now >= self.unclean_election_due_ms() {
             let has_more = self.run_periodic(PeriodicTask::ElectUncleanLeaders, log)?;
             self.next_unclean_election_ms = now.saturating_add(if has_more {
@@ -428,6 +445,7 @@ impl ActiveController {
                 self.intervals.unclean_election_ms
             });
         }
+
         if now >= self.next_no_op_ms(has_followers) {
             // The NoOpRecord lets followers verify that they are still replicating (KIP-835).
             self.last_append_ms = now;
@@ -437,6 +455,7 @@ impl ActiveController {
                 log,
             ))?;
         }
+
         Ok(())
     }
 
@@ -464,6 +483,7 @@ impl ActiveController {
         self.decisions
             .drain(..decisions)
             .for_each(|(offset, decision)| decision.log(offset));
+
         let batches = self
             .uncommitted
             .iter()

@@ -25,6 +25,7 @@ pub(super) fn delete_old_snapshots(
             last_timestamp_ms: 0,
         });
     }
+
     while let [oldest, next, ..] = &mut stored[..] {
         oldest.last_timestamp_ms = match snapshots.last_contained_log_timestamp_ms(oldest.id) {
             Ok(timestamp_ms) => timestamp_ms,
@@ -33,16 +34,19 @@ pub(super) fn delete_old_snapshots(
                 i64::MAX
             }
         };
+
         let next = next.id;
         if !policy.is_surplus(&stored, log.size_bytes(), now_ms) {
             break;
         }
+
         snapshots.delete_before(next.end_offset)?;
         if next.end_offset > log.start_offset() {
             log.delete_before(next.end_offset)?;
         }
         stored.remove(0);
     }
+
     Ok(())
 }
 
@@ -71,13 +75,16 @@ mod tests {
             ..MetadataLogConfig::default()
         };
         let mut log = MetadataLog::open(dir, 0, &config, clock).expect("opened");
+
         for offset in 0..40 {
             let batch = data_batch(offset, 1, offset * 1000, [Bytes::from(vec![0; 1000])])
                 .expect("a batch");
             log.append_as_follower(&batch).expect("appended");
         }
+
         log.flush().expect("flushed");
         log.note_high_watermark(40);
+
         let snapshots = SnapshotFiles::new(dir.join(METADATA_DIR));
         for end_offset in [10, 20, 30, 40] {
             let snapshot = Snapshot {
@@ -92,6 +99,7 @@ mod tests {
                 .write(id, &snapshot.to_bytes(1, 0).expect("bytes"))
                 .expect("written");
         }
+
         (log, snapshots)
     }
 
@@ -119,6 +127,7 @@ mod tests {
             (snapshot_end_offsets(&snapshots), log.start_offset()),
             (vec![10, 20, 30, 40], 0)
         );
+
         // Deleting one snapshot and its segments is enough to meet the size limit.
         delete_old_snapshots(&policy(whole as i64 - 5000), &snapshots, &mut log, 0)
             .expect("cleaned");
@@ -131,6 +140,7 @@ mod tests {
             "{} of {whole}",
             log.size_bytes()
         );
+
         delete_old_snapshots(&policy(0), &snapshots, &mut log, 0).expect("cleaned");
         assert_eq!(
             (snapshot_end_offsets(&snapshots), log.start_offset()),
@@ -169,6 +179,7 @@ mod tests {
             ..SnapshotPolicy::default()
         };
         delete_old_snapshots(&policy, &snapshots, &mut log, 0).expect("cleaned");
+
         let left = || {
             let files = std::fs::read_dir(dir.path().join(METADATA_DIR)).expect("listed");
             files
@@ -181,6 +192,7 @@ mod tests {
                 })
                 .count()
         };
+
         log.remove_deleted_files().expect("removed");
         assert!(left() > 0, "reads may be under way");
         clock.advance(60_001);

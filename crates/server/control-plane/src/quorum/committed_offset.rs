@@ -92,6 +92,7 @@ mod tests {
             assert_eq!(read().get(), offset);
             std::fs::read(&path).expect("read")
         });
+
         for at in 0..new.len() {
             for torn in [
                 [&new[..at], &old[at..]].concat(),

@@ -60,6 +60,7 @@ impl QuorumDescription {
                     last_caught_up_ms: now_ms,
                 };
             }
+
             let time = |at: Option<u64>| {
                 at.map_or(-1, |at| now_ms - monotonic_ms.saturating_sub(at) as i64)
             };
@@ -70,6 +71,7 @@ impl QuorumDescription {
                 last_caught_up_ms: time(progress.last_caught_up_ms),
             }
         };
+
         let voters = engine.voters().latest().cloned().unwrap_or_default();
         let leadership = if let EpochState::Leader(leadership) = engine.state() {
             Some(leadership)
@@ -84,6 +86,7 @@ impl QuorumDescription {
         let observers = leadership
             .into_iter()
             .flat_map(|leadership| leadership.observers(&voters, monotonic_ms));
+
         QuorumDescription {
             leader_id: engine.leader_id().unwrap_or(-1),
             leader_epoch: engine.epoch(),

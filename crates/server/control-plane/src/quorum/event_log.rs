@@ -54,6 +54,7 @@ impl QuorumEventLog {
             } => Some(leader_id),
             _ => engine.is_leader().then(|| engine.local().id),
         };
+
         if let Some(id) = leader_id
             && self.leader != Some((id, epoch))
         {
@@ -66,6 +67,7 @@ impl QuorumEventLog {
                 );
             }
         }
+
         let Some(end) = engine.high_watermark() else {
             return;
         };
@@ -100,6 +102,7 @@ fn describe_voter_changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'stat
             .map(|it| format!("{}:{}", it.host, it.port))
             .unwrap_or_default()
     };
+
     let mut changes = Vec::new();
     for voter in old
         .iter()
@@ -110,6 +113,7 @@ fn describe_voter_changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'stat
             "the request RemoveRaftVoter",
         ));
     }
+
     for voter in new.iter() {
         let id = voter.key.id;
         match old.get(id).filter(|before| is_same(before, voter)) {
@@ -126,6 +130,7 @@ fn describe_voter_changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'stat
             Some(_) => {}
         }
     }
+
     changes
 }
 
@@ -195,6 +200,7 @@ mod tests {
             event_log.cause_of_election(1),
             "node 2 did not answer in time"
         );
+
         event_log.record_leader_loss(&Event::LeaderResigned {
             leader_id: 2,
             epoch: 5,

@@ -120,6 +120,7 @@ impl MetadataFeed {
                 // A snapshot that covers this batch was loaded while it was queued.
                 continue;
             }
+
             let batch = CommittedBatch {
                 base_offset,
                 epoch,
@@ -135,6 +136,7 @@ impl MetadataFeed {
                 })?;
             self.bytes_since_snapshot += size_bytes;
         }
+
         self.read_log(committed.high_watermark)?;
         if let Some((delta, image)) = self.metadata.loader.take() {
             for publisher in &self.publishers {
@@ -142,10 +144,12 @@ impl MetadataFeed {
             }
             self.published_offset.send_replace(image.provenance.offset);
         }
+
         committed
             .responses
             .into_iter()
             .for_each(WaitingResponse::send);
+
         if let Some(epoch) = committed.awaited_in {
             let image = Arc::clone(self.metadata.loader.image());
             let in_transaction = self.metadata.loader.in_transaction();
@@ -155,6 +159,7 @@ impl MetadataFeed {
                 in_transaction,
             });
         }
+
         Ok(())
     }
 
@@ -179,11 +184,13 @@ impl MetadataFeed {
                 self.bytes_since_snapshot = 0;
                 continue;
             }
+
             let bytes = match self.log.read(offset, READ_CHUNK_BYTES) {
                 // A snapshot replaced the log concurrently, so retry.
                 Err(_) if offset < self.log.start_offset() => continue,
                 read => read?,
             };
+
             for batch in read_batches(&bytes) {
                 let batch = batch?;
                 if batch.base_offset >= end_offset {
@@ -192,6 +199,7 @@ impl MetadataFeed {
                 self.bytes_since_snapshot += batch.size_bytes as u64;
                 self.metadata.load_batch(batch)?;
             }
+
             if self.metadata.next_offset() == offset {
                 return Err(RaftLogError::Failed(format!(
                     "metadata log: no record at offset {offset}"
@@ -199,6 +207,7 @@ impl MetadataFeed {
                 .into());
             }
         }
+
         Ok(())
     }
 
@@ -237,6 +246,7 @@ impl MetadataFeed {
             }
             written => written?,
         }
+
         tracing::info!(
             end_offset = id.end_offset,
             epoch = id.epoch,

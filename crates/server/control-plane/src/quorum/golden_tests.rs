@@ -28,6 +28,7 @@ fn replay(end_offset: i64) -> Arc<MetadataImage> {
         if batch.base_offset >= end_offset {
             break;
         }
+
         if let BatchContent::Data(values) = batch.content {
             let records: Vec<_> = values
                 .into_iter()
@@ -42,6 +43,7 @@ fn replay(end_offset: i64) -> Arc<MetadataImage> {
             loader.load(&batch).expect("replayed");
         }
     }
+
     loader.take().expect("something was loaded").1
 }
 
@@ -78,6 +80,7 @@ fn replaying_kafkas_log_builds_the_expected_image() {
         ("streams.version", 1),
         ("transaction.version", 2),
     ];
+
     assert_eq!(levels, expected);
     let topics: Vec<_> = image
         .topics
@@ -85,6 +88,7 @@ fn replaying_kafkas_log_builds_the_expected_image() {
         .map(|topic| (topic.name.as_str(), topic.partition_count()))
         .collect();
     assert_eq!(topics, [("fix.a", 3)]);
+
     let configs = image
         .configs
         .resource(&ConfigResource::topic("fix.a"))
@@ -97,11 +101,13 @@ fn replaying_kafkas_log_builds_the_expected_image() {
             .collect::<BTreeMap<_, _>>(),
         expected
     );
+
     let cluster = ConfigResource::broker_default();
     assert_eq!(
         image.configs.value(&cluster, "log.retention.ms"),
         Some("120000")
     );
+
     let entity = BTreeMap::from([("user".to_owned(), Some("alice".to_owned()))]);
     assert_eq!(
         image.client_quotas.entities[&entity]["producer_byte_rate"],
@@ -111,12 +117,14 @@ fn replaying_kafkas_log_builds_the_expected_image() {
         image.scram.credentials[&(1, "alice".to_owned())].iterations,
         4096
     );
+
     let broker = image.cluster.broker(1).expect("broker 1");
     assert!(
         broker.fenced
             && broker.directories.len() == 1
             && broker.cordoned_directories == Some(Vec::new())
     );
+
     // The last clean stop left every partition without a leader. The only replica remained
     // eligible.
     let partition = image.topics.partition("fix.a", 2).expect("a partition");
@@ -159,6 +167,7 @@ fn every_record_and_batch_encodes_to_kafkas_bytes() {
         let BatchContent::Data(values) = batch.content else {
             continue;
         };
+
         for value in &values {
             let (record, version) = MetadataRecord::from_value(value.clone()).expect("a record");
             assert_eq!(
@@ -168,6 +177,7 @@ fn every_record_and_batch_encodes_to_kafkas_bytes() {
                 record.type_name()
             );
         }
+
         let ours = data_batch(batch.base_offset, batch.epoch, batch.timestamp_ms, values)
             .expect("a batch");
         assert_eq!(ours, bytes, "batch at {}", batch.base_offset);

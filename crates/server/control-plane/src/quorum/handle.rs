@@ -137,6 +137,7 @@ impl ControllerHandle {
         let deadline_ms = operation
             .timeout_ms()
             .map(|timeout_ms| self.clock.monotonic_ms().saturating_add(timeout_ms));
+
         // Publishers can block on the local broker's disks. Skip that wait for other nodes, and for
         // the changes that route around a hung broker.
         let is_urgent = matches!(
@@ -151,6 +152,7 @@ impl ControllerHandle {
             let address = client.client_address.ip();
             format!("{principal:.300} from {}", address.to_canonical())
         });
+
         let submitted = SubmittedOperation {
             operation,
             requester,
@@ -159,6 +161,7 @@ impl ControllerHandle {
             awaits_publication,
             reply,
         };
+
         self.sender
             .send(Message::Operation(submitted))
             .map_err(|_| ErrorCode::BrokerNotAvailable)?;
@@ -183,6 +186,7 @@ impl ControllerHandle {
             .link
             .search(first.timeout_ms().map(Duration::from_millis));
         let mut next = Some(first);
+
         loop {
             if let Some(response) = self.link.forward(&request, &mut search).await {
                 return RoutedResponse {
@@ -190,10 +194,12 @@ impl ControllerHandle {
                     is_remote: true,
                 };
             }
+
             let operation = next.take().unwrap_or_else(|| operation(request.clone()));
             let response = self
                 .submit(operation, quota.as_ref().map(share_quota))
                 .await;
+
             // This node has become the leader but is not active yet, or it has lost the leadership.
             let is_inactive = response == Err(ErrorCode::NotController);
             if !is_inactive || !self.link.may_forward() || !search.wait().await {

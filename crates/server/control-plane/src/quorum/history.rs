@@ -283,6 +283,7 @@ mod tests {
                 "{offset}, {timestamp_ms}"
             );
         }
+
         assert!(!history.differs_from(&TaggedFields::default()));
         assert!(!history.differs_from(&single_field(
             OLDEST_RECORD_TAG,

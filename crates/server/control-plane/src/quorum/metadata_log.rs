@@ -99,6 +99,7 @@ impl MetadataLog {
             message_timestamp_after_max_ms: i64::MAX,
             ..LogConfig::default()
         };
+
         let topic_partition = TopicPartition {
             topic: ottla_wire::common::topic_name::CLUSTER_METADATA.to_owned(),
             partition: 0,
@@ -114,6 +115,7 @@ impl MetadataLog {
                 clock,
             )
         };
+
         Ok(MetadataLog {
             log: Arc::new(Log::open(options).map_err(to_raft_log_error)?),
             replacement: Arc::default(),

@@ -67,6 +67,7 @@ impl MetricsRecorder {
             .end_offset
             .replace(end_offset)
             .map_or(0, |before| (end_offset - before).max(0));
+
         if engine.is_leader() {
             state.appended += grown;
             if grown > 0 {
@@ -84,6 +85,7 @@ impl MetricsRecorder {
             state.fetched += grown;
             state.uncommitted.clear();
         }
+
         state.vote = match engine.state() {
             EpochState::Unattached { voted, .. }
             | EpochState::Follower { voted, .. }
@@ -92,6 +94,7 @@ impl MetricsRecorder {
                 Some(engine.local().id)
             }
         };
+
         match engine.state() {
             EpochState::Prospective { .. } | EpochState::Candidate { .. } => {
                 state.election_began.get_or_insert_with(Instant::now);
@@ -106,6 +109,7 @@ impl MetricsRecorder {
             }
             _ => {}
         }
+
         state.caught_up_until_ms = match engine.state() {
             // A leader always counts as caught up, because it resigns if it loses its majority.
             EpochState::Leader(_) if high_watermark.is_some() => u64::MAX,

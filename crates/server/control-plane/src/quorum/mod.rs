@@ -194,6 +194,7 @@ impl BrokerOptions {
                     security_protocol: endpoint.security_protocol,
                     ..Default::default()
                 });
+
         let features =
             supported_features().map(|(name, range)| broker_registration_request::Feature {
                 name: name.to_owned(),
@@ -201,6 +202,7 @@ impl BrokerOptions {
                 max_supported_version: range.max,
                 ..Default::default()
             });
+
         BrokerRegistrationRequest {
             broker_id: node_id,
             cluster_id: self.cluster_id.clone(),
@@ -588,6 +590,7 @@ impl Quorum {
         let cluster_runtime = self.cluster_runtime.or(runtime.clone());
         let (sender, receiver) = mpsc::channel();
         let sender = Arc::new(sender);
+
         let options = PeerOptions {
             cluster_id: self.cluster_id,
             history: Arc::clone(&self.parts.history),
@@ -598,6 +601,7 @@ impl Quorum {
             fetch_max_bytes: self.timeouts.fetch_max_bytes,
             fetch_snapshot_max_bytes: self.timeouts.fetch_snapshot_max_bytes,
         };
+
         let peers = cluster_runtime.clone().map(|runtime| {
             Peers::new(
                 runtime,
@@ -606,12 +610,14 @@ impl Quorum {
                 Arc::downgrade(&sender),
             )
         });
+
         let snapshots = self.parts.snapshots.clone();
         let mut thread = QuorumThread::new(self.parts, publishers, peers, Arc::downgrade(&sender));
         thread.begin_bootstrap_wait(self.bootstrap_timeout_ms);
         if is_alone {
             thread.start_as_sole_voter(broker)?;
         }
+
         let handle = ControllerHandle {
             sender,
             snapshots,
@@ -631,6 +637,7 @@ impl Quorum {
             history: Arc::downgrade(&thread.history),
             measuring: Arc::clone(&thread.measuring),
         };
+
         let run = move || {
             let _inside = runtime.as_ref().map(|runtime| runtime.enter());
             thread.run(receiver);

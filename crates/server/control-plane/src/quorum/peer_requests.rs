@@ -165,10 +165,12 @@ impl ControllerHandle {
             waits_for_commit,
             reply,
         };
+
         // If the thread has exited, the dropped reply channel reports the failure.
         let _ = self
             .sender
             .send(Message::Raft(RaftMessage::Request(request)));
+
         let error = |(code, text): (ErrorCode, &str)| (code, text.to_owned());
         match tokio::time::timeout(VOTER_CHANGE_TIMEOUT, answer).await {
             Ok(Ok(result)) => result.map_err(|refusal| error(refusal.to_error())),
@@ -214,6 +216,7 @@ impl ControllerHandle {
             let Some(quorum) = self.describe_quorum().await else {
                 return;
             };
+
             let mut ended = 0;
             for voter in quorum
                 .voters
@@ -230,6 +233,7 @@ impl ControllerHandle {
                     .await;
                 ended += usize::from(connection.is_err_and(|failures| failures.is_refused()));
             }
+
             if quorum.voters.len() - ended < quorum.voters.majority() {
                 return;
             }

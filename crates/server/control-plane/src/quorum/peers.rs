@@ -160,6 +160,7 @@ impl Peers {
                     }),
                 Err(reason) => (None, Err(reason)),
             };
+
             line.tell(
                 leader,
                 ResponseBody::Fetch {
@@ -203,6 +204,7 @@ impl Peers {
             else {
                 return;
             };
+
             let mut error = ErrorCode::UnsupportedVersion;
             if connection.version_of::<UpdateRaftVoterRequest>().is_ok() {
                 let request = raft_rpc::update_voter_request(&line.options, epoch);
@@ -212,6 +214,7 @@ impl Peers {
                 };
                 error = ErrorCode::from_code(response.error_code);
             }
+
             match error {
                 // A leader of an older release cannot upgrade kraft.version, and needs no report.
                 ErrorCode::None | ErrorCode::UnsupportedVersion => {
@@ -312,10 +315,12 @@ impl PeerChannel {
                 answer.map(|(leader, answer)| (leader, ResponseBody::Resignation(Some(answer))))
             }
         };
+
         let is_answered = answered.is_some();
         if let Some((leader, content)) = answered {
             self.tell(leader, content);
         }
+
         is_answered
     }
 
@@ -330,6 +335,7 @@ impl PeerChannel {
             .connection(Purpose::Votes, host, port)
             .await
             .ok()?;
+
         let answer = |(leader, answer)| {
             let VoteAsked {
                 epoch, pre_vote, ..
@@ -344,6 +350,7 @@ impl PeerChannel {
                 },
             )
         };
+
         if asked.pre_vote
             && connection
                 .version_of::<VoteRequest>()
@@ -357,16 +364,19 @@ impl PeerChannel {
             };
             return Some(answer((None, unsupported)));
         }
+
         let request = raft_rpc::vote_request(&self.options, to, asked);
         let answered = connection
             .send_within(&request, self.options.request_timeout)
             .await
             .map_err(NodeError::from);
+
         if answered.as_ref().is_ok_and(|response| {
             self.report_other_history((host, port), &response.unknown_tagged_fields)
         }) {
             return None;
         }
+
         self.log_peer_failure::<VoteRequest>((host, port), &answered);
         raft_rpc::parse_vote_response(answered.ok()?).map(answer)
     }
@@ -453,6 +463,7 @@ impl PeerChannel {
                 })
             }
         }
+
         match cause {
             Some(cause) => self.failing_peers.failed(
                 (host, port),

@@ -61,11 +61,13 @@ impl RecoveredMetadata {
                     .0,
             );
         }
+
         let provenance = Provenance {
             offset: id.end_offset - 1,
             epoch: id.epoch,
             timestamp_ms: snapshot.last_contained_log_timestamp_ms,
         };
+
         if id.end_offset > 0 {
             let loaded = self.loader.load_snapshot(&records, provenance);
             loaded.map_err(|source| QuorumError::ReplaySnapshot {
@@ -73,6 +75,7 @@ impl RecoveredMetadata {
                 source,
             })?;
         }
+
         self.voters
             .load_snapshot(id.end_offset, snapshot.kraft_version, snapshot.voters);
         Ok(())
@@ -85,6 +88,7 @@ impl RecoveredMetadata {
         if self.loader.in_transaction() || image.provenance.offset < 0 {
             return Ok(None);
         }
+
         let id = SnapshotId {
             end_offset: image.provenance.offset + 1,
             epoch: image.provenance.epoch,
@@ -141,6 +145,7 @@ impl RecoveredMetadata {
                             .0,
                     );
                 }
+
                 let LogBatch {
                     base_offset,
                     epoch,
@@ -160,6 +165,7 @@ impl RecoveredMetadata {
                 })?;
             }
         }
+
         Ok(())
     }
 }

@@ -90,6 +90,7 @@ pub(super) fn read(
             .map_or(snapshot.end_offset, |(base_offset, _)| *base_offset),
         snapshot,
     );
+
     let mut size_bytes = 0;
     let mut is_stale = false;
     for (index, (base_offset, path)) in segments.iter().enumerate() {
@@ -101,6 +102,7 @@ pub(super) fn read(
             run = ContiguousSegments::new(index, *base_offset, snapshot);
             is_stale = false;
         }
+
         let file = LogFile::open(path)?;
         let mut batches = file.batches(0, file.size_bytes());
         let mut length = 0;
@@ -116,6 +118,7 @@ pub(super) fn read(
                 // Recovery truncates the segment here.
                 _ => break,
             };
+
             let epoch = found.header.partition_leader_epoch;
             let end_offset = found.header.last_offset() + 1;
             if end_offset == snapshot.end_offset {
@@ -133,23 +136,29 @@ pub(super) fn read(
                     read_batches(&bytes).try_for_each(|batch| load(batch?))?;
                 }
             }
+
             run.end_offset = end_offset;
             length = batches.position();
         }
+
         run.lengths
             .push((length < file.size_bytes()).then_some(length));
     }
+
     if run.start_offset > snapshot.end_offset && !is_stale {
         return Err(QuorumError::NoSnapshot {
             start_offset: run.start_offset,
         });
     }
+
     if !run.continues {
         run = ContiguousSegments::new(0, snapshot.end_offset, snapshot);
     }
+
     let kept: Vec<_> = segments
         .drain(run.first..run.first + run.lengths.len())
         .collect();
+
     // Recovery truncates the last segment itself.
     run.lengths.pop();
     let overlong = kept

@@ -207,6 +207,7 @@ pub(super) fn check_brokers(
     if registered.is_empty() {
         return Ok(());
     }
+
     let has_replicas = |id: i32| {
         image.topics.iter().any(|topic| {
             topic
@@ -215,6 +216,7 @@ pub(super) fn check_brokers(
                 .any(|partition| partition.replicas.contains(&id))
         })
     };
+
     let is_there = |&id: &i32| {
         image
             .cluster
@@ -222,10 +224,12 @@ pub(super) fn check_brokers(
             .is_some_and(|broker| !broker.fenced)
             || has_replicas(id)
     };
+
     let others: BTreeSet<i32> = registered.into_iter().filter(is_there).collect_set();
     if others.is_empty() {
         return Ok(());
     }
+
     let found = format!(
         "the metadata log in {} also registers {}",
         dir.display(),
@@ -272,6 +276,7 @@ mod tests {
                 1,
             )
         };
+
         for (leader, voted, voters) in [
             (None, None, &[][..]),
             (Some(1), None, &[1]),
@@ -279,6 +284,7 @@ mod tests {
         ] {
             assert_eq!(check(leader, voted, voters), Ok(()));
         }
+
         for (leader, voted, voters, found) in [
             (
                 Some(1),

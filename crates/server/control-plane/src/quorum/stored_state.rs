@@ -86,7 +86,9 @@ impl StoredQuorum {
         };
 
         sole_node::check_no_other_quorum(&metadata_dir)?;
+
         let quorum_state_path = metadata_dir.join(QUORUM_STATE);
+
         // A node that never joined also has a `quorum-state` file, but with no leader, vote or
         // voters.
         let mut was_voter = false;
@@ -120,6 +122,7 @@ impl StoredQuorum {
         if let Some(id) = newest {
             whole.load_snapshot(&snapshots, id)?;
         }
+
         let mut committed = whole.clone();
         let read = whole.load_log(&metadata_dir, newest)?;
         if read.end_offset < committed_offset.get() {
@@ -129,9 +132,11 @@ impl StoredQuorum {
                 committed_offset.get(),
             ));
         }
+
         if read.end_offset == 0 && !has_other_controllers(options, local, &whole) {
             sole_node::check_no_partitions(&metadata_dir, log_dirs)?;
         }
+
         if whole.voters.latest().is_none() {
             let voters = configured_voters(options, &whole, was_voter)?;
             whole.voters.load_snapshot(start_offset, 0, voters);
@@ -142,6 +147,7 @@ impl StoredQuorum {
                 .voters
                 .add_voters(start_offset - 1, options.static_voters.clone());
         }
+
         check_voters(options, local, &whole)?;
         if whole
             .voters
@@ -150,15 +156,18 @@ impl StoredQuorum {
         {
             committed = whole.clone();
         }
+
         refusal::check(whole.loader.next())?;
         if !options.joins_others {
             sole_node::check_brokers(dir, whole.loader.next(), node_id)?;
         }
+
         let bootstrap = match whole.loader.next().features.metadata_version {
             None => bootstrap_records(dir)?,
             Some(_) => format::bootstrap_records(),
         };
         refusal::check_bootstrap(&bootstrap)?;
+
         Ok(StoredQuorum {
             meta,
             metadata_dir,
@@ -221,11 +230,13 @@ fn configured_voters(
         }
         return Ok(Some(options.static_voters.clone()));
     }
+
     let was_alone = match &metadata.last_election {
         Some(election) => sole_node::check_last_election(dir, election, node_id),
         None if was_voter || !options.static_voters.is_empty() => Ok(()),
         None => Err(sole_node::no_voters_error(dir, node_id)),
     };
+
     match was_alone {
         Ok(()) if options.is_controller => {
             let key = ReplicaKey {
@@ -257,9 +268,11 @@ fn check_voters(
         .flat_map(VoterSet::iter)
         .map(|voter| voter.key.id)
         .collect_set();
+
     if !options.joins_others {
         sole_node::check_voters(&options.metadata_log_dir, &ids, local.id)?;
     }
+
     let is_voter = metadata
         .voters
         .latest()
@@ -283,6 +296,7 @@ fn bootstrap_records(dir: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
         }
         .file_name(),
     );
+
     let records = if fs::exists(&first_snapshot) {
         read_records(&first_snapshot)?
     } else {
@@ -291,6 +305,7 @@ fn bootstrap_records(dir: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
     if !records.is_empty() {
         return Ok(records);
     }
+
     let own_file = dir.join(format::BOOTSTRAP);
     if fs::exists(&own_file) {
         read_records(&own_file)

@@ -59,6 +59,7 @@ impl Node {
             host: "localhost".to_owned(),
             port: 9093,
         };
+
         let format = FormatOptions {
             log_dirs: vec![dir.to_owned()],
             metadata_log_dir: dir.to_owned(),
@@ -67,8 +68,10 @@ impl Node {
             controller_endpoint: endpoint.clone(),
             clock: Arc::clone(&clock),
         };
+
         let mut random = Random::new(seed);
         format_if_new(&format, &mut random).expect("formatted");
+
         let config = BrokerConfig::from_properties(&Default::default()).expect("defaults");
         let quorum = Quorum::open(QuorumOptions {
             node_id: 1,
@@ -93,6 +96,7 @@ impl Node {
             snapshot_policy: policy,
             log_config: MetadataLogConfig::default(),
         })?;
+
         let broker = BrokerOptions {
             cluster_id: quorum.cluster_id().to_owned(),
             listeners: Vec::new(),
@@ -101,6 +105,7 @@ impl Node {
             previous_broker_epoch,
             incarnation_id: Uuid::random(&mut random),
         };
+
         let cache = Arc::new(MetadataCache::new());
         let recorder = Arc::new(RecordingPublisher::default());
         let publishers: Vec<Arc<dyn Publisher>> = vec![cache.clone(), recorder.clone()];
@@ -135,21 +140,25 @@ async fn a_response_is_sent_after_its_change_is_published() {
         node.cache.image().cluster.is_active(1),
         "the broker is unfenced on return"
     );
+
     for i in 0..20 {
         let name = format!("topic-{i}");
         assert_eq!(node.create(&name, 2).await, ErrorCode::None);
         assert!(node.cache.image().topics.topic(&name).is_some());
     }
+
     assert_eq!(
         node.create("topic-0", 1).await,
         ErrorCode::TopicAlreadyExists
     );
+
     let published = node.recorder.published.lock().clone();
     assert!(
         published.windows(2).all(|pair| pair[0].0 < pair[1].0),
         "images only move forward"
     );
     assert_eq!(published.iter().flat_map(|(_, topics)| topics).count(), 20);
+
     node.handle.close().await;
     assert_eq!(node.create("late", 1).await, ErrorCode::BrokerNotAvailable);
 }
@@ -162,6 +171,7 @@ async fn a_broker_with_many_partitions_hands_them_over_in_several_batches() {
     for name in ["a", "b", "c"] {
         assert_eq!(node.create(name, 7000).await, ErrorCode::None);
     }
+
     node.handle
         .controlled_shutdown()
         .await
@@ -175,6 +185,7 @@ async fn a_broker_with_many_partitions_hands_them_over_in_several_batches() {
             .flat_map(|topic| topic.partitions.values())
             .all(|partition| !partition.has_leader())
     );
+
     let log = bytes::Bytes::from(
         std::fs::read(
             dir.path()
@@ -183,6 +194,7 @@ async fn a_broker_with_many_partitions_hands_them_over_in_several_batches() {
         )
         .expect("read"),
     );
+
     let batches =
         ottla_log::raft::control::read_batches(&log).map(|batch| batch.expect("it is whole"));
     assert_eq!(
@@ -215,10 +227,12 @@ async fn concurrent_operations_all_get_responses() {
             })
         })
         .collect();
+
     let mut starts = Vec::new();
     for task in tasks {
         starts.push(task.await.expect("finished"));
     }
+
     starts.sort_unstable();
     assert_eq!(
         starts,
@@ -251,6 +265,7 @@ async fn a_clean_restart_recovers_all_metadata() {
             .broker(1)
             .is_some_and(|broker| broker.fenced)
     );
+
     node.handle.close().await;
 
     let node = Node::start(dir.path(), 4, SnapshotPolicy::default(), epoch).expect("started again");
@@ -261,6 +276,7 @@ async fn a_clean_restart_recovers_all_metadata() {
         (old.id, old.partition_count()),
         (new.id, new.partition_count())
     );
+
     let partition = new.partition(0).expect("a partition");
     assert_eq!(
         (partition.leader, partition.isr.as_slice()),
@@ -268,6 +284,7 @@ async fn a_clean_restart_recovers_all_metadata() {
     );
     assert_eq!(partition.leader_recovery_state, Default::default());
     assert!(node.handle.broker_epoch() > epoch);
+
     let quorum = node.handle.describe_quorum().await.expect("alive");
     assert_eq!(
         (quorum.leader_id, quorum.leader_epoch, quorum.voters.len()),
@@ -314,10 +331,12 @@ async fn a_node_starts_from_a_live_copy_of_its_directory() {
         ..SnapshotPolicy::default()
     };
     let node = Node::start(dir.path(), 7, policy, -1).expect("started");
+
     for i in 0..8 {
         node.create(&format!("topic-{i}"), 1).await;
         let copy = tempfile::tempdir().expect("temporary directory");
         copy_dir(dir.path(), copy.path());
+
         if i % 2 == 1 {
             // Simulate a torn last write.
             let log = copy
@@ -328,6 +347,7 @@ async fn a_node_starts_from_a_live_copy_of_its_directory() {
             bytes.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 99, 0, 0, 1]);
             std::fs::write(&log, bytes).expect("written");
         }
+
         let other = Node::start(copy.path(), 8 + i, policy, -1).expect("started from a copy");
         let image = other.cache.image();
         assert_eq!(image.topics.len() as u64, i + 1);
@@ -338,6 +358,7 @@ async fn a_node_starts_from_a_live_copy_of_its_directory() {
         }));
         other.handle.close().await;
     }
+
     node.handle.close().await;
 }
 
@@ -380,6 +401,7 @@ async fn a_record_of_a_newer_release_stops_the_node_with_an_error() {
         .expect("alive")
         .log_end_offset;
     node.handle.close().await;
+
     let log = dir
         .path()
         .join(METADATA_DIR)
@@ -389,6 +411,7 @@ async fn a_record_of_a_newer_release_stops_the_node_with_an_error() {
     let mut bytes = std::fs::read(&log).expect("read");
     bytes.extend_from_slice(&batch);
     std::fs::write(&log, bytes).expect("written");
+
     let Err(error) = Node::start(dir.path(), 10, SnapshotPolicy::default(), -1) else {
         panic!("it started")
     };
@@ -416,6 +439,7 @@ async fn an_expired_operation_changes_nothing() {
         ..Default::default()
     };
     let (reply, response) = tokio::sync::oneshot::channel();
+
     let submitted = SubmittedOperation {
         operation: request.into(),
         requester: None,

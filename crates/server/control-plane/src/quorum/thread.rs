@@ -203,6 +203,7 @@ impl QuorumThread {
     ) -> QuorumThread {
         let now = parts.clock.monotonic_ms();
         let kraft_version = parts.engine.voters().kraft_version();
+
         let (publishing, published_offset) =
             watch::channel(parts.metadata.loader.image().provenance.offset);
         let feed = MetadataFeed {
@@ -218,6 +219,7 @@ impl QuorumThread {
             last_snapshot_ms: now,
             next_snapshot_ms: now,
         };
+
         QuorumThread {
             node_id: parts.node_id,
             random: parts.random,
@@ -305,6 +307,7 @@ impl QuorumThread {
         let ControllerState::Active(active) = &mut self.controlling else {
             return Ok(());
         };
+
         // The broker's previous process is dead, so expire its session now.
         // Differs: a killed Kafka combined node waits for the session timeout.
         active.controller.expire_session(self.node_id);
@@ -318,12 +321,15 @@ impl QuorumThread {
         let OperationResponse::BrokerRegistration(response) = response else {
             unreachable!("the response type matches the operation")
         };
+
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
             return Err(QuorumError::RegistrationRefused { code });
         }
+
         self.broker_epoch
             .store(response.broker_epoch, Ordering::SeqCst);
+
         // Report the broker as caught up, which becomes true when the next commit publishes.
         let heartbeat = BrokerHeartbeatRequest {
             broker_id: self.node_id,
@@ -374,6 +380,7 @@ impl QuorumThread {
         else {
             return Ok(());
         };
+
         let (sender, committed) = mpsc::channel();
         let failure = self.failure.clone();
         let runtime = tokio::runtime::Handle::try_current().ok();
@@ -384,6 +391,7 @@ impl QuorumThread {
                 report_fatal_error(&failure, &error);
             }
         };
+
         let thread = std::thread::Builder::new()
             .name("metadata-feed".to_owned())
             .spawn(run);
@@ -414,6 +422,7 @@ impl QuorumThread {
         loop {
             self.fetch_if_due();
             self.publish_leader();
+
             let wait = self
                 .next_deadline_ms()
                 .saturating_sub(self.clock.monotonic_ms());
@@ -430,6 +439,7 @@ impl QuorumThread {
                     message = messages.try_recv().ok();
                 }
             }
+
             self.commit()?;
             if let Some(reply) = self.advance_shutdown()? {
                 return Ok(Some(reply));
@@ -463,6 +473,7 @@ impl QuorumThread {
             self.maybe_update_voters(&submitted.operation);
             self.maybe_upgrade_kraft_version(&submitted.operation)?;
         }
+
         match message {
             Message::Operation(submitted) => match &mut self.controlling {
                 ControllerState::Active(active) if self.closing.is_none() => {
@@ -518,6 +529,7 @@ impl QuorumThread {
         let Some(closing) = &self.closing else {
             return Ok(None);
         };
+
         let is_late = now >= closing.deadline_ms;
         if closing.unanswered.is_none() {
             let is_leader = self.engine.is_leader();
@@ -525,6 +537,7 @@ impl QuorumThread {
             {
                 return Ok(None);
             }
+
             let others = self
                 .engine
                 .voters()
@@ -534,11 +547,13 @@ impl QuorumThread {
             if unanswered > 0 {
                 self.handle(Event::Resign)?;
             }
+
             if let Some(closing) = &mut self.closing {
                 closing.unanswered = Some(unanswered);
                 closing.deadline_ms = now + RESIGNATION_TIMEOUT_MS;
             }
         }
+
         let is_over = |closing: &mut ShutdownState| {
             closing.unanswered == Some(0) || now >= closing.deadline_ms
         };
@@ -584,14 +599,17 @@ impl QuorumThread {
         if self.may_tick_engine() {
             self.handle(Event::Tick)?;
         }
+
         let now = self.clock.monotonic_ms();
         self.load_image_on_timeout(now)?;
+
         let has_followers = self.has_followers();
         if let ControllerState::Active(active) = &mut self.controlling
             && self.closing.is_none()
         {
             active.tick(has_followers, &mut self.log)?;
         }
+
         if now >= self.next_cleaning_ms {
             self.next_cleaning_ms = now + CLEANING_INTERVAL_MS;
             self.history.store()?;
@@ -604,6 +622,7 @@ impl QuorumThread {
             self.log.remove_deleted_files()?;
             self.refresh_snapshot_range()?;
         }
+
         self.commit()
     }
 
@@ -623,8 +642,10 @@ impl QuorumThread {
     /// Syncs the log, then publishes the committed records and sends their responses.
     fn commit(&mut self) -> Result<(), QuorumError> {
         self.appended()?;
+
         // Serve fetches before the local fsync, so that followers sync in parallel.
         self.answer_waiting_fetches()?;
+
         let state = self.unwritten_state.take();
         if state.is_some() || !self.engine.is_flushed() {
             let state = state.map(|state| self.format_quorum_state(&state));
@@ -645,10 +666,12 @@ impl QuorumThread {
                 })
             };
             self.commit_times.time(persist)?;
+
             let end_offset = self.log.end_offset();
             self.handle(Event::Flushed { end_offset })?;
             self.answer_waiting_fetches()?;
         }
+
         self.committed_offset
             .raise(self.engine.committed_offset())?;
         self.publish()
@@ -750,6 +773,7 @@ impl QuorumThread {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -844,6 +868,7 @@ impl QuorumThread {
         let Some(high_watermark) = self.engine.high_watermark() else {
             return Ok(());
         };
+
         if !self.engine.is_leader()
             && self
                 .first_image_offset
@@ -851,6 +876,7 @@ impl QuorumThread {
         {
             return Ok(());
         }
+
         let CommittedWork {
             batches,
             mut responses,
@@ -862,12 +888,14 @@ impl QuorumThread {
         if awaited_in.is_some() {
             self.await_image();
         }
+
         if high_watermark <= self.published_high_watermark
             && responses.is_empty()
             && awaited_in.is_none()
         {
             return Ok(());
         }
+
         self.published_high_watermark = high_watermark;
         let committed = CommitNotification {
             high_watermark,
@@ -875,6 +903,7 @@ impl QuorumThread {
             responses,
             awaited_in,
         };
+
         match &mut self.feed {
             FeedHandle::Starting(feed) => feed.publish(committed),
             FeedHandle::Running { sender, .. } => {

@@ -100,8 +100,10 @@ impl ChangeSummary {
         is_from_leader: bool,
     ) -> Option<ChangeSummary> {
         let mut change_kinds = ChangeSummary::default();
+
         // The number of new partitions of each topic, and their replication factor.
         let mut added: BTreeMap<Uuid, (usize, usize)> = BTreeMap::new();
+
         // The mechanisms that are set for each user, and those that are removed.
         let mut users: BTreeMap<&str, (Vec<i8>, Vec<i8>)> = BTreeMap::new();
         for record in records {
@@ -124,6 +126,7 @@ impl ChangeSummary {
                 other => change_kinds.take(image, other),
             }
         }
+
         for (user, (set, removed)) in users.iter().filter(|(user, _)| !is_marker(user)) {
             if set.is_empty() {
                 change_kinds.change_password(ChangeKind::RemovedPassword, user, removed);
@@ -131,6 +134,7 @@ impl ChangeSummary {
                 change_kinds.change_password(ChangeKind::SetPassword, user, set);
             }
         }
+
         for record in records {
             if let MetadataRecord::Topic(topic) = &record.record {
                 let (count, replicas) = added.get(&topic.topic_id).copied().unwrap_or_default();
@@ -142,6 +146,7 @@ impl ChangeSummary {
                 );
             }
         }
+
         for (&id, &(count, _)) in &added {
             change_kinds.partitions += count;
             if let Some(topic) = image.topics.topic_by_id(id) {
@@ -156,6 +161,7 @@ impl ChangeSummary {
                 );
             }
         }
+
         (!change_kinds.tallies.is_empty()).then_some(change_kinds)
     }
 
@@ -211,6 +217,7 @@ impl ChangeSummary {
                     .iter()
                     .map(|it| format!("{}://{}:{}", it.name, it.host, it.port))
                     .collect();
+
                 self.add(
                     ChangeKind::Registered,
                     format_args!(
@@ -335,14 +342,17 @@ impl ChangeSummary {
         let Some(broker) = image.cluster.broker(id) else {
             return;
         };
+
         match (change.fenced, broker.fenced) {
             (1, false) => self.add(ChangeKind::Fenced, format_args!("{id}")),
             (-1, true) => self.add(ChangeKind::Unfenced, format_args!("{id}")),
             _ => {}
         }
+
         if change.in_controlled_shutdown == 1 {
             self.add(ChangeKind::BeganShutdown, format_args!("{id}"));
         }
+
         // An empty list means that the directories are unchanged.
         if !change.log_dirs.is_empty() {
             self.add_directories(
@@ -352,6 +362,7 @@ impl ChangeSummary {
                 &change.log_dirs,
             );
         }
+
         if let Some(after) = &change.cordoned_log_dirs {
             let before = broker.cordoned_directories.as_deref().unwrap_or_default();
             self.add_directories(ChangeKind::Cordoned, id, after, before);
@@ -397,15 +408,18 @@ impl ChangeSummary {
                     .or_else(|| config::dynamic_broker().get(name)),
             ),
         };
+
         let Some(value) = &change.value else {
             return self.add(
                 ChangeKind::RemovedConfig,
                 format_args!("{name} of {kind}{resource}"),
             );
         };
+
         let is_open = definition.is_some_and(|definition| !definition.is_sensitive())
             || BALANCER_CONFIGS.contains(&name);
         let value = if is_open { value.as_str() } else { "[hidden]" };
+
         // The value comes last, because a long one is truncated.
         self.add(
             ChangeKind::SetConfig,
@@ -478,11 +492,13 @@ impl ChangeSummary {
         let Some(before) = topic.partition(index) else {
             return;
         };
+
         self.partitions += 1;
         let moved = classify_reassignment(before, change);
         if let Some((change_kind, target)) = &moved {
             self.add(*change_kind, format_args!("{name}-{index} to {target:?}"));
         }
+
         if leader == NO_LEADER && before.has_leader() {
             self.add(ChangeKind::Offline, format_args!("{name}-{index}"));
         } else if leader >= 0 && leader != before.leader {
@@ -497,10 +513,12 @@ impl ChangeSummary {
                 format_args!("{name}-{index} on broker {leader}"),
             );
         }
+
         // Do not report the ISR change that normally accompanies a completed reassignment.
         let (Some(isr), None) = (&change.isr, &moved) else {
             return;
         };
+
         if before.isr.iter().any(|id| !isr.contains(id)) {
             self.add(
                 ChangeKind::ShrankIsr,
@@ -526,6 +544,7 @@ fn classify_reassignment(
     {
         return None;
     }
+
     let adding = change
         .adding_replicas
         .as_ref()
@@ -536,6 +555,7 @@ fn classify_reassignment(
         .unwrap_or(&before.removing_replicas);
     let mut target = change.replicas.as_ref().unwrap_or(&before.replicas).clone();
     target.retain(|id| !removing.contains(id));
+
     let is_as_at_first = before
         .replicas
         .iter()

@@ -73,12 +73,14 @@ impl Refuse for DescribeUserScramCredentialsRequest {
 impl Refuse for FetchRequest {
     fn refuse(&self, code: ErrorCode) -> FetchResponse {
         use fetch_response::*;
+
         let refused = PartitionData {
             error_code: code.code(),
             high_watermark: -1,
             records: Some(Default::default()),
             ..Default::default()
         };
+
         let responses = self
             .topics
             .iter()
@@ -95,6 +97,7 @@ impl Refuse for FetchRequest {
                     .collect(),
                 ..Default::default()
             });
+
         FetchResponse {
             error_code: code.code(),
             session_id: self.session_id,
@@ -107,11 +110,13 @@ impl Refuse for FetchRequest {
 impl Refuse for OffsetCommitRequest {
     fn refuse(&self, code: ErrorCode) -> OffsetCommitResponse {
         use offset_commit_response::*;
+
         let partition = |partition_index| OffsetCommitResponsePartition {
             partition_index,
             error_code: code.code(),
             ..Default::default()
         };
+
         let topics = self.topics.iter().map(|topic| OffsetCommitResponseTopic {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
@@ -122,6 +127,7 @@ impl Refuse for OffsetCommitRequest {
                 .collect(),
             ..Default::default()
         });
+
         OffsetCommitResponse {
             topics: topics.collect(),
             ..Default::default()
@@ -132,11 +138,13 @@ impl Refuse for OffsetCommitRequest {
 impl Refuse for TxnOffsetCommitRequest {
     fn refuse(&self, code: ErrorCode) -> TxnOffsetCommitResponse {
         use txn_offset_commit_response::*;
+
         let partition = |partition_index| TxnOffsetCommitResponsePartition {
             partition_index,
             error_code: code.code(),
             ..Default::default()
         };
+
         let topics = self
             .topics
             .iter()
@@ -150,6 +158,7 @@ impl Refuse for TxnOffsetCommitRequest {
                     .collect(),
                 ..Default::default()
             });
+
         TxnOffsetCommitResponse {
             topics: topics.collect(),
             ..Default::default()
@@ -160,11 +169,13 @@ impl Refuse for TxnOffsetCommitRequest {
 impl Refuse for WriteTxnMarkersRequest {
     fn refuse(&self, code: ErrorCode) -> WriteTxnMarkersResponse {
         use write_txn_markers_response::*;
+
         let partition = |&partition_index| WritableTxnMarkerPartitionResult {
             partition_index,
             error_code: code.code(),
             ..Default::default()
         };
+
         let markers = self.markers.iter().map(|marker| {
             let topics = marker
                 .topics
@@ -180,6 +191,7 @@ impl Refuse for WriteTxnMarkersRequest {
                 ..Default::default()
             }
         });
+
         WriteTxnMarkersResponse {
             markers: markers.collect(),
             ..Default::default()

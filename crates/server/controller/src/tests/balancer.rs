@@ -155,6 +155,7 @@ fn operator_throttles_set_after_planning_are_kept() {
     for (id, rate) in [(1, "7"), (2, "7"), (3, "0007")] {
         cluster.store(&ConfigResource::broker(id), LEADER.rate, rate);
     }
+
     let lists = [FOLLOWER.replicas, LEADER.replicas]
         .map(|list| (("t".to_owned(), list), ["0000:4".to_owned()].into()));
     let rates = [(1, Some("0009")), (2, None), (3, None), (4, Some("0009"))]
@@ -190,6 +191,7 @@ fn a_cancellation_restores_the_order_and_a_lost_replica_need_not_be_registered()
         cluster.step(Vec::new(), single_reassignment(&[1, 2, 3], &[4, 2, 3])),
         BalancerOutcome::default()
     );
+
     cluster.step(single_reassignment(&[1, 2, 3], &[4, 2, 3]), Vec::new());
     assert_eq!(cluster.partition("t", 0).replicas, [1, 2, 3]);
     cluster.heartbeat(5, true);

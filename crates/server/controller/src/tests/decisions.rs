@@ -143,6 +143,7 @@ fn check_broker_failure_logs(log: &mut LoggedCluster) {
         "INFO unfenced broker 1 | the broker sends heartbeats",
     );
     assert_eq!(log.heartbeat(1, Default::default()), "");
+
     let unclean = ElectLeadersRequest {
         election_type: 1,
         topic_partitions: None,
@@ -169,6 +170,7 @@ fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
         log.decide(joining.into()),
         "INFO registered broker 4 with epoch ",
     );
+
     log.heartbeat(4, Default::default());
     log.create(topic_with_assignment("u", &[(0, &[3])]));
     assert_starts_with(
@@ -179,6 +181,7 @@ fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
         log.reassign(None),
         "INFO cancelled the move of 1 partition (u-0 to [3])",
     );
+
     log.reassign(Some(vec![4]));
 
     let known = log.cluster.partition("u", 0);
@@ -188,6 +191,7 @@ fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
         partition_epoch: known.partition_epoch,
         ..Default::default()
     }];
+
     let topic_id = log
         .cluster
         .controller
@@ -196,6 +200,7 @@ fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
         .topic("u")
         .expect("created")
         .id;
+
     let topics = vec![alter_partition_request::TopicData {
         topic_id,
         partitions,
@@ -224,6 +229,7 @@ fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
         log.heartbeat(4, cordon(Vec::new())),
         &format!("INFO reopened the log directory {second} of broker 4 |"),
     );
+
     let failed = BrokerHeartbeatRequest {
         offline_log_dirs: vec![second],
         ..Default::default()
@@ -234,6 +240,7 @@ fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
             "WARN gave up the log directory {second} of broker 4 | the broker reported a failed"
         ),
     );
+
     let stopping = BrokerHeartbeatRequest {
         want_shut_down: true,
         ..Default::default()
@@ -269,6 +276,7 @@ fn check_topic_and_config_logs(log: &mut LoggedCluster) {
         log.decide(grown.into()),
         "INFO grew topic t from 2 to 3 partitions |",
     );
+
     let set =
         log.decide(alter_configs_request(2, "t", &[("min.insync.replicas", 0, Some("2"))]).into());
     assert_starts_with(
@@ -280,6 +288,7 @@ fn check_topic_and_config_logs(log: &mut LoggedCluster) {
         log.decide(alter_configs_request(2, "t", &[("min.insync.replicas", 1, None)]).into()),
         "INFO removed the config min.insync.replicas of topic t",
     );
+
     for name in [
         "ssl.key.password",
         "listener.name.ssl.plain.sasl.jaas.config",
@@ -299,6 +308,7 @@ fn check_topic_and_config_logs(log: &mut LoggedCluster) {
             &format!("set the config {name} of broker 1 to [hidden]"),
         );
     }
+
     let deleted = DeleteTopicsRequest {
         topic_names: vec!["t".to_owned()],
         ..Default::default()
@@ -307,6 +317,7 @@ fn check_topic_and_config_logs(log: &mut LoggedCluster) {
         log.decide(deleted.into()),
         "INFO deleted topic t with 3 partitions | the request DeleteTopics | 3"
     );
+
     let feature = FeatureLevelRecord {
         name: "share.version".to_owned(),
         feature_level: 0,
@@ -320,6 +331,7 @@ fn check_topic_and_config_logs(log: &mut LoggedCluster) {
         },
         "registered controller 100",
     );
+
     log.expect(
         UnregisterControllerRecord {
             controller_id: 100,

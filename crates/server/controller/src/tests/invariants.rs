@@ -49,6 +49,7 @@ impl ExecutedOperation {
 /// Returns a response's error codes: one per item, or one if the whole request failed.
 fn error_codes(response: &OperationResponse) -> Vec<i16> {
     use OperationResponse as Response;
+
     match response {
         Response::AllocateProducerIds(response) => vec![response.error_code],
         Response::AlterClientQuotas(response) => {
@@ -67,6 +68,7 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
                     code
                 }
             };
+
             response
                 .topics
                 .iter()
@@ -209,6 +211,7 @@ fn epochs_rise_with_every_change(step: &ExecutedOperation) {
             );
         }
     }
+
     for (id, new) in &step.after.cluster.brokers {
         assert!(
             step.before
@@ -235,6 +238,7 @@ fn partitions_are_consistent(image: &MetadataImage) {
             "{} has gaps",
             topic.name
         );
+
         for (index, partition) in &topic.partitions {
             let name = format!("{}-{index}: {partition:?}", topic.name);
             let replicas: BTreeSet<i32> = partition.replicas.iter().copied().collect();

@@ -164,6 +164,7 @@ fn min_replicas_is_enforced_but_existing_topics_can_be_reassigned() {
         &mut cluster,
         &[("topic.policy.min.replication.factor", "3")],
     );
+
     for wanted in [
         topic("a", 1, 2),
         topic("a", 1, -1),
@@ -177,6 +178,7 @@ fn min_replicas_is_enforced_but_existing_topics_can_be_reassigned() {
                 .contains("topic.policy.min.replication.factor=3")
         );
     }
+
     assert_eq!(cluster.create_one(topic("a", 1, 3)).0, ErrorCode::None);
     assert_eq!(reassign_to(&mut cluster, "a", &[1, 2]), POLICY_ERROR);
     assert_eq!(reassign_to(&mut cluster, "old", &[2]), ErrorCode::None);
@@ -206,6 +208,7 @@ fn min_isr_policy_applies_to_every_config_source() {
         ),
         ErrorCode::None
     );
+
     assert_eq!(
         replace_configs(
             &mut cluster,
@@ -226,6 +229,7 @@ fn min_isr_policy_applies_to_every_config_source() {
     );
     assert_eq!(cluster.create_one(topic("a", 1, 1)).0, POLICY_ERROR);
     assert_eq!(cluster.create_one(topic("a", 1, 3)).0, ErrorCode::None);
+
     for resource in [ConfigResource::topic("a"), ConfigResource::broker_default()] {
         assert_eq!(
             replace_configs(&mut cluster, resource, config_names::MIN_ISR, "1"),
@@ -237,6 +241,7 @@ fn min_isr_policy_applies_to_every_config_source() {
 #[test]
 fn a_separate_controller_does_not_guess_the_retention_of_the_brokers() {
     const MONTH_MS: &str = "2592000000";
+
     let protected = ("topic.policy.protected.pattern", ".*");
     let mut cluster = Cluster::new(&[1]);
     cluster.create(vec![topic("a", 1, 1), topic("b", 1, 1)]);
@@ -259,6 +264,7 @@ fn a_separate_controller_does_not_guess_the_retention_of_the_brokers() {
         ),
         ErrorCode::None
     );
+
     restart_with(&mut cluster, &[protected, ("retention.ms", "1000")]);
     assert_eq!(
         replace_configs(
@@ -274,6 +280,7 @@ fn a_separate_controller_does_not_guess_the_retention_of_the_brokers() {
 #[test]
 fn a_separate_controller_does_not_guess_the_compaction_lag_of_the_brokers() {
     const COMPACTION_LAG: &str = "min.compaction.lag.ms";
+
     let protected = ("topic.policy.protected.pattern", ".*");
     let mut cluster = Cluster::new(&[1]);
     cluster.create_one(topic("a", 1, 1));
@@ -287,6 +294,7 @@ fn a_separate_controller_does_not_guess_the_compaction_lag_of_the_brokers() {
         ),
         POLICY_ERROR
     );
+
     restart_with(&mut cluster, &[protected, (COMPACTION_LAG, "1000")]);
     assert_eq!(
         replace_configs(
@@ -329,6 +337,7 @@ fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
             ),
             ErrorCode::None
         );
+
         assert_eq!(
             replace_configs(
                 &mut cluster,
@@ -338,6 +347,7 @@ fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
             ),
             ErrorCode::None
         );
+
         Arc::make_mut(&mut cluster.controller.image)
             .cluster
             .brokers
@@ -354,6 +364,7 @@ fn min_isr_policy_covers_future_brokers_but_not_removed_ones() {
     for (default, wanted) in [("1", POLICY_ERROR), ("2", ErrorCode::None)] {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2")]);
+
         // A request can set per-broker values only while ELR is disabled.
         for (broker, value) in [("", default), ("1", "2"), ("2", "2"), ("3", "1")] {
             let resource = ConfigResource {
@@ -366,6 +377,7 @@ fn min_isr_policy_covers_future_brokers_but_not_removed_ones() {
                 Some(value.to_owned()),
             )]);
         }
+
         Arc::make_mut(&mut cluster.controller.image)
             .cluster
             .brokers
@@ -395,6 +407,7 @@ fn a_protected_topic_cannot_move_to_brokers_with_lower_retention() {
         ErrorCode::None
     );
     assert_eq!(reassign_to(&mut cluster, "a", &[2]), POLICY_ERROR);
+
     let topics = vec![CreatePartitionsTopic {
         name: "a".to_owned(),
         count: 5,
@@ -428,6 +441,7 @@ fn a_protected_topic_cannot_move_to_brokers_with_lower_retention() {
 fn conflicting_reassignments_in_one_request_are_rejected() {
     let mut cluster = Cluster::new(&[1, 2, 3, 4]);
     cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])]));
+
     let topics = [vec![3, 4], vec![1, 2, 3]].map(|replicas| {
         let partitions = vec![ReassignablePartition {
             replicas: Some(replicas),
@@ -439,6 +453,7 @@ fn conflicting_reassignments_in_one_request_are_rejected() {
             ..Default::default()
         }
     });
+
     let request = AlterPartitionReassignmentsRequest {
         topics: topics.into(),
         allow_replication_factor_change: true,

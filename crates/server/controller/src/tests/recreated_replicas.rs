@@ -89,6 +89,7 @@ impl Cluster {
             }
             .add_to(&mut partition.unknown_tagged_fields);
         }
+
         let topic_id = self
             .controller
             .image()
@@ -96,6 +97,7 @@ impl Cluster {
             .topic("a")
             .expect("a topic")
             .id;
+
         let topics = vec![TopicData {
             topic_id,
             partitions: vec![partition],

@@ -33,6 +33,7 @@ struct Sim {
 impl Sim {
     fn new(seed: u64) -> Sim {
         let cluster = Cluster::new(&[]);
+
         // The records of the activation are already replayed.
         let image = cluster.controller.image();
         let records = ottla_log::metadata::snapshot::records(image)
@@ -47,12 +48,14 @@ impl Sim {
             now_ms: 0,
             incarnations,
         };
+
         for id in BROKERS {
             let request = registration(id, 1, -1);
             sim.perform(request.into());
             let heartbeat = sim.heartbeat(id);
             sim.perform(heartbeat.into());
         }
+
         sim
     }
 
@@ -66,6 +69,7 @@ impl Sim {
         };
         let mut charged = 0;
         let mut is_over_quota = false;
+
         let mut quota = |partitions: usize| {
             let allowed = charged + partitions <= limit;
             if allowed {
@@ -74,12 +78,14 @@ impl Sim {
             is_over_quota |= !allowed;
             allowed
         };
+
         let ControllerResult { records, response } =
             self.cluster.controller.execute(&operation, &mut quota);
         assert!(
             Arc::ptr_eq(&before, self.cluster.controller.image()),
             "{operation:?} changed the image before its records did"
         );
+
         self.append(&records);
         let after = Arc::clone(self.cluster.controller.image());
         let step = ExecutedOperation {
@@ -94,6 +100,7 @@ impl Sim {
         if step.is_idempotent() && !is_over_quota && self.random.one_in(2) {
             self.repeat(&step);
         }
+
         if self.random.one_in(8) {
             invariants::the_image_is_replay_of_the_log(&self.log, &step.after);
             invariants::a_snapshot_holds_the_whole_image(&step.after);
@@ -277,6 +284,7 @@ impl Sim {
                     topic_with_assignment(name, &assignments)
                 }
             };
+
             if self.random.one_in(3) {
                 let (name, value) = self.pick(&CONFIGS);
                 topic.configs.push(CreatableTopicConfig {
@@ -285,8 +293,10 @@ impl Sim {
                     ..Default::default()
                 });
             }
+
             topic
         });
+
         let topics = topics.collect();
         CreateTopicsRequest {
             topics,
@@ -366,6 +376,7 @@ impl Sim {
 
     fn alter_configs(&mut self) -> AlterConfigsRequest {
         use alter_configs_request::{AlterConfigsResource, AlterableConfig};
+
         let (resource_type, resource_name) = self.config_resource();
         let (name, value) = self.pick(&CONFIGS);
         let config = AlterableConfig {
@@ -393,6 +404,7 @@ impl Sim {
 
     fn alter_client_quotas(&mut self) -> AlterClientQuotasOperation {
         use alter_client_quotas_request::{EntityData, EntryData, OpData};
+
         let (entity_type, key) = self.pick(&[
             ("user", "producer_byte_rate"),
             ("ip", "connection_creation_rate"),
@@ -434,6 +446,7 @@ impl Sim {
         use alter_user_scram_credentials_request::{
             ScramCredentialDeletion, ScramCredentialUpsertion,
         };
+
         let name = self.pick(&["alice", "bob"]).to_owned();
         let mechanism = 1 + self.random.below(2) as i8;
         if self.random.one_in(3) {
@@ -447,6 +460,7 @@ impl Sim {
                 ..Default::default()
             };
         }
+
         let iterations = self.pick(&[4096, 1]);
         let salted_password = vec![7; 32].into();
         let upsertion = ScramCredentialUpsertion {
@@ -456,6 +470,7 @@ impl Sim {
             salted_password,
             ..Default::default()
         };
+
         AlterUserScramCredentialsRequest {
             upsertions: vec![upsertion],
             ..Default::default()
@@ -464,6 +479,7 @@ impl Sim {
 
     fn alter_partition_reassignments(&mut self) -> AlterPartitionReassignmentsRequest {
         use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+
         let replicas = if self.random.one_in(4) {
             None
         } else {
@@ -479,6 +495,7 @@ impl Sim {
             partitions: vec![partition],
             ..Default::default()
         };
+
         let allow_replication_factor_change = !self.random.one_in(4);
         AlterPartitionReassignmentsRequest {
             topics: vec![topic],
@@ -490,6 +507,7 @@ impl Sim {
     /// Generates an AlterPartition request with a random ISR, sometimes from a non-leader.
     fn alter_partition(&mut self) -> AlterPartitionRequest {
         use alter_partition_request::{BrokerState, PartitionData, TopicData};
+
         let name = self.pick(&TOPICS);
         let partition_index = self.random.below(2) as i32;
         let image = Arc::clone(self.cluster.controller.image());
@@ -512,6 +530,7 @@ impl Sim {
         if self.random.one_in(3) {
             isr.retain(|&id| id == leader);
         }
+
         let members = isr.into_iter().map(|id| {
             let broker_epoch = if self.random.one_in(10) {
                 -1
@@ -524,6 +543,7 @@ impl Sim {
                 ..Default::default()
             }
         });
+
         let partition = PartitionData {
             partition_index,
             new_isr_with_epochs: members.collect(),
@@ -532,6 +552,7 @@ impl Sim {
             leader_recovery_state: i8::from(self.random.one_in(20)),
             ..Default::default()
         };
+
         let topic = TopicData {
             topic_id,
             partitions: vec![partition],
@@ -570,6 +591,7 @@ impl Sim {
 
     fn assign_replicas_to_directories(&mut self) -> AssignReplicasToDirsRequest {
         use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+
         let broker_id = self.pick(&BROKERS);
         let name = self.pick(&TOPICS);
         let topic_id = self
@@ -579,6 +601,7 @@ impl Sim {
             .topics
             .topic(name)
             .map_or(Uuid::from_u128(5), |topic| topic.id);
+
         let partition = PartitionData {
             partition_index: self.random.below(3) as i32,
             ..Default::default()
@@ -589,6 +612,7 @@ impl Sim {
             ..Default::default()
         };
         let id = self.pick(&[directory(broker_id), Uuid::from_u128(1 << 90)]);
+
         AssignReplicasToDirsRequest {
             broker_id,
             broker_epoch: self.broker_epoch(broker_id),

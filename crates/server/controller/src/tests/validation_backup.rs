@@ -75,8 +75,10 @@ impl Cluster {
                 }
                 _ => {}
             }
+
             delta.replay(&record).expect("replayed");
         }
+
         Arc::new(delta.next().clone())
     }
 
@@ -150,6 +152,7 @@ fn a_backup_follows_each_change() {
         ),
         ErrorCode::None
     );
+
     assert_eq!(
         cluster.configs_after_kafka_snapshot("a"),
         config_map(&[(ENABLE_CONFIG, "false")])
@@ -166,6 +169,7 @@ fn each_topic_of_a_request_gets_its_own_backup() {
     .into_iter()
     .flat_map(|names| names.into_iter().zip(["true", "RecordNameStrategy", "id"]))
     .collect();
+
     let wanted: [(&str, &[(&str, &str)]); 3] = [
         ("b", &all),
         ("c", &[("retention.ms", "5")]),
@@ -177,6 +181,7 @@ fn each_topic_of_a_request_gets_its_own_backup() {
             .map(|(name, configs)| topic_with_configs(name, configs))
             .collect(),
     );
+
     for (name, configs) in wanted {
         assert_eq!(
             cluster.configs_after_kafka_snapshot(name),
@@ -383,6 +388,7 @@ fn a_config_that_only_brokers_may_have_can_be_deleted() {
             ("retention.ms", DELETE, None),
         ],
     );
+
     let records = cluster
         .controller
         .incremental_alter_configs(&deletions)
@@ -407,6 +413,7 @@ fn no_request_can_forge_a_backup() {
         .topic("a")
         .expect("the topic")
         .id;
+
     for (broker, name) in [
         ("-0", "confluent.key.schema.validation"),
         ("-5", "cleanup.policy"),
@@ -421,5 +428,6 @@ fn no_request_can_forge_a_backup() {
             Some("true".to_owned()),
         )]);
     }
+
     assert_eq!(cluster.controller.reconcile_backups(), []);
 }

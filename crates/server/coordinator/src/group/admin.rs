@@ -30,6 +30,7 @@ impl GroupShard {
             }
             return described;
         };
+
         let protocol = group
             .protocol_name()
             .filter(|_| group.is_in(ClassicGroupState::Stable));
@@ -62,6 +63,7 @@ impl GroupShard {
             ..Effects::default()
         };
         let mut results = Vec::with_capacity(group_ids.len());
+
         for group_id in group_ids {
             let deleted = self
                 .groups
@@ -73,6 +75,7 @@ impl GroupShard {
                     group_tombstones(group, &mut effects.records);
                     Ok(())
                 });
+
             let error_code = deleted.err().unwrap_or(ErrorCode::None).code();
             results.push(DeletableGroupResult {
                 group_id: group_id.clone(),
@@ -80,6 +83,7 @@ impl GroupShard {
                 ..DeletableGroupResult::default()
             });
         }
+
         (results, effects)
     }
 }

@@ -365,22 +365,26 @@ impl ClassicGroup {
                 }),
             });
         }
+
         if let Some(waiter) = member.awaiting_sync.take() {
             effects.completed.push(Completed {
                 waiter,
                 response: sync_error(ErrorCode::FencedInstanceId),
             });
         }
+
         // Drop the old id's pending SyncGroup, or the sync timeout would evict it.
         if self.pending_sync_members.remove(old_id) {
             self.pending_sync_members.insert(new_id.to_owned());
         }
+
         member.member_id = new_id.to_owned();
         member.is_new = false;
         self.members.insert(new_id.to_owned(), member);
         if self.is_leader(old_id) {
             self.leader_id = Some(new_id.to_owned());
         }
+
         self.static_members
             .insert(instance.to_owned(), new_id.to_owned());
         Some(())
@@ -438,9 +442,11 @@ impl ClassicGroup {
         else {
             return false;
         };
+
         if leader.is_awaiting_join() {
             return true;
         }
+
         match self
             .members
             .values()
@@ -565,6 +571,7 @@ impl ClassicGroup {
                         }
                     }
                 }
+
                 Some(all)
             })
         };

@@ -267,10 +267,12 @@ impl GroupShard {
         if create && is_replaced {
             self.groups.insert(group_id.to_owned(), new(group_id));
         }
+
         let group = self.groups.get_mut(group_id)?;
         if group.group_type() == group_type {
             return Some(group);
         }
+
         if create {
             tracing::error!(
                 group = group_id,
@@ -278,6 +280,7 @@ impl GroupShard {
                 group_type.name()
             );
         }
+
         None
     }
 }

@@ -84,6 +84,7 @@ impl GroupShard {
                 };
             }
         }
+
         let is_new_group = !self.groups.contains_key(&group_id);
         if is_new_group {
             if !is_unknown_member {
@@ -96,11 +97,13 @@ impl GroupShard {
                     ..Effects::default()
                 };
             }
+
             self.groups.insert(
                 group_id.clone(),
                 Group::Classic(Box::new(ClassicGroup::empty(&group_id, Some(now.wall_ms)))),
             );
         }
+
         let mut effects = self.with_group(now, &group_id, |group, step| {
             if !group.accepts_joining_member(&request.member_id, step.config) {
                 group.remove(&request.member_id);
@@ -114,6 +117,7 @@ impl GroupShard {
                 group.join_existing_member(client, request, waiter, step);
             }
         });
+
         if is_new_group && effects.records.is_empty() {
             // The group must be in the log before anything can refer to it.
             effects
@@ -124,6 +128,7 @@ impl GroupShard {
                 ));
             effects.after_commit = Some(AfterCommit::GroupCreated { group_id });
         }
+
         effects.records.splice(0..0, tombstones);
         effects
     }
@@ -206,12 +211,14 @@ impl ClassicGroup {
                 join_error(UNKNOWN_MEMBER_ID, ErrorCode::CoordinatorNotAvailable),
             );
         }
+
         if !self.supports_protocols(&request.protocol_type, &protocols(&request)) {
             return step.answer_join(
                 waiter,
                 join_error(UNKNOWN_MEMBER_ID, ErrorCode::InconsistentGroupProtocol),
             );
         }
+
         let instance = request.group_instance_id.as_deref();
         let new_member_id =
             ClassicGroup::generate_member_id(step.random, &client.client_id, instance);
@@ -224,6 +231,7 @@ impl ClassicGroup {
                     new = new_member_id,
                     "replacing static member"
                 );
+
                 self.replace_static_member_and_rejoin(
                     client,
                     request,
@@ -267,6 +275,7 @@ impl ClassicGroup {
                 join_error(&member_id, ErrorCode::CoordinatorNotAvailable),
             );
         }
+
         let protocols = protocols(&request);
         if !self.supports_protocols(&request.protocol_type, &protocols) {
             return step.answer_join(
@@ -274,6 +283,7 @@ impl ClassicGroup {
                 join_error(&member_id, ErrorCode::InconsistentGroupProtocol),
             );
         }
+
         if self.pending_join_members.contains(&member_id) {
             if request.group_instance_id.is_some() {
                 // Unexpected: a static member is never a pending member.
@@ -284,6 +294,7 @@ impl ClassicGroup {
             }
             return self.add_member(client, request, member_id, waiter, step);
         }
+
         if let Err(error) = self.validate_member(&member_id, request.group_instance_id.as_deref()) {
             let response = JoinGroupResponse {
                 protocol_type: None,
@@ -292,6 +303,7 @@ impl ClassicGroup {
             };
             return step.answer_join(waiter, response);
         }
+
         let unchanged = self
             .member(&member_id)
             .is_some_and(|member| member.protocols == protocols);
@@ -378,12 +390,15 @@ impl ClassicGroup {
             awaiting_join: Some(waiter),
             awaiting_sync: None,
         };
+
         if self.is_in(ClassicGroupState::PreparingRebalance)
             && self.previous_state == ClassicGroupState::Empty
         {
             self.new_member_added = true;
         }
+
         self.add(member);
+
         // A new member has no id for heartbeats yet, and a lost connection is not noticed while its
         // request is parked. Without a time limit, every retry of a slow client would leave an
         // abandoned member.
@@ -411,6 +426,7 @@ impl ClassicGroup {
         let Some(old) = self.members.get(old_member_id).cloned() else {
             return;
         };
+
         let old_leader = self.leader_id.clone();
         if self
             .replace_static_member(&instance, old_member_id, &new_member_id, &mut step.effects)
@@ -418,6 +434,7 @@ impl ClassicGroup {
         {
             return;
         }
+
         // The old id's timer is a no-op when it fires.
         step.schedule_heartbeat(&self.group_id, &new_member_id, old.session_timeout_ms);
         self.update_member(
@@ -427,6 +444,7 @@ impl ClassicGroup {
             request.session_timeout_ms,
             Some(waiter),
         );
+
         match self.state {
             ClassicGroupState::Stable if self.select_protocol() == self.protocol_name => {
                 step.effects
@@ -434,6 +452,7 @@ impl ClassicGroup {
                     .push(group_metadata_record(self, |member| {
                         member.assignment.clone()
                     }));
+
                 step.effects.after_commit = Some(AfterCommit::StaticMemberReplaced(Box::new(
                     StaticMemberReplaced {
                         group_id: self.group_id.clone(),
@@ -483,6 +502,7 @@ impl ClassicGroup {
         {
             return;
         }
+
         match result {
             Err(error) => {
                 tracing::warn!(group = self.group_id, %error, member = new_id, "could not store the static member's new id");
@@ -499,6 +519,7 @@ impl ClassicGroup {
                     old_session_timeout_ms,
                     None,
                 );
+
                 if updated.is_some() {
                     self.replace_static_member(
                         &replaced.group_instance_id,
@@ -512,6 +533,7 @@ impl ClassicGroup {
                         old_session_timeout_ms,
                     );
                 }
+
                 let mut response = self.join_response(UNKNOWN_MEMBER_ID, Vec::new());
                 response.leader = replaced.old_leader.unwrap_or_default();
                 response.error_code = error.code();

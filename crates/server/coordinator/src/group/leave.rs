@@ -51,6 +51,7 @@ impl ClassicGroup {
                 ..LeaveGroupResponse::default()
             };
         }
+
         let responses: Vec<MemberResponse> = members
             .iter()
             .map(|member| {
@@ -62,6 +63,7 @@ impl ClassicGroup {
                 )
             })
             .collect();
+
         if responses
             .iter()
             .any(|r| r.error_code == ErrorCode::None.code())
@@ -74,6 +76,7 @@ impl ClassicGroup {
                 ClassicGroupState::Empty | ClassicGroupState::Dead => {}
             }
         }
+
         LeaveGroupResponse {
             members: responses,
             ..LeaveGroupResponse::default()
@@ -101,6 +104,7 @@ impl ClassicGroup {
             self.validate_member(&member.member_id, member.group_instance_id.as_deref())?;
             member.member_id.clone()
         };
+
         let reason = member.reason.as_deref().unwrap_or("not provided");
         tracing::info!(
             group = self.group_id,

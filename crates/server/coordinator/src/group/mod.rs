@@ -416,16 +416,19 @@ impl GroupShard {
             group_id,
             member_id,
         });
+
         let (group_id, member_id) = ids();
         self.timers.cancel(&TimerKey::Rebalance {
             group_id,
             member_id,
         });
+
         let (group_id, member_id) = ids();
         self.timers.cancel(&TimerKey::ClassicJoin {
             group_id,
             member_id,
         });
+
         let (group_id, member_id) = ids();
         self.timers.cancel(&TimerKey::ClassicSync {
             group_id,
@@ -476,10 +479,12 @@ impl GroupShard {
             ),
             _ => Effects::default(),
         };
+
         if !effects.records.is_empty() {
             // Schedule a retry in case the write fails. It is a no-op once the member is removed.
             self.timers.schedule(now, key, FENCE_RETRY_MS, action);
         }
+
         effects
     }
 
@@ -693,6 +698,7 @@ impl Shard for GroupShard {
                 continue;
             };
             group.transition_to(now, ClassicGroupState::Dead);
+
             for member_id in group.member_ids() {
                 group.complete_join(
                     &member_id,
@@ -706,6 +712,7 @@ impl Shard for GroupShard {
                 group.complete_sync(&member_id, response, &mut all);
             }
         }
+
         self.timers.clear();
         all
     }

@@ -157,6 +157,7 @@ impl Offsets {
         let Some(open) = self.open.get_mut(group) else {
             return;
         };
+
         let key = (topic.to_owned(), partition);
         match producer_id {
             Some(producer_id) => {
@@ -175,6 +176,7 @@ impl Offsets {
                 }
             }
         }
+
         if open.is_empty() {
             self.open.remove(group);
         }
@@ -250,6 +252,7 @@ impl GroupShard {
                         Group::Classic(Box::new(ClassicGroup::empty(&key.group, None))),
                     );
                 }
+
                 self.offsets.replay(
                     record_offset,
                     producer_id,
@@ -300,6 +303,7 @@ impl GroupShard {
         request: &OffsetCommitRequest,
     ) -> Result<(OffsetCommitResponse, Effects), ErrorCode> {
         let permission = self.validate_offset_commit(now, client, request)?;
+
         // With -1 the broker's retention applies.
         let expire_timestamp_ms = (request.retention_time_ms != -1)
             .then(|| now.wall_ms.saturating_add(request.retention_time_ms));
@@ -308,6 +312,7 @@ impl GroupShard {
             replay: true,
             ..Effects::default()
         };
+
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
@@ -320,6 +325,7 @@ impl GroupShard {
                     expire_timestamp_ms,
                     topic_id: topic.topic_id,
                 };
+
                 let commit = (
                     topic.name.as_str(),
                     topic.topic_id,
@@ -332,12 +338,14 @@ impl GroupShard {
                     &offset,
                     &mut effects.records,
                 )?;
+
                 partitions.push(OffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: error.code(),
                     ..OffsetCommitResponsePartition::default()
                 });
             }
+
             response.topics.push(OffsetCommitResponseTopic {
                 name: topic.name.clone(),
                 topic_id: topic.topic_id,
@@ -345,6 +353,7 @@ impl GroupShard {
                 ..OffsetCommitResponseTopic::default()
             });
         }
+
         Ok((response, effects))
     }
 
@@ -392,6 +401,7 @@ impl GroupShard {
                     false,
                     client.api_version,
                 )?;
+
                 // In the classic protocol a commit also counts as a heartbeat.
                 self.with_group(now, &request.group_id, |group, step| {
                     if matches!(
@@ -401,6 +411,7 @@ impl GroupShard {
                         group.renew_session(member_id, step);
                     }
                 });
+
                 Ok(permission)
             }
         }
@@ -425,9 +436,11 @@ impl GroupShard {
                 ..OffsetFetchResponseGroup::default()
             };
         }
+
         let exists = group.is_some_and(
             |group| !matches!(group, Group::Classic(group) if group.is_in(ClassicGroupState::Dead)),
         );
+
         let response = |partition: i32, topic: &str, offset: Option<&OffsetAndMetadata>| {
             let unstable = require_stable && self.offsets.is_pending(group_id, topic, partition);
             let error = if unstable {
@@ -436,6 +449,7 @@ impl GroupShard {
                 ErrorCode::None
             };
             let offset = offset.filter(|_| !unstable);
+
             OffsetFetchResponsePartitions {
                 partition_index: partition,
                 committed_offset: offset.map_or(-1, |o| o.committed_offset),
@@ -445,6 +459,7 @@ impl GroupShard {
                 ..OffsetFetchResponsePartitions::default()
             }
         };
+
         let topics = match &request.topics {
             Some(topics) => topics
                 .iter()
@@ -487,6 +502,7 @@ impl GroupShard {
             }
             None => Vec::new(),
         };
+
         OffsetFetchResponseGroup {
             group_id: group_id.clone(),
             topics,
@@ -504,11 +520,13 @@ impl GroupShard {
             .get(&request.group_id)
             .ok_or(ErrorCode::GroupIdNotFound)?;
         group.validate_offset_delete()?;
+
         let mut response = OffsetDeleteResponse::default();
         let mut effects = Effects {
             replay: true,
             ..Effects::default()
         };
+
         for topic in &request.topics {
             let subscribed = group.is_subscribed_to_topic(&topic.name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -521,6 +539,7 @@ impl GroupShard {
                     || self
                         .offsets
                         .is_pending(&request.group_id, &topic.name, index);
+
                 if !subscribed && exists {
                     effects.records.push(offset_commit_tombstone(
                         &request.group_id,
@@ -528,6 +547,7 @@ impl GroupShard {
                         index,
                     ));
                 }
+
                 let error = if subscribed {
                     ErrorCode::GroupSubscribedToTopic
                 } else {
@@ -539,12 +559,14 @@ impl GroupShard {
                     ..OffsetDeleteResponsePartition::default()
                 });
             }
+
             response.topics.push(OffsetDeleteResponseTopic {
                 name: topic.name.clone(),
                 partitions,
                 ..OffsetDeleteResponseTopic::default()
             });
         }
+
         Ok((response, effects))
     }
 
@@ -580,6 +602,7 @@ impl GroupShard {
                 }
             }
         }
+
         let mut records: Vec<GroupRecord> = gone
             .into_iter()
             .map(|(group, topic, partition)| offset_commit_tombstone(group, topic, partition))
@@ -652,8 +675,10 @@ fn group_from_record(group_id: &str, value: GroupMetadataValue) -> ClassicGroup 
     group.generation_id = value.generation;
     group.protocol_type = Some(value.protocol_type).filter(|t| !t.is_empty());
     group.leader_id = value.leader;
+
     let protocol = value.protocol.clone().unwrap_or_default();
     group.protocol_name = value.protocol;
+
     let protocol_type = group.protocol_type.clone().unwrap_or_default();
     for member in value.members {
         group.add(super::ClassicGroupMember {
@@ -679,6 +704,7 @@ fn group_from_record(group_id: &str, value: GroupMetadataValue) -> ClassicGroup 
             awaiting_sync: None,
         });
     }
+
     group.compute_subscribed_topics();
     group
 }

@@ -112,6 +112,7 @@ impl ClassicGroup {
         step.timers.cancel(&TimerKey::Join {
             group_id: self.group_id.clone(),
         });
+
         let absent: Vec<String> = self
             .members
             .values()
@@ -123,12 +124,15 @@ impl ClassicGroup {
             self.remove(member_id);
             step.cancel_heartbeat(&self.group_id, member_id);
         }
+
         if !absent.is_empty() {
             tracing::info!(group = self.group_id, members = ?absent, "removed members that have not rejoined");
         }
+
         if self.is_in(ClassicGroupState::Dead) {
             return;
         }
+
         if !self.members.is_empty() && !self.maybe_elect_new_joined_leader() {
             // Only static members remain. They may rejoin until their sessions expire.
             tracing::warn!(
@@ -138,6 +142,7 @@ impl ClassicGroup {
             self.schedule_join(self.rebalance_timeout_ms(), TimerAction::CompleteJoin, step);
             return;
         }
+
         self.init_next_generation(step.now);
         if self.is_in(ClassicGroupState::Empty) {
             tracing::info!(
@@ -153,12 +158,14 @@ impl ClassicGroup {
             });
             return;
         }
+
         tracing::info!(
             group = self.group_id,
             generation = self.generation_id,
             members = self.members.len(),
             "stabilized"
         );
+
         for member_id in self.member_ids() {
             let members = if self.is_leader(&member_id) {
                 self.members_for_leader()
@@ -173,6 +180,7 @@ impl ClassicGroup {
             }
             self.pending_sync_members.insert(member_id);
         }
+
         let action = TimerAction::ExpireSync {
             generation_id: self.generation_id,
         };
@@ -192,6 +200,7 @@ impl ClassicGroup {
         if self.is_in(ClassicGroupState::Dead) {
             return;
         }
+
         if self.pending_join_members.contains(member_id) {
             tracing::info!(
                 group = self.group_id,
@@ -204,18 +213,21 @@ impl ClassicGroup {
             }
             return;
         }
+
         if self
             .member(member_id)
             .is_none_or(super::ClassicGroupMember::has_satisfied_heartbeat)
         {
             return;
         }
+
         tracing::info!(
             group = self.group_id,
             member = member_id,
             "member has failed"
         );
         self.respond_and_remove_member(member_id, step);
+
         match self.state {
             ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance => {
                 self.maybe_prepare_rebalance_or_complete_join("a member's heartbeat expired", step);

@@ -166,6 +166,7 @@ pub(super) fn group_metadata_record(
             ..MemberMetadata::default()
         })
         .collect();
+
     let value = GroupMetadataValue {
         protocol_type: group.protocol_type.clone().unwrap_or_default(),
         generation: group.generation_id,

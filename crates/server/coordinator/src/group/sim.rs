@@ -60,6 +60,7 @@ impl Sim {
             initial_rebalance_delay_ms: random.below(4_000) as i32,
             ..GroupCoordinatorConfig::default()
         };
+
         let clients = (0..2 + random.below(5))
             .map(|n| Client {
                 member_id: String::new(),
@@ -71,6 +72,7 @@ impl Sim {
                 protocols: 1,
             })
             .collect();
+
         let h = Harness::with_config(config);
         let acknowledged = Acknowledged::default();
         let sent = BTreeSet::new();
@@ -108,6 +110,7 @@ impl Sim {
                 self.step_client(at);
             }
         }
+
         self.deliver_responses();
         self.check();
     }
@@ -180,9 +183,11 @@ impl Sim {
                 .collect(),
             false => Vec::new(),
         };
+
         if client.is_leader {
             self.sent.extend(assignments.iter().map(|(_, a)| a.clone()));
         }
+
         let borrowed: Vec<(&str, &str)> = assignments
             .iter()
             .map(|(id, a)| (id.as_str(), a.as_str()))
@@ -255,6 +260,7 @@ impl Sim {
                 ends[kept - 1]
             });
         }
+
         let waiters = self.h.waiters;
         self.h = self.h.restarted();
         self.h.waiters = waiters;
@@ -265,6 +271,7 @@ impl Sim {
             .shard
             .classic_group("g")
             .map_or(0, ClassicGroup::generation_id);
+
         for client in &mut self.clients {
             match client.doing {
                 ClientState::Joining(_) => client.doing = ClientState::Nothing,
@@ -311,6 +318,7 @@ impl Sim {
                     .map(|m| m.member_id.clone())
                     .collect();
                 client.doing = ClientState::Joined;
+
                 if client.is_leader {
                     assert!(
                         client.members.contains(&client.member_id),
@@ -417,18 +425,21 @@ fn counts_agree_with_members(group: &ClassicGroup, seed: u64) {
     for protocol in group.members().flat_map(|m| &m.protocols) {
         *supported.entry(protocol.name.clone()).or_default() += 1;
     }
+
     assert_eq!(group.supported_protocols, supported, "seed {seed}");
     let instances: HashMap<String, String> = group
         .members()
         .filter_map(|m| Some((m.group_instance_id.clone()?, m.member_id.clone())))
         .collect();
     assert_eq!(group.static_members, instances, "seed {seed}");
+
     for pending in &group.pending_join_members {
         assert!(
             !group.has_member(pending),
             "seed {seed}: {pending} is pending and a member"
         );
     }
+
     for pending in &group.pending_sync_members {
         assert!(
             group.has_member(pending),

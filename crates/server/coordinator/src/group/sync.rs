@@ -62,6 +62,7 @@ impl ClassicGroup {
                 .completed
                 .push(completed_sync(waiter, sync_response(error)));
         }
+
         match self.state {
             ClassicGroupState::PreparingRebalance => {
                 step.effects.completed.push(completed_sync(
@@ -174,6 +175,7 @@ impl ClassicGroup {
         {
             return;
         }
+
         match result {
             Ok(()) => {
                 for member in self.members.values_mut() {
@@ -221,6 +223,7 @@ impl ClassicGroup {
                 error_code: error.code(),
                 ..SyncGroupResponse::default()
             };
+
             if self.complete_sync(&member_id, response, &mut step.effects) {
                 // Restart the session timeout, which was not enforced while the SyncGroup was
                 // parked.

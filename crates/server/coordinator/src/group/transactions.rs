@@ -33,6 +33,7 @@ impl GroupShard {
             replay: true,
             ..Effects::default()
         };
+
         for topic in &request.topics {
             let topic_id = match topic.topic_id.is_zero() {
                 true => self
@@ -41,6 +42,7 @@ impl GroupShard {
                     .map_or(Uuid::ZERO, |topic| topic.id),
                 false => topic.topic_id,
             };
+
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let offset = OffsetAndMetadata {
@@ -52,6 +54,7 @@ impl GroupShard {
                     expire_timestamp_ms: None,
                     topic_id: topic.topic_id,
                 };
+
                 let commit = (topic.name.as_str(), topic_id, partition.partition_index);
                 let committed = self.commit_offset(
                     &permission,
@@ -60,6 +63,7 @@ impl GroupShard {
                     &offset,
                     &mut effects.records,
                 );
+
                 let error = committed.map_err(|error| error_for_version(api_version, error))?;
                 partitions.push(TxnOffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
@@ -67,6 +71,7 @@ impl GroupShard {
                     ..TxnOffsetCommitResponsePartition::default()
                 });
             }
+
             response.topics.push(TxnOffsetCommitResponseTopic {
                 name: topic.name.clone(),
                 topic_id: topic.topic_id,
@@ -74,6 +79,7 @@ impl GroupShard {
                 ..TxnOffsetCommitResponseTopic::default()
             });
         }
+
         Ok((response, effects))
     }
 

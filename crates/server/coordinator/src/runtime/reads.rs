@@ -199,12 +199,14 @@ impl<S: Shard> PendingReads<S> {
         if !self.waiting.is_empty() && overdue_ms <= now_ms {
             self.needed_ms = now_ms;
         }
+
         self.copy
             .take_if(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS) <= now_ms);
         self.serve_from_committed_copy(latest);
         self.waiting
             .extract_if(.., |it| it.deadline_ms <= now_ms)
             .for_each(|it| it.read.finish(Err(ErrorCode::RequestTimedOut)));
+
         let wants_load =
             self.loading.is_none() && self.waiting.iter().any(|it| it.min_offset.is_some());
         let mut load_ms = wants_load.then(|| {
@@ -214,9 +216,11 @@ impl<S: Shard> PendingReads<S> {
                 overdue_ms.max(self.retry_ms)
             }
         });
+
         if load_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
             self.begin_load(Arc::clone(log));
         }
+
         let drop_ms = self
             .copy
             .as_ref()
@@ -261,6 +265,7 @@ impl<S: Shard> PendingReads<S> {
             shard: self.new_shard(),
             end_offset: 0,
         });
+
         self.loading = Some(tokio::spawn(Task::new(async move {
             // Loads stuck on a hung disk may hold all semaphore permits.
             let permit = run_unless_stalled(is_any_stalled, loads.acquire_owned()).await;

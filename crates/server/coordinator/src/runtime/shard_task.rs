@@ -134,6 +134,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 }
                 tokio::time::sleep(LOG_POLL_INTERVAL).await;
             }
+
             // Loads stuck on a hung disk may hold all semaphore permits.
             let permit =
                 run_unless_stalled(is_any_stalled, Arc::clone(&loads).acquire_owned()).await;
@@ -143,6 +144,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 let result = log.load(partition, &mut |entry| self.shard.load(entry));
                 (self, result)
             });
+
             match loading.await {
                 Ok((task, Err(ErrorCode::KafkaStorageError))) if !jobs.is_closed() => {
                     self = task;
@@ -153,6 +155,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 loaded => break loaded,
             }
         };
+
         match loaded {
             Ok((mut task, Ok(end_offset))) => {
                 tracing::debug!(
@@ -160,6 +163,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     epoch = task.since_epoch,
                     "coordinator shard loaded"
                 );
+
                 // The log's tail may be uncommitted, so hide it from clients until it commits.
                 task.add_uncommitted(end_offset, Vec::new());
                 task.reads.loaded_offset = end_offset;
@@ -186,6 +190,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 tracing::error!(partition, error = %panicked, "could not load the coordinator's partition")
             }
         }
+
         state.store(FAILED, Ordering::Release);
     }
 
@@ -205,11 +210,13 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 // Flush first, because the next timer may depend on these records.
                 self.flush().await;
             }
+
             self.expire_waits();
             self.flush().await;
             if commit_wait.is_none() {
                 commit_wait = self.commit_wait();
             }
+
             let deadline = self
                 .shard
                 .next_deadline()
@@ -217,6 +224,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 .chain(self.next_expiry())
                 .chain(self.poll_reads())
                 .min();
+
             let until_deadline = deadline
                 .map(|at| Duration::from_millis(at.saturating_sub(self.clock.monotonic_ms())));
             tokio::select! {
@@ -381,12 +389,14 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     self.flush().await;
                 }
             }
+
             match jobs.try_recv() {
                 Ok(job) => next = Some(job),
                 Err(mpsc::error::TryRecvError::Empty) => break,
                 Err(mpsc::error::TryRecvError::Disconnected) => return false,
             }
         }
+
         self.flush().await;
         true
     }
@@ -410,6 +420,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 }
             }
         }
+
         let sizes = encoded
             .iter()
             .map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len) + 16);
@@ -417,6 +428,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         if !effects.divisible {
             self.roll_batch_if_full(sizes.iter().sum());
         }
+
         let replay = effects.replay;
         for ((record, encoded), size_bytes) in effects.records.into_iter().zip(encoded).zip(sizes) {
             if effects.divisible {
@@ -429,6 +441,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             }
             batch.records.push(encoded);
         }
+
         let pending = effects
             .after_commit
             .map(CommitWaiter::After)
@@ -459,6 +472,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             if batch.is_empty() {
                 continue;
             }
+
             if batch.records.is_empty() {
                 let deadline_ms = self.commit_deadline(self.clock.monotonic_ms());
                 match self.uncommitted.back_mut() {
@@ -472,6 +486,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 }
                 continue;
             }
+
             let count = batch.records.len() as i64;
             let appended = match batch.producer {
                 None => {
@@ -490,6 +505,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                         .await
                 }
             };
+
             match appended {
                 Ok(base_offset) => {
                     for (at, record) in batch.replay {

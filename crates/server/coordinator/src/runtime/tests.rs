@@ -61,6 +61,7 @@ impl PartitionWriter for MemoryLog {
         if let Some(error) = *self.refuse.lock() {
             return Err(error);
         }
+
         if records
             .iter()
             .map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len))
@@ -69,6 +70,7 @@ impl PartitionWriter for MemoryLog {
         {
             return Err(ErrorCode::MessageTooLarge);
         }
+
         let mut batches = self.batches.lock();
         let base_offset = batches.iter().map(Vec::len).sum::<usize>() as i64;
         batches.push(records);
@@ -167,6 +169,7 @@ impl Fixture {
             load_open: Mutex::new(load_open),
             missing_for: AtomicU8::new(0),
         });
+
         let config = GroupCoordinatorConfig {
             initial_rebalance_delay_ms: 0,
             ..GroupCoordinatorConfig::default()
@@ -427,11 +430,13 @@ async fn after_a_load_readers_see_only_what_is_committed() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
     assert_eq!(fixture.commit(7).await.expect("no panic"), Ok(()));
+
     // After a leader change, the high watermark is not known yet.
     fixture.runtime.unload(0);
     fixture.log.committed.send_replace(0);
     fixture.runtime.load(0, 5);
     fixture.load.send(()).expect("somebody loads");
+
     let read = loop {
         let runtime = Arc::clone(&fixture.runtime);
         let read =
@@ -441,14 +446,17 @@ async fn after_a_load_readers_see_only_what_is_committed() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
+
         if !read.is_finished() {
             break read;
         }
+
         assert_eq!(
             read.await.expect("no panic"),
             Err(ErrorCode::CoordinatorLoadInProgress)
         );
     };
+
     fixture.log.commit_everything();
     assert_eq!(read.await.expect("no panic"), Ok(true));
 }
@@ -507,6 +515,7 @@ async fn an_operation_does_not_fail_because_it_shares_a_batch() {
     fixture.log.commit_everything();
     fixture.log.appends_open.send_replace(false);
     let first = fixture.commit(1);
+
     let later = [100, 200].map(|partitions| {
         let runtime = Arc::clone(&fixture.runtime);
         let request = large_request("g", partitions);
@@ -519,10 +528,12 @@ async fn an_operation_does_not_fail_because_it_shares_a_batch() {
                 .map(drop)
         })
     });
+
     // All requests have reached the shard by now.
     tokio::task::yield_now().await;
     fixture.log.appends_open.send_replace(true);
     assert_eq!(first.await.expect("no panic"), Ok(()));
+
     for commit in later {
         assert_eq!(commit.await.expect("no panic"), Ok(()));
     }
@@ -532,6 +543,7 @@ async fn an_operation_does_not_fail_because_it_shares_a_batch() {
 async fn divisible_records_are_split_across_batches() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
+
     let write = |divisible: bool| {
         fixture
             .runtime
@@ -547,6 +559,7 @@ async fn divisible_records_are_split_across_batches() {
                 ))
             })
     };
+
     assert_eq!(write(false).await, Err(ErrorCode::UnknownServerError));
     assert!(fixture.log.batches().is_empty());
     assert_eq!(write(true).await, Ok(()));
@@ -555,6 +568,7 @@ async fn divisible_records_are_split_across_batches() {
         (batches.len(), batches.iter().map(Vec::len).sum::<usize>()),
         (3, 300)
     );
+
     let known = fixture
         .runtime
         .read(0, |shard| {

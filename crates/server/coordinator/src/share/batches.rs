@@ -103,41 +103,49 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
         .copied()
         .filter(|it| it.first_offset <= it.last_offset)
         .collect();
+
     if start_offset != -1 {
         batches.retain(|batch| batch.last_offset >= start_offset);
         for batch in &mut batches {
             batch.first_offset = batch.first_offset.max(start_offset);
         }
     }
+
     batches.shared_sort_by_key(|batch| batch.first_offset);
 
     let mut combined: Vec<StateBatch> = Vec::with_capacity(batches.len());
     let mut open: BinaryHeap<ActiveBatch> = BinaryHeap::new();
     let mut next = 0;
     let mut at = i64::MIN;
+
     loop {
         while open.peek().is_some_and(|top| top.0.last_offset < at) {
             open.pop();
         }
+
         if open.is_empty() {
             match batches.get(next) {
                 Some(batch) => at = batch.first_offset.max(at),
                 None => return combined,
             }
         }
+
         while let Some(batch) = batches.get(next).filter(|batch| batch.first_offset <= at) {
             open.push(ActiveBatch(*batch));
             next += 1;
         }
+
         while open.peek().is_some_and(|top| top.0.last_offset < at) {
             open.pop();
         }
+
         let Some(ActiveBatch(top)) = open.peek() else {
             continue;
         };
         let end = batches.get(next).map_or(top.last_offset, |batch| {
             top.last_offset.min(batch.first_offset - 1)
         });
+
         match combined.last_mut() {
             Some(last) if last.last_offset + 1 == at && last.rank() == top.rank() => {
                 last.last_offset = end
@@ -148,6 +156,7 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
                 ..*top
             }),
         }
+
         match end.checked_add(1) {
             Some(after) => at = after,
             None => return combined,
@@ -242,6 +251,7 @@ mod tests {
                     })
                     .collect()
             };
+
             let old = some(8);
             let new = some(8);
             let start_offset = if seed % 3 == 0 {
@@ -256,6 +266,7 @@ mod tests {
                     .all(|pair| pair[0].last_offset < pair[1].first_offset),
                 "seed {seed}"
             );
+
             for offset in 0..60 {
                 let covering = |batches: &[StateBatch]| -> Vec<(i16, i8)> {
                     batches
@@ -264,6 +275,7 @@ mod tests {
                         .map(StateBatch::rank)
                         .collect()
                 };
+
                 let expected = covering(&old)
                     .into_iter()
                     .chain(covering(&new))

@@ -242,6 +242,7 @@ impl ShareShard {
             // Use the error code's default message, as Kafka does.
             return Err(ErrorCode::FencedStateEpoch.into());
         }
+
         check_exists(topic_exists)?;
         let uninitialized = start_offset == UNINITIALIZED_START_OFFSET;
         let state = ShareGroupOffset {
@@ -259,6 +260,7 @@ impl ShareShard {
             create_timestamp: now.wall_ms,
             write_timestamp: now.wall_ms,
         };
+
         Ok(record_effects(ShareRecord::Snapshot(key, Some(state))))
     }
 
@@ -303,12 +305,15 @@ impl ShareShard {
         if write.leader_epoch != -1 && current.leader_epoch > write.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
+
         if write.state_epoch != -1
             && (current.state_epoch > write.state_epoch || current.is_unread())
         {
             return Err(ErrorCode::FencedStateEpoch.into());
         }
+
         check_exists(topic_exists)?;
+
         // Kafka's leaders send writes concurrently, so an older one may arrive late.
         let stored = &current.offset;
         if write.start_offset == stored.start_offset {
@@ -319,6 +324,7 @@ impl ShareShard {
             write.start_offset = stored.start_offset;
             write.delivery_complete_count = stored.delivery_complete_count;
         }
+
         Ok(record_effects(
             self.state_record(now, key, current, write, false),
         ))
@@ -340,6 +346,7 @@ impl ShareShard {
         if current.leader_epoch > leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
+
         check_exists(topic_exists)?;
         let offset = &current.offset;
         let read = ReadState {
@@ -350,6 +357,7 @@ impl ShareShard {
         if leader_epoch == -1 || (current.leader_epoch == leader_epoch && !current.is_unread()) {
             return Ok((read, Effects::default()));
         }
+
         let write = WriteState {
             state_epoch: offset.state_epoch,
             leader_epoch,
@@ -357,6 +365,7 @@ impl ShareShard {
             delivery_complete_count: offset.delivery_complete_count,
             state_batches: Vec::new(),
         };
+
         Ok((
             read,
             record_effects(self.state_record(now, key, current, write, true)),
@@ -427,12 +436,14 @@ impl ShareShard {
         } else {
             offset.leader_epoch
         };
+
         if current.updates >= self.config.update_records_per_snapshot {
             let start_offset = if write.start_offset == -1 {
                 offset.start_offset
             } else {
                 write.start_offset
             };
+
             return ShareRecord::Snapshot(
                 key,
                 Some(ShareGroupOffset {
@@ -451,6 +462,7 @@ impl ShareShard {
                 }),
             );
         }
+
         ShareRecord::Update(
             key,
             ShareGroupOffset {
@@ -475,6 +487,7 @@ impl ShareShard {
         if self.states.values().all(|state| is_cold(&state.offset)) {
             return Effects::default();
         }
+
         let old = self.states.iter().filter(|(_, state)| {
             now.wall_ms.saturating_sub(state.offset.write_timestamp) >= interval_ms
         });
@@ -503,6 +516,7 @@ impl ShareShard {
             self.states.remove(&key);
             return;
         };
+
         match self.states.get_mut(&key) {
             Some(state) => {
                 state.leader_epoch = state.leader_epoch.max(value.leader_epoch);
@@ -543,15 +557,18 @@ impl ShareShard {
             );
             return;
         };
+
         state.leader_epoch = state.leader_epoch.max(value.leader_epoch);
         state.updates = state.updates.saturating_add(1);
         let offset = &mut state.offset;
         if value.start_offset != -1 {
             offset.start_offset = value.start_offset;
         }
+
         if value.leader_epoch != -1 {
             offset.leader_epoch = value.leader_epoch;
         }
+
         offset.delivery_complete_count = value.delivery_complete_count;
         offset.state_batches = combine(
             &offset.state_batches,

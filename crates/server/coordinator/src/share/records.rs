@@ -53,6 +53,7 @@ impl ShareRecord {
                     topic_id,
                     partition,
                 } = key.clone();
+
                 Ok((
                     encode_with_prefix(
                         SHARE_SNAPSHOT,
@@ -72,6 +73,7 @@ impl ShareRecord {
                     topic_id,
                     partition,
                 } = key.clone();
+
                 let key = encode_with_prefix(
                     SHARE_UPDATE,
                     &ShareUpdateKey {
@@ -81,6 +83,7 @@ impl ShareRecord {
                         ..Default::default()
                     },
                 )?;
+
                 Ok((
                     key,
                     Some(encode_with_prefix(0, &update_value(state, fields))?),
@@ -129,6 +132,7 @@ impl ShareRecord {
                     partition,
                     ..
                 } = ShareUpdateKey::decode(&mut key, 0)?;
+
                 // Only snapshot records can be tombstones, so ignore an update without a value.
                 let Some(value) = value
                     .map(decode_versioned::<ShareUpdateValue>)
@@ -136,6 +140,7 @@ impl ShareRecord {
                 else {
                     return Ok(None);
                 };
+
                 let fields = value.unknown_tagged_fields.clone();
                 let key = SharePartitionKey {
                     group_id,
@@ -247,6 +252,7 @@ mod tests {
             topic_id: Uuid::from_u128(1),
             partition: 2,
         };
+
         let state = ShareGroupOffset {
             snapshot_epoch: 1,
             state_epoch: 2,
@@ -262,12 +268,14 @@ mod tests {
             create_timestamp: 9,
             write_timestamp: 10,
         };
+
         let snapshot = ShareRecord::Snapshot(key.clone(), Some(state.clone()));
         let (key_bytes, value) = snapshot.encode().expect("encoded");
         assert_eq!(
             hex(&key_bytes),
             "0000000167000000000000000000000000000000010000 0002".replace(' ', "")
         );
+
         let value_hex =
             "0000000000010000000200000003000000000000000400000000000000090000 00000000000a02\
                          000000000000000600000000000000070200080001000400000005"
@@ -277,6 +285,7 @@ mod tests {
             ShareRecord::decode(key_bytes.clone(), value).expect("decoded"),
             Some(snapshot)
         );
+
         let tombstone = ShareRecord::Snapshot(key.clone(), None);
         assert_eq!(
             ShareRecord::decode(key_bytes, None).expect("decoded"),

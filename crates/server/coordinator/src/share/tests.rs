@@ -147,6 +147,7 @@ fn a_state_begins_with_a_snapshot() {
         ),
         (17, 0, 5)
     );
+
     it.initialize(1, -1);
     let state = it.shard.state(&key()).expect("a state");
     assert_eq!(
@@ -164,16 +165,19 @@ fn a_state_begins_with_a_snapshot() {
 fn snapshot_follows_the_configured_number_of_updates() {
     let mut it = Fixture::new();
     it.initialize(0, 0);
+
     for offset in 0..3 {
         assert!(matches!(
             it.write(write(-1, vec![batch(offset, offset, ACKNOWLEDGED)])),
             ShareRecord::Update(..)
         ));
     }
+
     let ShareRecord::Snapshot(_, Some(snapshot)) = it.write(write(2, vec![batch(5, 6, AVAILABLE)]))
     else {
         panic!("an update")
     };
+
     assert_eq!((snapshot.snapshot_epoch, snapshot.start_offset), (1, 2));
     assert_eq!(
         snapshot.state_batches,
@@ -245,6 +249,7 @@ fn topics_and_partitions_that_are_not_there_are_refused() {
             .err(),
         Some(ErrorCode::UnknownTopicOrPartition)
     );
+
     let negative = SharePartitionKey {
         partition: -1,
         ..key()
@@ -256,6 +261,7 @@ fn topics_and_partitions_that_are_not_there_are_refused() {
             .err(),
         Some(ErrorCode::InvalidRequest)
     );
+
     it.initialize(0, 0);
     assert_eq!(
         it.shard
@@ -283,10 +289,12 @@ fn cold_partitions_are_snapshotted_once() {
     it.initialize(0, 3);
     it.shard.on_loaded(time_at(5));
     assert_eq!(it.shard.next_deadline(), Some(1005));
+
     let effects = it.shard.poll(time_at(1005)).expect("due");
     let ShareRecord::Snapshot(_, Some(again)) = it.apply(effects).remove(0) else {
         panic!("no snapshot")
     };
+
     assert_eq!(
         (
             again.snapshot_epoch,
@@ -318,6 +326,7 @@ fn key_partitioning_matches_kafka() {
 fn late_write_does_not_undo_progress() {
     let mut it = Fixture::new();
     it.initialize(0, 0);
+
     for (written, stored) in [
         ((5, 3), (5, 3)),
         ((2, 9), (5, 3)),
@@ -351,12 +360,14 @@ fn new_state_rejects_writes_until_read_even_after_failover() {
             .err()
             .map(|error| error.code)
     };
+
     for start_offset in [3, 0] {
         let effects = it
             .shard
             .initialize_and_fence(time_at(5), key(), 0, start_offset, true)
             .expect("initialized");
         it.apply(effects);
+
         let effects = it.shard.snapshot_cold_partitions(time_at(2000));
         assert_eq!(it.apply(effects).len(), 1);
         assert_eq!(refusal(&it), Some(ErrorCode::FencedStateEpoch));

@@ -62,9 +62,11 @@ impl TransactionShard {
         if let Err(error) = check_producer(metadata, producer) {
             return all(error);
         }
+
         if metadata.state.is_prepared() {
             return all(ErrorCode::ConcurrentTransactions);
         }
+
         let error = |partition| {
             if metadata.partitions.contains(partition) {
                 ErrorCode::None
@@ -72,6 +74,7 @@ impl TransactionShard {
                 ErrorCode::TransactionAbortable
             }
         };
+
         partitions
             .iter()
             .map(|partition| (partition.clone(), error(partition)))

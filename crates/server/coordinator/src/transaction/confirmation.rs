@@ -35,6 +35,7 @@ pub fn confirm_leadership_on_error<T>(
     if !may_be_outdated {
         return Err(error);
     }
+
     let records = vec![shard.record(transactional_id, Some(metadata.clone()))];
     Ok((
         Err(error),

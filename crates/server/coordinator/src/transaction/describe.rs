@@ -78,6 +78,7 @@ impl TransactionShard {
                 ..DescribedTransaction::default()
             };
         };
+
         // Omit partitions whose marker has already been written.
         let partitions = self
             .awaiting_markers
@@ -89,6 +90,7 @@ impl TransactionShard {
             partitions,
             ..TopicData::default()
         });
+
         DescribedTransaction {
             transactional_id: id,
             transaction_state: metadata.state.name().to_owned(),

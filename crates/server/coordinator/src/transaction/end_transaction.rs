@@ -62,11 +62,13 @@ impl TransactionShard {
             producer_id,
             producer_epoch,
         } = request.producer;
+
         if metadata.state.is_prepared() {
             // Check the state before the producer id, which a completing transaction may be
             // rotating.
             return Err(ErrorCode::ConcurrentTransactions);
         }
+
         let asks_after_rotation = metadata.previous_producer_id == producer_id
             && producer_epoch == i16::MAX - 1
             && metadata.producer_epoch == 0;
@@ -76,6 +78,7 @@ impl TransactionShard {
         if metadata.producer_id != producer_id && !asks_after_rotation {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
+
         let is_complete = matches!(
             metadata.state,
             TransactionState::CompleteCommit | TransactionState::CompleteAbort
@@ -83,11 +86,13 @@ impl TransactionShard {
         if producer_epoch != metadata.producer_epoch && !(is_complete && is_retry) {
             return Err(ErrorCode::ProducerFenced);
         }
+
         let was_decided_so = match metadata.state {
             TransactionState::CompleteCommit => request.commit,
             TransactionState::CompleteAbort => !request.commit,
             _ => false,
         };
+
         let begins_now = match metadata.state {
             TransactionState::Ongoing => false,
             _ if is_complete && is_retry && was_decided_so => {
@@ -97,6 +102,7 @@ impl TransactionShard {
             _ if request.commit || is_retry => return Err(invalid_state_error(metadata, request)),
             _ => true,
         };
+
         let next_producer_id = self.producer_id_after(metadata)?;
         let next = metadata.prepared(
             request.commit,
@@ -147,6 +153,7 @@ impl TransactionShard {
             .transactions
             .iter()
             .filter(|(_, metadata)| metadata.state == TransactionState::Ongoing);
+
         let open = open.map(|(id, metadata)| {
             let start_ms = metadata.start_timestamp_ms;
             let age_ms = now.wall_ms.saturating_sub(start_ms).clamp(0, most_ms);
@@ -177,12 +184,14 @@ impl TransactionShard {
                     since_ms.saturating_add(i64::from(metadata.timeout_ms)) < now_ms
                 })
         };
+
         let mut effects = Effects {
             replay: true,
             divisible: true,
             ..Effects::default()
         };
         let mut aborted = Vec::new();
+
         for (id, metadata) in self
             .transactions
             .iter()
@@ -204,6 +213,7 @@ impl TransactionShard {
                 }
             }
         }
+
         let again_ms = if aborted.len() == IDS_PER_SWEEP {
             0
         } else {
@@ -228,6 +238,7 @@ fn end_with_same_epoch(
     if metadata.producer_epoch != request.producer.producer_epoch {
         return Err(ErrorCode::ProducerFenced);
     }
+
     let none = ProducerIdAndEpoch::NONE;
     match metadata.state {
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => {

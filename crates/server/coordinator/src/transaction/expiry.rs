@@ -23,6 +23,7 @@ impl TransactionShard {
         if !records.is_empty() {
             tracing::info!("{} transactional ids have expired", records.len());
         }
+
         let again_ms = if records.len() == IDS_PER_SWEEP {
             0
         } else {

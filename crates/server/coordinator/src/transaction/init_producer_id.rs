@@ -60,6 +60,7 @@ impl TransactionShard {
             request.timeout_ms
         };
         let created;
+
         let metadata = match self.transactions.get(id) {
             Some(metadata) => metadata,
             None => {
@@ -74,6 +75,7 @@ impl TransactionShard {
         if metadata.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
         }
+
         if let Some(expected) = request.expected {
             if self.is_retry_of_replacement(id, metadata, expected) {
                 return Ok((Ok(metadata.producer()), Effects::default()));
@@ -82,6 +84,7 @@ impl TransactionShard {
                 return Err(ErrorCode::ProducerFenced);
             }
         }
+
         if metadata.state == TransactionState::Ongoing {
             let aborted = self.fenced(metadata, now)?;
             return Ok((
@@ -89,6 +92,7 @@ impl TransactionShard {
                 self.step(id, aborted),
             ));
         }
+
         let expected_epoch = request.expected.map(|expected| expected.producer_epoch);
         let next = if metadata.is_epoch_exhausted()
             && expected_epoch.is_none_or(|epoch| epoch == metadata.producer_epoch)
@@ -114,6 +118,7 @@ impl TransactionShard {
             }
             next
         };
+
         Ok((Ok(next.producer()), self.step(id, next)))
     }
 }

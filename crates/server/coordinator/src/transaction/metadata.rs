@@ -200,6 +200,7 @@ impl TransactionMetadata {
             }
             Some(_) => return None,
         };
+
         Some(TransactionMetadata {
             producer_epoch,
             last_producer_epoch,
@@ -278,6 +279,7 @@ impl TransactionMetadata {
             EPOCH_BUMP_VERSION.. => (self.producer_epoch.saturating_add(1), self.producer_epoch),
             _ => (self.producer_epoch, self.last_producer_epoch),
         };
+
         TransactionMetadata {
             producer_epoch,
             last_producer_epoch,
@@ -357,6 +359,7 @@ mod tests {
             ),
             (i16::MAX, i16::MAX - 1, 9)
         );
+
         let completed = prepared.completed(6);
         assert_eq!(
             (
@@ -370,6 +373,7 @@ mod tests {
             (completed.next_producer_id, completed.last_producer_epoch),
             (NO_PRODUCER_ID, i16::MAX - 1)
         );
+
         let completed = TransactionMetadata {
             client_transaction_version: 0,
             ..prepared

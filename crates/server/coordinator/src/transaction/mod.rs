@@ -305,9 +305,11 @@ impl Shard for TransactionShard {
                 for id in &ids {
                     effects.records.extend(self.send_markers(now, id));
                 }
+
                 // Transactions without partitions are complete at once.
                 effects.replay = true;
                 effects.divisible = true;
+
                 effects.after_commit = match effects.records.as_slice() {
                     [] => None,
                     [record] => Some(AfterCommit::Complete(record.transactional_id.clone())),
@@ -321,6 +323,7 @@ impl Shard for TransactionShard {
                         None
                     }
                 };
+
                 effects
             }
             (AfterCommit::SendMarkers(ids), Err(error)) => {

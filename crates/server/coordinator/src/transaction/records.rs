@@ -54,6 +54,7 @@ impl TransactionRecord {
         if key.i16()? != TRANSACTION_LOG {
             return Ok(None);
         }
+
         let transactional_id = TransactionLogKey::decode(&mut key, 0)?.transactional_id;
         let Some(value) = value else {
             return Ok(Some(TransactionRecord {
@@ -62,11 +63,13 @@ impl TransactionRecord {
                 value_version: 0,
             }));
         };
+
         let mut value = Reader::new(value);
         let value_version = value.i16()?;
         if !TransactionLogValue::VERSIONS.contains(value_version) {
             return Ok(None);
         }
+
         let metadata = from_value(TransactionLogValue::decode(&mut value, value_version)?);
         Ok(metadata.map(|metadata| TransactionRecord {
             transactional_id,
@@ -95,6 +98,7 @@ fn to_value(metadata: &TransactionMetadata) -> TransactionLogValue {
             .or_default()
             .push(partition.partition);
     }
+
     let topics = topics
         .into_iter()
         .map(|(topic, partition_ids)| PartitionsSchema {
@@ -102,6 +106,7 @@ fn to_value(metadata: &TransactionMetadata) -> TransactionLogValue {
             partition_ids,
             ..PartitionsSchema::default()
         });
+
     TransactionLogValue {
         producer_id: metadata.producer_id,
         previous_producer_id: metadata.previous_producer_id,
@@ -132,6 +137,7 @@ fn from_value(value: TransactionLogValue) -> Option<TransactionMetadata> {
             .into_iter()
             .map(move |partition| TopicPartition::new(topic.clone(), partition))
     });
+
     Some(TransactionMetadata {
         producer_id: value.producer_id,
         previous_producer_id: value.previous_producer_id,
@@ -220,16 +226,19 @@ mod tests {
                 value_version,
             };
             let (key, value) = record.encode().expect("encodable");
+
             let mut expected = record.clone();
             if let (0, Some(metadata)) = (value_version, &mut expected.metadata) {
                 metadata.previous_producer_id = -1;
                 metadata.client_transaction_version = 0;
             }
+
             assert_eq!(
                 TransactionRecord::decode(key, value).expect("decodable"),
                 Some(expected)
             );
         }
+
         let (key, _) = TransactionRecord {
             transactional_id: "id".to_owned(),
             metadata: None,

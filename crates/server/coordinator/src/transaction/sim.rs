@@ -150,6 +150,7 @@ impl PartitionLog {
         if marker.coordinator_epoch < known.coordinator_epoch {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
+
         if let Some(first_offset) = known.open_since.filter(|_| !marker.commit) {
             self.aborted.push(AbortedTransaction {
                 producer_id,
@@ -157,11 +158,13 @@ impl PartitionLog {
                 marker_offset: self.entries.len(),
             });
         }
+
         *known = KnownProducer {
             epoch: marker.producer_epoch,
             coordinator_epoch: marker.coordinator_epoch,
             open_since: None,
         };
+
         if self
             .guards
             .get(&producer_id)
@@ -169,6 +172,7 @@ impl PartitionLog {
         {
             self.guards.remove(&producer_id);
         }
+
         self.entries.push(Entry::Marker {
             producer_id,
             commit: marker.commit,
@@ -204,6 +208,7 @@ impl PartitionLog {
                 }
             }
         }
+
         outcomes
             .into_iter()
             .map(|(_, transaction, outcome)| (transaction, outcome))
@@ -228,11 +233,13 @@ impl Reader {
             .filter(|it| it.marker_offset >= self.position && it.first_offset < end)
             .collect();
         aborted.shared_sort_by_key(|it| std::cmp::Reverse(it.first_offset));
+
         let mut aborting = BTreeSet::new();
         for offset in self.position..end {
             while let Some(begun) = aborted.pop_if(|it| it.first_offset <= offset) {
                 aborting.insert(begun.producer_id);
             }
+
             match log.entries[offset] {
                 Entry::Data {
                     producer_id,
@@ -245,6 +252,7 @@ impl Reader {
                 _ => {}
             }
         }
+
         self.position = self.position.max(end);
     }
 }
@@ -354,6 +362,7 @@ impl Sim {
                 });
             }
         }
+
         let producers = (0..PRODUCERS).map(|n| Producer {
             // Each id has two producers, which fence each other.
             transactional_id: format!("id{}", n / 2),
@@ -367,6 +376,7 @@ impl Sim {
             doing: ProducerState::Initializing,
             is_waiting: false,
         });
+
         Sim {
             seed,
             producers: producers.collect(),
@@ -443,6 +453,7 @@ impl Sim {
                 }
             }
         }
+
         self.markers.extend(self.take_decided_markers());
         self.steps += 1;
         if self.steps.is_multiple_of(CHECK_INTERVAL_STEPS) {
@@ -481,12 +492,14 @@ impl Sim {
                                     == (markers.marker.producer_id, markers.marker.producer_epoch)
                         })
                 });
+
             assert!(
                 decided,
                 "seed {}: {markers:?} without a committed decision",
                 self.seed
             );
         }
+
         taken
     }
 
@@ -543,6 +556,7 @@ impl Sim {
                     keep_prepared_transaction: false,
                     expected,
                 };
+
                 match self.h.shard.init_producer_id(self.h.now, &request) {
                     Ok((Ok(identity), effects)) => {
                         self.reply(at, Response::Identity(identity), effects)
@@ -573,6 +587,7 @@ impl Sim {
                     .writes
                     .iter()
                     .any(|write| write.transaction == transaction);
+
                 // Rarely write while a batch is in flight, or transactions would never get to
                 // commit.
                 let writes_more = !is_pending || self.random.one_in(6);
@@ -682,13 +697,16 @@ impl Sim {
                 self.seed
             );
         }
+
         if producer.incarnation != incarnation {
             return;
         }
+
         producer.is_waiting = false;
         if self.random.one_in(25) {
             return;
         }
+
         match (answer, &mut producer.doing) {
             (Response::Identity(identity), ProducerState::Initializing) => {
                 producer.identity = Some(identity);
@@ -727,6 +745,7 @@ impl Sim {
         if self.writes.is_empty() {
             return;
         }
+
         let n = self.random.below(self.writes.len() as u64) as usize;
         let mut write = self.writes.swap_remove(n);
         let producer = &self.producers[write.at];
@@ -736,6 +755,7 @@ impl Sim {
             .logs
             .get_mut(&write.partition)
             .expect("every partition has a log");
+
         match write.stage {
             WriteStage::New => match log.begin_verification(write.identity, version == 2) {
                 Ok(None) => write.stage = WriteStage::Verified(None),
@@ -776,6 +796,7 @@ impl Sim {
                 {
                     return self.write_failed(&write);
                 }
+
                 // Fencing invariant: no producer writes after its successor is initialized.
                 let owner = self.owners.get(&transactional_id);
                 assert_eq!(
@@ -784,10 +805,12 @@ impl Sim {
                     "seed {}: a zombie has written {write:?}",
                     self.seed
                 );
+
                 if self.random.one_in(30) {
                     // The response gets lost.
                     return self.write_failed(&write);
                 }
+
                 self.written
                     .entry(write.transaction)
                     .or_default()
@@ -795,6 +818,7 @@ impl Sim {
                 return;
             }
         }
+
         self.writes.push(write);
     }
 
@@ -816,6 +840,7 @@ impl Sim {
         if self.markers.is_empty() {
             return;
         }
+
         let n = self.random.below(self.markers.len() as u64) as usize;
         let TransactionMarkers {
             transactional_id,
@@ -823,6 +848,7 @@ impl Sim {
             partitions,
         } = self.markers.swap_remove(n);
         let mut results = Vec::new();
+
         for partition in partitions {
             let log = self
                 .logs
@@ -838,6 +864,7 @@ impl Sim {
             };
             results.push((partition, error));
         }
+
         let effects = self.h.shard.markers_written(
             self.h.now,
             &MarkersWritten {
@@ -903,6 +930,7 @@ impl Sim {
         for n in 0..PARTITIONS {
             self.fetch(&partition(n), usize::MAX / 2);
         }
+
         for (partition, reader) in &self.readers {
             let committed = self.logs[partition]
                 .outcomes()
@@ -915,6 +943,7 @@ impl Sim {
                 self.seed
             );
         }
+
         for (transaction, _) in self.told.iter().filter(|(_, commit)| **commit) {
             for partition in self.written.get(transaction).into_iter().flatten() {
                 let is_read = self.readers[partition].read.contains(transaction);
@@ -939,6 +968,7 @@ impl Sim {
                     },
                 )
             });
+
             transactions
                 .map(|(id, it)| match self.level {
                     // Version 0 records do not store these fields.
@@ -955,6 +985,7 @@ impl Sim {
                 })
                 .collect()
         };
+
         assert_eq!(
             forget(&self.h.shard),
             forget(&self.h.loaded()),
@@ -972,9 +1003,11 @@ impl Sim {
             .is_out_of_ids
             .store(false, Ordering::Relaxed);
         self.h.release(Ok(()));
+
         for _ in 0..200 {
             self.h.advance(1_000);
             self.markers.extend(self.take_decided_markers());
+
             for TransactionMarkers {
                 transactional_id,
                 marker,
@@ -992,6 +1025,7 @@ impl Sim {
                         log.write_marker(&marker).err().unwrap_or(ErrorCode::None),
                     ));
                 }
+
                 let effects = self.h.shard.markers_written(
                     self.h.now,
                     &MarkersWritten {
@@ -1003,6 +1037,7 @@ impl Sim {
                 self.h.apply(effects);
             }
         }
+
         self.check();
         for (id, metadata) in self.h.shard.transactions() {
             assert!(
@@ -1011,6 +1046,7 @@ impl Sim {
                 self.seed
             );
         }
+
         for (partition, log) in &self.logs {
             let open = log
                 .outcomes()
@@ -1047,6 +1083,7 @@ fn random_histories_hold_every_invariant() {
         committed += sim.told.values().filter(|commit| **commit).count();
         aborted += sim.told.values().filter(|commit| !**commit).count();
     });
+
     // Check that the random runs covered enough commits, aborts and reads.
     let least = committed.min(aborted).min(read);
     assert!(

@@ -69,6 +69,7 @@ impl Harness {
             version: AtomicI16::new(version),
             markers: Mutex::default(),
         });
+
         let mut harness = Harness {
             shard: TransactionShard::new(config.clone(), Arc::clone(&environment) as _),
             config,
@@ -130,11 +131,13 @@ impl Harness {
             }
             assert!(effects.replay, "every record of a transaction is state");
         }
+
         for record in effects.records {
             self.log
                 .push(record.encode().expect("a record that can be written"));
             self.shard.replay(self.log.len() as i64 - 1, record);
         }
+
         match (&mut self.held, effects.after_commit) {
             (Some(held), after) => {
                 held.extend(after);
@@ -305,6 +308,7 @@ fn transaction_goes_from_empty_to_complete() {
     assert_eq!(h.state(), TransactionState::Ongoing);
     assert_eq!(h.end(producer, true, 0), Ok(ProducerIdAndEpoch::NONE));
     assert_eq!(h.state(), TransactionState::PrepareCommit);
+
     let markers = h.take_markers();
     assert_eq!(markers.len(), 1);
     assert_eq!(markers[0].partitions, partitions(&["a", "b"]));
@@ -317,6 +321,7 @@ fn transaction_goes_from_empty_to_complete() {
                 marker.coordinator_epoch
             ) == (100, 0, 1)
     );
+
     h.report(&markers[0], ErrorCode::None);
     assert_eq!(h.state(), TransactionState::CompleteCommit);
     assert_eq!(
@@ -325,6 +330,7 @@ fn transaction_goes_from_empty_to_complete() {
         "asked again"
     );
     assert_eq!(h.end(producer, false, 0), Err(ErrorCode::InvalidTxnState));
+
     h.add(producer, &["c"], 0).expect("the next transaction");
     assert_eq!(h.metadata().partitions, partitions(&["c"]));
 }
@@ -341,6 +347,7 @@ fn with_epoch_bumps_each_transaction_has_its_own_epoch() {
         Err(ErrorCode::ConcurrentTransactions),
         "asked again too early"
     );
+
     let markers = h.take_markers();
     assert_eq!(
         (
@@ -349,6 +356,7 @@ fn with_epoch_bumps_each_transaction_has_its_own_epoch() {
         ),
         (1, 2)
     );
+
     h.report(&markers[0], ErrorCode::None);
     assert_eq!(h.end(producer, true, 2), Ok(next), "asked again");
     assert_eq!(h.end(producer, false, 2), Err(ErrorCode::InvalidTxnState));
@@ -361,6 +369,7 @@ fn end_txn_without_open_transaction_matches_kafka() {
     // For each state, the result of EndTxn with the previous and with the current epoch.
     let fenced = Err(ErrorCode::ProducerFenced);
     let wrong = Err(ErrorCode::InvalidTxnState);
+
     let after = |h: &mut Harness, state: &str| {
         let producer = h.init(None).expect("an identity");
         if state == "Empty" {
@@ -373,6 +382,7 @@ fn end_txn_without_open_transaction_matches_kafka() {
         h.finish_markers();
         next
     };
+
     for (state, commit, again, current) in [
         ("Empty", false, fenced, None),
         ("Empty", true, fenced, Some(wrong)),
@@ -389,6 +399,7 @@ fn end_txn_without_open_transaction_matches_kafka() {
             again.map(|_: i32| now),
             "{state}, commit {commit}, asked again"
         );
+
         let answer = h.end(now, commit, 2);
         match current {
             Some(expected) => assert_eq!(answer, expected.map(|_| now), "{state}, commit {commit}"),
@@ -421,12 +432,14 @@ fn a_new_producer_aborts_the_open_transaction_and_fences_the_one_before() {
             Err(ErrorCode::ConcurrentTransactions),
             "until the markers are written"
         );
+
         let markers = h.take_markers();
         assert!(!markers[0].marker.commit);
         assert_eq!(
             markers[0].marker.producer_epoch, 1,
             "above that of the data"
         );
+
         h.report(&markers[0], ErrorCode::None);
         assert_eq!(h.init(None), Ok(identity(100, 2)));
         assert_eq!(
@@ -471,12 +484,14 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
     let next = h.init(Some(last)).expect("a new producer id");
     assert_eq!(next, identity(101, 0));
     assert_eq!(h.init(Some(last)), Ok(identity(101, 0)), "asked again");
+
     // Epoch exhaustion also rotates the producer id on EndTxn.
     h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
     let last = identity(101, i16::MAX - 1);
     h.add(last, &["a"], 2).expect("added");
     let next = h.end(last, true, 2).expect("decided");
     assert_eq!(next, identity(102, 0));
+
     let markers = h.take_markers();
     assert_eq!(
         (
@@ -485,9 +500,11 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
         ),
         (101, i16::MAX)
     );
+
     h.report(&markers[0], ErrorCode::None);
     assert_eq!(h.end(last, true, 2), Ok(next), "asked again");
     h.add(next, &["a"], 2).expect("added");
+
     // If no new producer id is available, the state is unchanged.
     h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
     h.environment.is_out_of_ids.store(true, Ordering::Relaxed);
@@ -510,6 +527,7 @@ fn only_the_current_producer_adds_partitions() {
         h.add(identity(100, 1), &["a"], 0),
         Err(ErrorCode::ProducerFenced)
     );
+
     let unknown = h
         .shard
         .add_partitions(h.now, "other", producer, &partitions(&["a"]), 0);
@@ -520,6 +538,7 @@ fn only_the_current_producer_adds_partitions() {
             .err(),
         Some(ErrorCode::InvalidRequest)
     );
+
     h.add(producer, &["a"], 0).expect("added");
     let records = h.log.len();
     h.add(producer, &["a"], 0).expect("there already");
@@ -568,12 +587,14 @@ fn a_transaction_that_is_open_too_long_is_aborted() {
 #[test]
 fn wall_clock_jumps_do_not_affect_transaction_timeouts() {
     const HOURS: i64 = 6 * 60 * 60 * 1000;
+
     for (jump_ms, before_ms) in [(HOURS, 0), (HOURS, 15_000), (-HOURS, 0), (-HOURS, 15_000)] {
         let mut h = Harness::new(2);
         let producer = h.init(None).expect("an identity");
         h.add(producer, &["a"], 2).expect("added");
         h.advance(before_ms);
         h.now.wall_ms += jump_ms;
+
         // If the clock jumps before the first check, only the time since then counts.
         h.advance(49_000 - before_ms);
         assert_eq!(
@@ -581,6 +602,7 @@ fn wall_clock_jumps_do_not_affect_transaction_timeouts() {
             TransactionState::Ongoing,
             "{jump_ms} after {before_ms}"
         );
+
         h.advance(32_000);
         assert_ne!(
             h.state(),
@@ -599,6 +621,7 @@ fn a_two_phase_commit_does_not_time_out() {
         },
         2,
     );
+
     let mut request = InitProducerId {
         transactional_id: "id".to_owned(),
         timeout_ms: 0,
@@ -607,27 +630,32 @@ fn a_two_phase_commit_does_not_time_out() {
         expected: None,
     };
     assert_eq!(validate_init_producer_id(&h.config, &request), Ok(()));
+
     let (answer, effects) = h.shard.init_producer_id(h.now, &request).expect("no error");
     h.apply(effects);
     h.add(answer.expect("an identity"), &["a"], 2)
         .expect("added");
     h.advance(i32::MAX as u64 + 20_000);
     assert_eq!(h.state(), TransactionState::Ongoing);
+
     let default = TransactionCoordinatorConfig::default();
     assert_eq!(
         validate_init_producer_id(&default, &request),
         Err(ErrorCode::TransactionalIdAuthorizationFailed)
     );
+
     request.enable_two_phase_commit = false;
     assert_eq!(
         validate_init_producer_id(&default, &request),
         Err(ErrorCode::InvalidTransactionTimeout)
     );
+
     request.timeout_ms = default.max_timeout_ms + 1;
     assert_eq!(
         validate_init_producer_id(&default, &request),
         Err(ErrorCode::InvalidTransactionTimeout)
     );
+
     request.keep_prepared_transaction = true;
     assert_eq!(
         validate_init_producer_id(&default, &request),
@@ -664,6 +692,7 @@ fn markers_are_resent_in_a_new_coordinator_epoch() {
     h.end(producer, true, 2).expect("decided");
     let before = h.take_markers();
     h.continue_in_next_epoch();
+
     let after = h.take_markers();
     assert_eq!(
         after[0].marker,
@@ -672,12 +701,14 @@ fn markers_are_resent_in_a_new_coordinator_epoch() {
             ..before[0].marker
         }
     );
+
     h.report(&before[0], ErrorCode::None);
     assert_eq!(
         h.state(),
         TransactionState::PrepareCommit,
         "the report is of another epoch"
     );
+
     h.report(&after[0], ErrorCode::NotLeaderOrFollower);
     h.continue_in_next_epoch();
     assert_eq!(
@@ -685,6 +716,7 @@ fn markers_are_resent_in_a_new_coordinator_epoch() {
         [],
         "they are requested when their timer expires"
     );
+
     h.advance(1_000);
     h.finish_markers();
     assert_eq!(h.state(), TransactionState::CompleteCommit);
@@ -724,6 +756,7 @@ fn markers_are_retried_only_for_failed_partitions() {
             ErrorCode::UnknownTopicOrPartition,
         ])
         .collect();
+
     let report = MarkersWritten {
         transactional_id: "id".to_owned(),
         marker: markers.marker,
@@ -731,6 +764,7 @@ fn markers_are_retried_only_for_failed_partitions() {
     };
     let effects = h.shard.markers_written(h.now, &report);
     h.apply(effects);
+
     let described = h.shard.describe_transaction("id");
     assert_eq!(
         described
@@ -740,6 +774,7 @@ fn markers_are_retried_only_for_failed_partitions() {
             .collect::<Vec<_>>(),
         ["b", "c"]
     );
+
     h.advance(RESUME_BACKOFF_MS as u64);
     let again = h.take_markers().remove(0);
     assert_eq!(again.partitions, partitions(&["b", "c"]));
@@ -750,6 +785,7 @@ fn markers_are_retried_only_for_failed_partitions() {
         TransactionState::PrepareAbort,
         "its completion could not be written"
     );
+
     h.refuse = None;
     h.advance(RESUME_BACKOFF_MS as u64);
     assert_eq!(h.state(), TransactionState::CompleteAbort);
@@ -783,10 +819,12 @@ fn transactional_ids_that_nobody_uses_are_forgotten() {
         TransactionState::Ongoing,
         "an open transaction is in use"
     );
+
     h.end(producer, true, 2).expect("decided");
     h.finish_markers();
     h.advance(week_ms - 3_600_000);
     assert!(h.shard.transaction("id").is_some());
+
     h.advance(2 * 3_600_000);
     assert!(h.shard.transaction("id").is_none());
     assert!(
@@ -826,6 +864,7 @@ fn list_transactions_applies_filters() {
         }),
         1
     );
+
     assert_eq!(
         listed(TransactionFilter {
             states: Some([TransactionState::Empty].into()),
@@ -847,12 +886,14 @@ fn list_transactions_applies_filters() {
         }),
         0
     );
+
     let described = h.shard.describe_transaction("id");
     assert_eq!(
         (described.transaction_state.as_str(), described.producer_id),
         ("Ongoing", 100)
     );
     assert_eq!(described.topics.len(), 2);
+
     let unknown = h.shard.describe_transaction("other");
     assert_eq!(
         unknown.error_code,

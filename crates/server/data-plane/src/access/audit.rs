@@ -46,6 +46,7 @@ pub(super) fn log_decision(
             references,
             ..
         } = action;
+
         let principal = &ctx.principal;
         let api = ctx.api.name();
         let result = if decision.is_allowed() {
@@ -59,6 +60,7 @@ pub(super) fn log_decision(
              = {references} based on rule {decision}"
         )
     };
+
     match (decision.is_allowed(), action.logged) {
         (false, AuditPolicy::Always) => info!(target: AUTHORIZER, "{}", message()),
         (true, AuditPolicy::Always | AuditPolicy::IfAllowed) => {

@@ -76,12 +76,14 @@ impl AddPartitionsToTxn {
             partitions,
             verify_only,
         } = call;
+
         if verify_only {
             return self
                 .coordinator
                 .verify_partitions(transactional_id, producer, partitions)
                 .await;
         }
+
         let added = self
             .coordinator
             .add_partitions(
@@ -121,6 +123,7 @@ impl BatchedCall for AddPartitions {
                 partitions,
                 ..Default::default()
             };
+
             AddPartitionsToTxnTransaction {
                 transactional_id: call.transactional_id.clone(),
                 producer_id: call.producer.producer_id,
@@ -130,6 +133,7 @@ impl BatchedCall for AddPartitions {
                 ..Default::default()
             }
         };
+
         AddPartitionsToTxnRequest {
             transactions: calls.iter().map(transaction).collect(),
             ..Default::default()
@@ -143,12 +147,14 @@ impl BatchedCall for AddPartitions {
             Err(ErrorCode::UnsupportedVersion) => return self.all(ErrorCode::None),
             Err(error) => return self.all(error),
         };
+
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {}
             // The broker lacks the permission, not the producer, so return a different error.
             ErrorCode::ClusterAuthorizationFailed => return self.all(ErrorCode::InvalidTxnState),
             error => return self.all(error),
         }
+
         let mut errors: BTreeMap<(&str, i32), ErrorCode> = BTreeMap::new();
         for transaction in response
             .results_by_transaction
@@ -165,6 +171,7 @@ impl BatchedCall for AddPartitions {
                 }));
             }
         }
+
         let error = |it: &TopicPartition| {
             errors
                 .get(&(it.topic.as_str(), it.partition))
@@ -225,6 +232,7 @@ mod tests {
                 ..Default::default()
             }
         };
+
         let a = [ErrorCode::None, ErrorCode::TransactionAbortable];
         let b = [ErrorCode::ProducerFenced, ErrorCode::None];
         let response = AddPartitionsToTxnResponse {

@@ -62,8 +62,10 @@ pub(crate) async fn create_with_configs(
             Err(error) => refused.push((name.to_owned(), error)),
         }
     }
+
     let (ended, end) = watch::channel(());
     let ends = broker.topics_in_creation.begin(&mut creatable, &end);
+
     if !creatable.is_empty() {
         let config = broker.config();
         let mut request = CreateTopicsRequest {
@@ -74,6 +76,7 @@ pub(crate) async fn create_with_configs(
             timeout_ms: config.request_timeout_ms,
             ..Default::default()
         };
+
         for topic in &mut request.topics {
             topic.configs.extend(
                 configs
@@ -81,6 +84,7 @@ pub(crate) async fn create_with_configs(
                     .map(|&(name, value)| topic_config(name, value.to_owned())),
             );
         }
+
         let controller = client.map_or_else(
             || broker.controller.clone(),
             |ctx| broker.controller.on_behalf_of(ctx),
@@ -89,6 +93,7 @@ pub(crate) async fn create_with_configs(
         let in_creation = Arc::clone(&broker.topics_in_creation);
         let mut shutdown = broker.shutdown_signal();
         let names: Vec<String> = creatable.into_iter().map(str::to_owned).collect();
+
         tokio::spawn(boxed(async move {
             tokio::select! {
                 biased;
@@ -99,6 +104,7 @@ pub(crate) async fn create_with_configs(
             drop(ended);
         }));
     }
+
     if !ends.is_empty() {
         let all_have_ended = async {
             for mut end in ends {
@@ -107,6 +113,7 @@ pub(crate) async fn create_with_configs(
         };
         broker.controller.wait_briefly(all_have_ended).await;
     }
+
     refused
 }
 
@@ -204,6 +211,7 @@ fn creatable_topic(config: &BrokerConfig, name: &str) -> CreatableTopic {
             )
         }
     };
+
     let configs = configs
         .into_iter()
         .map(|(name, value)| topic_config(name, value))

@@ -40,6 +40,7 @@ pub async fn end_offsets(
             None => drop(ends.insert(it, Err(ErrorCode::LeaderNotAvailable))),
         }
     }
+
     let mut asking = JoinSet::new();
     for (broker, partitions) in elsewhere {
         let brokers = Arc::clone(brokers);
@@ -48,6 +49,7 @@ pub async fn end_offsets(
             extract_end_offsets(partitions, response)
         }));
     }
+
     ends.extend(asking.join_all().await.into_iter().flatten());
     ends
 }
@@ -62,11 +64,13 @@ fn build_request(partitions: &[TopicPartition]) -> ListOffsetsRequest {
         };
         (it.topic.clone(), wanted)
     };
+
     let topic = |(name, partitions)| ListOffsetsTopic {
         name,
         partitions,
         ..Default::default()
     };
+
     ListOffsetsRequest {
         replica_id: -1,
         topics: by_topic(partitions.iter().map(partition))
@@ -90,6 +94,7 @@ fn extract_end_offsets(
         .into_iter()
         .map(|it| (it, Err(missing)))
         .collect_map();
+
     for topic in response.into_iter().flat_map(|response| response.topics) {
         for it in topic.partitions {
             if let Some(end) =
@@ -101,6 +106,7 @@ fn extract_end_offsets(
             }
         }
     }
+
     ends
 }
 
@@ -137,12 +143,14 @@ mod tests {
                 ..Default::default()
             }),
         );
+
         let expected = [
             Ok(7),
             Err(ErrorCode::NotLeaderOrFollower),
             Err(ErrorCode::UnknownTopicOrPartition),
         ];
         assert_eq!(ends.into_values().collect::<Vec<_>>(), expected);
+
         let ends = extract_end_offsets(partitions, Err(ErrorCode::NetworkException));
         assert_eq!(
             ends.into_values().collect::<Vec<_>>(),

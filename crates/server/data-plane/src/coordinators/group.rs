@@ -109,6 +109,7 @@ impl GroupCoordinator {
     ) -> GroupCoordinator {
         let config = dynamic_config.static_config();
         let group_config = group_config(config);
+
         let log = Arc::new(CoordinatorLog {
             topic: topic_name::CONSUMER_OFFSETS,
             replicas: Arc::clone(&replicas),
@@ -121,6 +122,7 @@ impl GroupCoordinator {
                 .unwrap_or(1)
                 .max(1),
         });
+
         let commit_timeout_ms = group_config.offsets_commit_timeout_ms;
         let newest = Arc::new(Mutex::new(ShardInputs {
             image: Arc::default(),
@@ -129,6 +131,7 @@ impl GroupCoordinator {
         let of_new_shards = Arc::clone(&newest);
         let streams = streams_settings(config);
         let keeps_topology_descriptions = streams.keeps_descriptions;
+
         let new_shard = move |_| {
             let newest = of_new_shards.lock();
             let mut shard = GroupShard::new(
@@ -139,6 +142,7 @@ impl GroupCoordinator {
             streams.apply_to(&mut shard);
             shard
         };
+
         GroupCoordinator {
             runtime: Arc::new(Runtime::new(log, clock, commit_timeout_ms, new_shard)),
             config: group_config,
@@ -201,6 +205,7 @@ impl GroupCoordinator {
         if let Err(error) = validate_join_group(&self.config, &request) {
             return failed(request.member_id, error);
         }
+
         let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
         let resolve_regexes = self.regex_resolver(partition, visible);
@@ -209,6 +214,7 @@ impl GroupCoordinator {
             resolve_regexes(shard);
             effects
         });
+
         match parked.await {
             Ok(ParkedResponse::Join(response)) => response,
             Ok(ParkedResponse::Sync(_)) => failed(String::new(), ErrorCode::UnknownServerError),
@@ -280,11 +286,13 @@ impl GroupCoordinator {
                 error_message,
                 ..ConsumerGroupHeartbeatResponse::default()
             };
+
         if let Err(error) =
             validate_consumer_group_heartbeat(&self.config, &request, ctx.api_version)
         {
             return failed(error.error, Some(error.message));
         }
+
         let client = client_context(ctx);
         let partition = self.partition_for(&request.group_id);
         let resolve_regexes = self.regex_resolver(partition, visible);
@@ -299,10 +307,12 @@ impl GroupCoordinator {
         let response = beat
             .await
             .unwrap_or_else(|error| failed(error, Some(error.message().to_owned())));
+
         if changes_subscription && response.assignment.is_some() {
             tokio::time::sleep(RESUBSCRIPTION_LINGER).await;
             ctx.waited.add(RESUBSCRIPTION_LINGER);
         }
+
         response
     }
 
@@ -319,6 +329,7 @@ impl GroupCoordinator {
             if group_id.is_empty() {
                 return failed(group_id, ErrorCode::InvalidGroupId);
             }
+
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
             let group = self
@@ -329,6 +340,7 @@ impl GroupCoordinator {
                 .await;
             group.unwrap_or_else(|error| failed(group_id, error))
         });
+
         described.await
     }
 
@@ -378,18 +390,21 @@ impl GroupCoordinator {
                 message: Some(message.to_owned()),
             })
         };
+
         if !self.keeps_topology_descriptions {
             return refuse(
                 ErrorCode::UnsupportedVersion,
                 "The broker has no streams group topology description plugin configured.",
             );
         }
+
         if request.member_id.trim().is_empty() {
             return refuse(ErrorCode::InvalidRequest, "MemberId can't be empty.");
         }
         if request.group_id.trim().is_empty() {
             return refuse(ErrorCode::InvalidRequest, "GroupId can't be empty.");
         }
+
         let partition = self.partition_for(&request.group_id);
         let stored = self.runtime.run_now(partition, move |shard, _| {
             update_topology_description(shard, request)
@@ -414,6 +429,7 @@ impl GroupCoordinator {
             if group_id.is_empty() {
                 return failed(group_id, ErrorCode::InvalidGroupId);
             }
+
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
             let group = self
@@ -424,6 +440,7 @@ impl GroupCoordinator {
                 .await;
             group.unwrap_or_else(|error| failed(group_id, error))
         });
+
         described.await
     }
 
@@ -609,6 +626,7 @@ impl GroupCoordinator {
                         last_commit_ms: 0,
                         offsets: Vec::new(),
                     };
+
                     for (topic, index, committed) in shard.offsets().of_group(group.group_id()) {
                         let offset = (index, committed.committed_offset);
                         match summary.offsets.last_mut() {
@@ -618,12 +636,15 @@ impl GroupCoordinator {
                         summary.last_commit_ms =
                             summary.last_commit_ms.max(committed.commit_timestamp_ms);
                     }
+
                     summary
                 });
+
                 groups.collect::<Vec<_>>()
             });
             all.extend(self.read_unless_stalled(partition, read).await);
         }
+
         all
     }
 
@@ -694,6 +715,7 @@ impl Publisher for GroupCoordinator {
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         // Set before any shard is loaded, so that new shards start with the latest image.
         self.newest.lock().image = Arc::clone(image);
+
         if delta
             .changed_configs()
             .iter()
@@ -706,6 +728,7 @@ impl Publisher for GroupCoordinator {
                 Effects::default()
             });
         }
+
         let mut deleted = Vec::new();
         for topic in delta.deleted_topics() {
             if topic.name == topic_name::CONSUMER_OFFSETS {
@@ -717,6 +740,7 @@ impl Publisher for GroupCoordinator {
                 deleted.push((topic.name.clone(), topic.id));
             }
         }
+
         for (topic, changes) in delta
             .changed_topics()
             .filter(|(topic, _)| topic.name == topic_name::CONSUMER_OFFSETS)
@@ -730,11 +754,13 @@ impl Publisher for GroupCoordinator {
                 }
             }
         }
+
         let mut topics = TopicsDelta::default();
         for (topic, changes) in delta.changed_topics() {
             topics.created |= changes.created;
             topics.changed.insert(topic.name.clone());
         }
+
         topics
             .changed
             .extend(delta.deleted_topics().map(|topic| topic.name.clone()));

@@ -172,6 +172,7 @@ impl CoordinatorLog {
         visit: &mut dyn FnMut(LogEntry),
     ) -> Result<i64, ErrorCode> {
         let log = self.partition(partition)?.leader_log(-1)?;
+
         // Re-read the limit each time, because the high watermark can advance during the scan.
         let limit = || {
             if up_to == FetchIsolation::LogEnd {
@@ -180,6 +181,7 @@ impl CoordinatorLog {
                 log.high_watermark()
             }
         };
+
         let end_offset = limit();
         let mut offset = if from == 0 {
             log.log_start_offset()
@@ -190,6 +192,7 @@ impl CoordinatorLog {
             // Fail rather than skip ahead, because the deleted log prefix may have held tombstones.
             return Err(ErrorCode::OffsetOutOfRange);
         }
+
         while offset < end_offset {
             let bytes = log.read_verified_up_to(offset, self.load_buffer_bytes, up_to).map_err(|error| {
                 tracing::error!(topic = self.topic, partition, offset, %error, "failed to read the coordinator's internal topic");
@@ -204,6 +207,7 @@ impl CoordinatorLog {
                 tracing::error!(dir = %dir.display(), offset, %error, "a coordinator's log is damaged at or after this offset");
             })?;
         }
+
         Ok(offset.max(end_offset))
     }
 }
@@ -258,6 +262,7 @@ fn visit_batches(
         if !is_in_place || header.last_offset() >= range.end || batch.verify_crc().is_err() {
             return Err(ErrorCode::CorruptMessage);
         }
+
         if header.is_control() {
             for record in batch.records() {
                 let record = record.map_err(|error| error.error_code())?;
@@ -287,8 +292,10 @@ fn visit_batches(
                 }
             }
         }
+
         next = header.next_offset();
     }
+
     if next > from {
         Ok(next)
     } else {
@@ -340,8 +347,10 @@ mod tests {
             batch[..8].copy_from_slice(&base_offset.to_be_bytes());
             bytes.extend(batch);
         }
+
         let whole = load(&bytes).expect("whole");
         assert_eq!(whole.len() as i64, END);
+
         for bit in 0..bytes.len() * 8 {
             bytes[bit / 8] ^= 1 << (bit % 8);
             match load(&bytes) {

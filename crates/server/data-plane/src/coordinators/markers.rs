@@ -79,6 +79,7 @@ impl MarkerWriter {
                 Some(leader) => elsewhere.entry(leader).or_default().push(it),
             }
         }
+
         let sent: Vec<_> = elsewhere
             .into_iter()
             .map(|(leader, partitions)| {
@@ -86,6 +87,7 @@ impl MarkerWriter {
                     .submit(leader, SentMarker { marker, partitions })
             })
             .collect();
+
         if !here.is_empty() {
             results.extend(
                 self.write_local(vec![(marker, here)])
@@ -94,10 +96,12 @@ impl MarkerWriter {
                     .flatten(),
             );
         }
+
         for answer in sent {
             // The coordinator retries the marker for partitions without a result.
             results.extend(answer.await.unwrap_or_default());
         }
+
         results
     }
 
@@ -123,9 +127,11 @@ impl MarkerWriter {
                 }
             }
         }
+
         for (at, it, ended) in of_groups {
             results[at].push((it, ended.await.err().unwrap_or(ErrorCode::None)));
         }
+
         let deadline = tokio::time::Instant::now() + self.timeout;
         for (at, it, partition, info) in appended {
             let committed = partition.committed(info.last_offset + 1, info.last_leader_epoch);
@@ -134,6 +140,7 @@ impl MarkerWriter {
                 .unwrap_or(Err(ErrorCode::RequestTimedOut));
             results[at].push((it, outcome.err().unwrap_or(ErrorCode::None)));
         }
+
         results
     }
 
@@ -194,6 +201,7 @@ impl BatchedCall for SentMarker {
                 partition_indexes,
                 ..Default::default()
             };
+
             WritableTxnMarker {
                 producer_id: marker.producer_id,
                 producer_epoch: marker.producer_epoch,
@@ -204,6 +212,7 @@ impl BatchedCall for SentMarker {
                 ..Default::default()
             }
         };
+
         WriteTxnMarkersRequest {
             markers: calls.iter().map(marker).collect(),
             ..Default::default()
@@ -227,6 +236,7 @@ impl BatchedCall for SentMarker {
             });
             partitions.collect_map()
         };
+
         match response.map(of_producer) {
             Ok(errors) => {
                 let error = |it: &TopicPartition| {
@@ -269,6 +279,7 @@ mod tests {
                 (7, 1, 3, 2)
             );
             assert!(marker.transaction_result);
+
             let partition = |partition_index| {
                 let error = if partition_index == 1 {
                     ErrorCode::NotLeaderOrFollower
@@ -281,6 +292,7 @@ mod tests {
                     ..Default::default()
                 }
             };
+
             let topic = |topic: &WritableTxnMarkerTopic| WritableTxnMarkerTopicResult {
                 name: topic.name.clone(),
                 // The response omits the last partition.
@@ -293,6 +305,7 @@ mod tests {
                     .collect(),
                 ..Default::default()
             };
+
             let topics = marker.topics.iter().map(topic).collect();
             let result = WritableTxnMarkerResult {
                 producer_id: marker.producer_id,
@@ -305,6 +318,7 @@ mod tests {
             }
         })
         .await;
+
         let marker = TransactionMarker {
             producer_id: 7,
             producer_epoch: 1,
@@ -312,6 +326,7 @@ mod tests {
             commit: true,
             transaction_version: 2,
         };
+
         let partitions: Vec<TopicPartition> = (0..3)
             .map(|partition| TopicPartition::new("t", partition))
             .collect();
@@ -326,6 +341,7 @@ mod tests {
             )
             .await
             .expect("results");
+
         let errors = [
             ErrorCode::None,
             ErrorCode::NotLeaderOrFollower,

@@ -67,6 +67,7 @@ impl ShareCoordinator {
                 .unwrap_or(1)
                 .max(1),
         });
+
         let shard_config = ShareCoordinatorConfig {
             update_records_per_snapshot: i32::try_from(
                 config.long("share.coordinator.snapshot.update.records.per.snapshot"),
@@ -75,6 +76,7 @@ impl ShareCoordinator {
             cold_partition_snapshot_interval_ms: config
                 .long("share.coordinator.cold.partition.snapshot.interval.ms"),
         };
+
         let write_timeout_ms =
             u64::try_from(config.long("share.coordinator.write.timeout.ms")).unwrap_or(0);
         let new_shard = move |_| LogEpochShard::new(ShareShard::new(shard_config.clone()));
@@ -89,6 +91,7 @@ impl ShareCoordinator {
             pruned: Mutex::default(),
             tasks: tokio::runtime::Handle::current(),
         });
+
         let interval_ms =
             u64::try_from(config.long("share.coordinator.state.topic.prune.interval.ms"))
                 .unwrap_or(u64::MAX);
@@ -263,9 +266,11 @@ impl ShareCoordinator {
             else {
                 continue;
             };
+
             if pruned.get(&partition) == Some(&offset) {
                 continue;
             }
+
             match self.delete_before(partition, offset).await {
                 Ok(_) => {
                     self.pruned.lock().insert(partition, offset);
@@ -326,6 +331,7 @@ impl Publisher for ShareCoordinator {
                 deleted.push(topic.id);
             }
         }
+
         for (topic, changes) in delta
             .changed_topics()
             .filter(|(topic, _)| topic.name == topic_name::SHARE_GROUP_STATE)
@@ -339,6 +345,7 @@ impl Publisher for ShareCoordinator {
                 }
             }
         }
+
         if !deleted.is_empty() {
             self.forget_topics(deleted);
         }

@@ -82,6 +82,7 @@ impl SharePersister {
                 .initialize(key.clone(), state_epoch, start_offset)
                 .await;
         };
+
         let partition = initialize::PartitionData {
             partition: key.partition,
             state_epoch,
@@ -119,6 +120,7 @@ impl SharePersister {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.read(key.clone(), leader_epoch).await;
         };
+
         let partition = read::PartitionData {
             partition: key.partition,
             leader_epoch,
@@ -136,6 +138,7 @@ impl SharePersister {
         };
         let result = result_of!(self.call(broker, &request).await?)?;
         self.check(key, result.error_code, result.error_message)?;
+
         let state = ReadState {
             state_epoch: result.state_epoch,
             start_offset: result.start_offset,
@@ -165,6 +168,7 @@ impl SharePersister {
                 .write_state(key.clone(), state.clone(), log_epoch)
                 .await;
         };
+
         let partition = write::PartitionData {
             partition: key.partition,
             state_epoch: state.state_epoch,
@@ -174,6 +178,7 @@ impl SharePersister {
             state_batches: state.state_batches.iter().map(Into::into).collect(),
             unknown_tagged_fields: log_epoch::to_fields(log_epoch),
         };
+
         let topic = write::WriteStateData {
             topic_id: key.topic_id,
             partitions: vec![partition],
@@ -230,6 +235,7 @@ impl SharePersister {
         let LeaderLocation::Other(broker) = self.coordinator_of(key)? else {
             return self.coordinator.read_summary(key.clone()).await;
         };
+
         let partition = summary::PartitionData {
             partition: key.partition,
             leader_epoch: -1,
@@ -247,6 +253,7 @@ impl SharePersister {
         };
         let result = result_of!(self.call(broker, &request).await?)?;
         self.check(key, result.error_code, result.error_message)?;
+
         Ok(StateSummary {
             state_epoch: result.state_epoch,
             leader_epoch: result.leader_epoch,

@@ -74,12 +74,14 @@ impl StreamsTopics {
         if topics.is_empty() {
             return;
         }
+
         let this = Arc::clone(self);
         let controller = self.controller.on_behalf_of(ctx);
         let principal = Arc::clone(&ctx.principal);
         tokio::spawn(boxed(async move {
             let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
             tracing::info!(%principal, topics = names.join(", "), "creating internal topics of a streams group");
+
             let response = controller
                 .create_topics(CreateTopicsRequest { topics, ..request }, quota)
                 .await;
@@ -99,6 +101,7 @@ impl StreamsTopics {
                     errors.push((result.name, text));
                 }
             }
+
             this.state()
                 .finish_creation(&names, errors, this.clock.monotonic_ms(), keep_ms);
         }));
@@ -144,6 +147,7 @@ impl CreationState {
         for name in asked {
             self.in_flight.remove(name);
         }
+
         self.errors.retain(|_, error| error.expires_ms > now_ms);
         for (name, text) in errors {
             if self.errors.len() >= MAX_CACHED_ERRORS
@@ -155,6 +159,7 @@ impl CreationState {
             {
                 self.errors.remove(&first);
             }
+
             self.errors.insert(
                 name,
                 TopicError {

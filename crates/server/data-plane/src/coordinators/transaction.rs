@@ -94,6 +94,7 @@ impl TransactionCoordinator {
             .unwrap_or(1)
             .max(1),
         });
+
         let append_timeout = Duration::from_millis(transaction_config.append_timeout_ms);
         let markers = Arc::new(MarkerWriter::new(
             Arc::clone(&replicas),
@@ -102,6 +103,7 @@ impl TransactionCoordinator {
             append_timeout,
             Arc::clone(&brokers),
         ));
+
         let (outbox, requested) = mpsc::unbounded_channel();
         let environment: Arc<dyn Environment> = Arc::new(BrokerEnvironment {
             producer_ids,
@@ -109,6 +111,7 @@ impl TransactionCoordinator {
             markers: outbox,
         });
         let partition_wait_end_ms = Arc::new(AtomicU64::new(0));
+
         let new_shard = {
             let config = transaction_config.clone();
             let replicas = Arc::clone(&replicas);
@@ -123,6 +126,7 @@ impl TransactionCoordinator {
                 shard
             }
         };
+
         let runtime = Arc::new(Runtime::new(
             log,
             clock,
@@ -138,6 +142,7 @@ impl TransactionCoordinator {
             }
         };
         let writer = Arc::clone(&markers);
+
         let reported_to = Arc::downgrade(&runtime);
         tokio::spawn(boxed(write_requested_markers(
             requested,
@@ -146,6 +151,7 @@ impl TransactionCoordinator {
             Arc::clone(&completed),
             partition_for,
         )));
+
         TransactionCoordinator {
             runtime,
             config: transaction_config,
@@ -411,6 +417,7 @@ impl Publisher for TransactionCoordinator {
                 .keys()
                 .for_each(|&partition| self.runtime.unload(partition));
         }
+
         for (topic, changes) in delta
             .changed_topics()
             .filter(|(topic, _)| topic.name == topic_name::TRANSACTION_STATE)
@@ -542,6 +549,7 @@ async fn report_marker_results(
         let Some(runtime) = runtime.upgrade() else {
             return;
         };
+
         let told = Arc::clone(&report);
         let answer = runtime
             .write(partition, move |shard, now| {
@@ -549,6 +557,7 @@ async fn report_marker_results(
             })
             .await;
         drop(runtime);
+
         match answer {
             // The shard requested the markers during its load, which has not finished.
             Err(ErrorCode::CoordinatorLoadInProgress) => tokio::time::sleep(LOADING_BACKOFF).await,

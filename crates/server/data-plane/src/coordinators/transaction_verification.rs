@@ -81,12 +81,14 @@ pub(crate) async fn verify(
     if !support.adds_partitions() && !is_required(broker) {
         return HashMap::new();
     }
+
     let config = broker.config();
     let millis = |name: &str| Duration::from_millis(u64::try_from(config.long(name)).unwrap_or(0));
     let backoff = millis("add.partitions.to.txn.retry.backoff.ms");
     let max_wait =
         millis("add.partitions.to.txn.retry.backoff.max.ms").min(millis("request.timeout.ms"));
     let deadline = tokio::time::Instant::now() + max_wait;
+
     loop {
         // Registered before the coordinator is called, so that no completion is missed.
         let mut completed = std::pin::pin!(broker.transactions.completions().notified());
@@ -119,6 +121,7 @@ async fn verify_once(
             producer_id,
             producer_epoch,
         } = producer;
+
         let begun = broker
             .replicas
             .partition(&it.topic, it.partition)
@@ -130,14 +133,17 @@ async fn verify_once(
                     support.adds_partitions(),
                 )
             });
+
         if matches!(begun, Ok(Some(_))) {
             unverified.insert(it.clone());
         }
         verified.insert(it.clone(), begun);
     }
+
     if unverified.is_empty() {
         return verified;
     }
+
     let call = AddPartitions {
         transactional_id: transactional_id.to_owned(),
         producer,
@@ -145,6 +151,7 @@ async fn verify_once(
         verify_only: !support.adds_partitions(),
     };
     let errors = broker.add_partitions_to_txn.ask(call).await;
+
     for (partition, error) in errors {
         let error = match error {
             ErrorCode::None => {
@@ -163,6 +170,7 @@ async fn verify_once(
         };
         verified.insert(partition, Err(error));
     }
+
     verified
 }
 

@@ -119,6 +119,7 @@ fn an_incremental_response_leaves_out_what_did_not_change() {
         .open(id, 1, CLIENT, vec![], &[], 0)
         .expect("the session");
     assert_eq!(context.wanted.len(), 3);
+
     let (same, told) = sessions.close(
         &context,
         vec![
@@ -129,6 +130,7 @@ fn an_incremental_response_leaves_out_what_did_not_change() {
         0,
     );
     assert_eq!((same, partitions(&told)), (id, vec![1]));
+
     // The partition that had records comes last in the next request.
     let context = sessions
         .open(id, 2, CLIENT, vec![], &[], 0)
@@ -146,6 +148,7 @@ fn an_incremental_response_leaves_out_what_did_not_change() {
 #[test]
 fn busy_partitions_do_not_starve_an_oversized_batch() {
     const COUNT: i32 = 5;
+
     for (large, busy) in (0..COUNT).flat_map(|large| (0..1 << COUNT).map(move |busy| (large, busy)))
     {
         let sessions = sessions(1);
@@ -158,6 +161,7 @@ fn busy_partitions_do_not_starve_an_oversized_batch() {
             let first = partitions_to_read(&context)
                 .into_iter()
                 .find(|&partition| partition == large || is_busy(partition));
+
             let answer = |partition| {
                 partition_result(
                     partition,
@@ -169,6 +173,7 @@ fn busy_partitions_do_not_starve_an_oversized_batch() {
                     },
                 )
             };
+
             sessions.close(
                 &context,
                 partitions_to_read(&context)
@@ -177,8 +182,10 @@ fn busy_partitions_do_not_starve_an_oversized_batch() {
                     .collect(),
                 0,
             );
+
             first == Some(large)
         });
+
         assert!(is_sent, "partition {large} beside {busy:05b}");
     }
 }
@@ -221,6 +228,7 @@ fn forgotten_partitions_leave_and_an_empty_session_ends() {
             .collect::<Vec<_>>(),
         [0, 2]
     );
+
     sessions
         .open(id, 2, CLIENT, vec![], &[gone(0), gone(2)], 0)
         .expect("the session");
@@ -258,6 +266,7 @@ fn wrong_ids_epochs_and_topic_forms_are_refused() {
             .err(),
         Some(ErrorCode::FetchSessionTopicIdError)
     );
+
     sessions
         .open(id, -1, CLIENT, vec![], &[], 0)
         .expect("closing");
@@ -288,12 +297,14 @@ fn follower_sessions_evict_client_sessions_but_not_the_reverse() {
     };
     let client = new_session(&sessions, 9, 0);
     assert_ne!(client, 0);
+
     let first = new_session_with_params(follower(), &sessions, 1, 1);
     assert_ne!(first, 0);
     assert_eq!(
         sessions.open(client, 1, CLIENT, vec![], &[], 1).err(),
         Some(ErrorCode::FetchSessionIdNotFound)
     );
+
     sessions
         .open(first, 1, follower(), vec![], &[], EVICTION_AGE_MS)
         .expect("the follower's session");
@@ -338,6 +349,7 @@ fn partitions_are_still_found_after_others_were_forgotten() {
             .open(id, epoch, CLIENT, vec![], &forgotten, 0)
             .expect("the session")
     };
+
     sets[0].wake_all();
     assert!(open(2, &[0]).wanted.is_empty());
     sets[4].wake_all();

@@ -39,6 +39,7 @@ async fn handle(
             ..Default::default()
         };
     }
+
     let partition = TopicPartition::new(
         topic_name::CONSUMER_OFFSETS,
         broker.groups.partition_for(&request.group_id),

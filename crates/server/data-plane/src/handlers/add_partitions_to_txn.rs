@@ -53,12 +53,14 @@ async fn handle(
             ..Default::default()
         };
     }
+
     if let Err(error) = broker.access(ctx).check(ClusterAction, Resource::CLUSTER) {
         return AddPartitionsToTxnResponse {
             error_code: error.code(),
             ..Default::default()
         };
     }
+
     ctx.exempt_from_quotas();
     let add = |transaction| add_partitions(broker, ctx.api_version, transaction, BTreeSet::new());
     AddPartitionsToTxnResponse {
@@ -114,6 +116,7 @@ async fn add_partitions(
 ) -> AddPartitionsToTxnResult {
     let image = broker.image();
     let id = transaction.transactional_id.clone();
+
     let problem = |topic: &str, partition| match denied_topics.contains(topic) {
         true => Some(ErrorCode::TopicAuthorizationFailed),
         false => image
@@ -122,6 +125,7 @@ async fn add_partitions(
             .is_none()
             .then_some(ErrorCode::UnknownTopicOrPartition),
     };
+
     if transaction.topics.iter().any(|topic| {
         topic
             .partitions
@@ -137,11 +141,13 @@ async fn add_partitions(
             ..Default::default()
         };
     }
+
     let partitions = partitions_of(&transaction);
     let producer = ProducerIdAndEpoch {
         producer_id: transaction.producer_id,
         producer_epoch: transaction.producer_epoch,
     };
+
     let errors = if transaction.verify_only {
         broker
             .transactions
@@ -165,6 +171,7 @@ async fn add_partitions(
         };
         with_each(partitions, |_| error)
     };
+
     AddPartitionsToTxnResult {
         transactional_id: transaction.transactional_id,
         topic_results: topic_results(errors),
@@ -188,6 +195,7 @@ fn error_results(
             .or_default()
             .extend(&topic.partitions);
     }
+
     topics
         .into_iter()
         .map(|(name, partitions)| {

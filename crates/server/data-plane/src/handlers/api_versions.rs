@@ -46,6 +46,7 @@ pub async fn handle(
             ..Default::default()
         };
     }
+
     let is_misrouted = request
         .cluster_id
         .as_ref()
@@ -56,12 +57,14 @@ pub async fn handle(
             ..Default::default()
         };
     }
+
     if ctx.api_version >= 3 {
         ctx.connection.set_software(
             &request.client_software_name,
             &request.client_software_version,
         );
     }
+
     let image = node.image();
     let mut finalized: Vec<(&str, i16)> = image
         .features
@@ -75,10 +78,12 @@ pub async fn handle(
             .metadata_version
             .map(|level| (features::METADATA_VERSION, level)),
     );
+
     let kraft_version = node.controller.kraft_version();
     if kraft_version > 0 {
         finalized.push((features::KRAFT_VERSION, kraft_version));
     }
+
     let mut apis = advertised_apis(ctx.served_apis);
     if !node.has_telemetry_subscriptions.load(Ordering::Relaxed) {
         apis.retain(|api| {
@@ -89,6 +94,7 @@ pub async fn handle(
             .contains(&api.api_key)
         });
     }
+
     ApiVersionsResponse {
         api_keys: apis
             .into_iter()
@@ -166,6 +172,7 @@ fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<Supported
             .get(&node_id)
             .map(|controller| &controller.supported_features)
     });
+
     // Hide the internal feature, which admin tools would otherwise offer to upgrade.
     let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| {
         name != schema_validation::VALIDATION_FEATURE && (version >= 4 || min > 0)

@@ -35,6 +35,7 @@ async fn handle(
             ..Default::default()
         };
     }
+
     let access = broker.access(ctx);
     let allowed = access.check(Read, Resource::group(&request.group_id));
     if let Err(error) = allowed.and_then(|()| {
@@ -45,6 +46,7 @@ async fn handle(
             ..Default::default()
         };
     }
+
     broker
         .groups
         .consumer_group_heartbeat(ctx, request, access.visible_topics())

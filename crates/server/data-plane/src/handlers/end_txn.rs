@@ -39,6 +39,7 @@ async fn handle(
             ..Default::default()
         };
     }
+
     let end = EndTransaction {
         transactional_id: request.transactional_id,
         producer: ProducerIdAndEpoch {
@@ -52,6 +53,7 @@ async fn handle(
             0
         },
     };
+
     match broker.transactions.end_transaction(end).await {
         Ok(ProducerIdAndEpoch {
             producer_id,

@@ -835,6 +835,7 @@ pub fn to_partition_data(partition_index: i32, info: ReadInfo, bytes: &mut usize
         info.records
     };
     *bytes += records.len();
+
     PartitionData {
         partition_index,
         high_watermark: info.high_watermark,

@@ -90,22 +90,26 @@ async fn handle(
     let duplicates = duplicate_partitions(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut searches = Vec::new();
+
     for topic in &request.topics {
         let mut response = ListOffsetsTopicResponse {
             name: topic.name.clone(),
             ..Default::default()
         };
         let mut told = HashSet::new();
+
         for partition in &topic.partitions {
             if request.replica_id == CONSUMER_REPLICA_ID {
                 disk_wait
                     .before(broker, &topic.name, partition.partition_index)
                     .await;
             }
+
             let duplicate = duplicates.contains(&(topic.name.as_str(), partition.partition_index));
             if duplicate && !told.insert(partition.partition_index) {
                 continue;
             }
+
             let found = if duplicate {
                 Err(ErrorCode::InvalidRequest)
             } else if !is_supported(partition.timestamp, ctx.api_version) {
@@ -126,16 +130,19 @@ async fn handle(
                     }
                 })
             };
+
             response.partitions.push(to_partition_response(
                 partition.partition_index,
                 found,
                 ctx.api_version,
             ));
         }
+
         if !response.partitions.is_empty() {
             topics.push(response);
         }
     }
+
     if !searches.is_empty() {
         Box::pin(run_searches(
             broker,
@@ -146,6 +153,7 @@ async fn handle(
         ))
         .await;
     }
+
     topics.extend(denied.into_iter().map(denied_topic));
     ListOffsetsResponse {
         topics,
@@ -186,8 +194,10 @@ async fn run_searches(
                 .await
                 .map_err(|error| partition.read_error_code(&error)),
         };
+
         (topic_at, at, found.and_then(|found| search.visible(found)))
     };
+
     for (topic_at, at, found) in run_concurrently(searches, run).await {
         let result = &mut topics[topic_at].partitions[at];
         *result = to_partition_response(result.partition_index, found, ctx.api_version);
@@ -264,6 +274,7 @@ fn look_up_offset(
         last_fetchable,
         is_behind,
     };
+
     Ok(OffsetLookup::Now(match wanted.timestamp {
         LATEST_TIMESTAMP if is_behind => return Err(ErrorCode::OffsetNotAvailable),
         LATEST_TIMESTAMP => Some(TimestampAndOffset {

@@ -50,6 +50,7 @@ async fn handle(
     let mut image = broker.image();
     let access = broker.access(ctx);
     let mut topics = Vec::new();
+
     match &requested {
         None => {
             let all = image.topics.iter();
@@ -86,6 +87,7 @@ async fn handle(
                 .map(|topic| topic.topic_id)
                 .filter(|id| !id.is_zero())
                 .collect_set();
+
             topics.extend(
                 ids.into_iter()
                     .map(|id| match image.topics.topic_by_id(id) {
@@ -104,6 +106,7 @@ async fn handle(
                 .collect_set();
             let mut names = Vec::from_iter(names);
             let hidden = access.take_denied(Describe, &mut names, |name| Resource::topic(name));
+
             let missing: Vec<&str> = names
                 .iter()
                 .copied()
@@ -118,6 +121,7 @@ async fn handle(
                     .extend(auto_topic_creation::create_topics(broker, Some(ctx), &missing).await);
                 image = broker.image();
             }
+
             topics.extend(names.into_iter().map(|name| {
                 match image.topics.topic(name) {
                     Some(topic) => describe_topic(&image, topic, ctx),
@@ -131,12 +135,14 @@ async fn handle(
                     ),
                 }
             }));
+
             topics.extend(hidden.into_iter().map(|name| MetadataResponseTopic {
                 is_internal: false,
                 ..topic_error(DENIED, Some(name), Uuid::ZERO)
             }));
         }
     }
+
     if version >= 8 && request.include_topic_authorized_operations {
         for topic in topics
             .iter_mut()
@@ -147,6 +153,7 @@ async fn handle(
             }
         }
     }
+
     let mut response = MetadataResponse {
         brokers: alive_brokers(&image, &ctx.listener_name),
         cluster_id: Some(broker.cluster_id.clone()),
@@ -159,9 +166,11 @@ async fn handle(
         topics,
         ..Default::default()
     };
+
     if (8..=10).contains(&version) && request.include_cluster_authorized_operations {
         response.cluster_authorized_operations = access.cluster_operations();
     }
+
     response
 }
 
@@ -232,6 +241,7 @@ fn describe_partition(
         Some(_) => ErrorCode::LeaderNotAvailable,
     };
     let offline = partition.offline_replicas(&image.cluster, |broker| !broker.fenced);
+
     // Version 0 cannot list offline replicas, so it omits them and reports an error.
     let shown = |replicas: &[i32]| match ctx.api_version {
         0 => replicas
@@ -241,6 +251,7 @@ fn describe_partition(
             .collect(),
         _ => replicas.to_vec(),
     };
+
     let replica_nodes = shown(&partition.replicas);
     let isr_nodes = shown(&partition.isr);
     let hidden =

@@ -45,6 +45,7 @@ async fn handle(
     if let Err(error) = access.check(Read, Resource::group(&request.group_id)) {
         return request.refuse(error);
     }
+
     let by_id = ctx.api_version >= 10;
     let image = broker.image();
     let mut results = ResultsByTopic::default();
@@ -60,6 +61,7 @@ async fn handle(
             };
         topic.name.clone_from(&found.name);
         topic.topic_id = found.id;
+
         let missing: Vec<_> = topic
             .partitions
             .extract_if(.., |p| found.partition(p.partition_index).is_none())
@@ -74,6 +76,7 @@ async fn handle(
             request.topics.push(topic);
         }
     }
+
     if !request.topics.is_empty() {
         let asked = request.topics.clone();
         match broker.groups.commit_offsets(ctx, request).await {
@@ -88,6 +91,7 @@ async fn handle(
                 .for_each(|topic| reject_partitions(&mut results, topic, &topic.partitions, error)),
         }
     }
+
     let topic = |((name, topic_id), partitions)| OffsetCommitResponseTopic {
         name,
         topic_id,

@@ -41,6 +41,7 @@ async fn handle(
     if !broker.share_groups_enabled() {
         return error_response(ErrorCode::UnsupportedVersion);
     }
+
     let key = match acknowledgements::authorized_key(
         broker.access(ctx),
         request.group_id,
@@ -49,6 +50,7 @@ async fn handle(
         Ok(key) => key,
         Err(error) => return error_response(error),
     };
+
     if let Err(error) = broker
         .shares
         .sessions
@@ -56,6 +58,7 @@ async fn handle(
     {
         return error_response(error);
     }
+
     let batches = request.topics.into_iter().flat_map(|topic| {
         topic.partitions.into_iter().map(move |it| {
             let batches =
@@ -69,6 +72,7 @@ async fn handle(
             ((topic.topic_id, it.partition_index), batches.collect())
         })
     });
+
     let rules = AcknowledgementRules {
         supports_renew: ctx.api_version >= 2,
         is_renew: request.is_renew_ack,
@@ -82,6 +86,7 @@ async fn handle(
     )
     .finish()
     .await;
+
     if request.share_session_epoch == FINAL_EPOCH {
         broker.shares.release_session(&key);
     }
@@ -97,6 +102,7 @@ async fn handle(
         if let Err(error) = result {
             data.error_code = error.code.code();
             data.error_message = error.message;
+
             if matches!(
                 error.code,
                 ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
@@ -112,8 +118,10 @@ async fn handle(
                 leaders.push(leader_id);
             }
         }
+
         topics.entry(topic_id).or_default().push(data);
     }
+
     ShareAcknowledgeResponse {
         acquisition_lock_timeout_ms: broker.shares.lock_duration_ms(&key.group_id),
         responses: topics

@@ -52,6 +52,7 @@ async fn handle(
     if !broker.share_groups_enabled() {
         return error_response(ErrorCode::UnsupportedVersion);
     }
+
     let key = match acknowledgements::authorized_key(
         broker.access(ctx),
         request.group_id.clone(),
@@ -60,6 +61,7 @@ async fn handle(
         Ok(key) => key,
         Err(error) => return error_response(error),
     };
+
     let renews = ctx.api_version >= 2 && request.is_renew_ack;
     if renews
         && (
@@ -71,6 +73,7 @@ async fn handle(
     {
         return error_response(ErrorCode::InvalidRequest);
     }
+
     let requested: Vec<TopicIdPartition> = request
         .topics
         .iter()
@@ -81,6 +84,7 @@ async fn handle(
                 .map(|it| (topic.topic_id, it.partition_index))
         })
         .collect();
+
     let forgotten: Vec<TopicIdPartition> = request
         .forgotten_topics_data
         .iter()
@@ -93,6 +97,7 @@ async fn handle(
         .any(|it| !it.acknowledgement_batches.is_empty());
     let shares = &broker.shares;
     let max_wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
+
     let opened = shares.sessions.open(
         &key,
         request.share_session_epoch,
@@ -101,6 +106,7 @@ async fn handle(
         &forgotten,
         has_acknowledgements,
     );
+
     let context = match opened {
         Ok(context) => context,
         Err(ErrorCode::ShareSessionLimitReached) => {
@@ -125,6 +131,7 @@ async fn handle(
                 ((topic.topic_id, it.partition_index), batches.collect())
             })
         });
+
         let rules = AcknowledgementRules {
             supports_renew: ctx.api_version >= 2,
             is_renew: request.is_renew_ack,
@@ -139,16 +146,19 @@ async fn handle(
     } else {
         None
     };
+
     if let SessionContext::Initial(added) | SessionContext::Subsequent { added, .. } = &context
         && !added.is_empty()
     {
         shares.drop_outdated(&key.group_id, added).await;
     }
+
     let mut fetched = if renews {
         Vec::new()
     } else {
         fetch(broker, ctx, &request, &key, &context, max_wait_ms).await
     };
+
     if ctx.account.is_some() {
         let bytes = fetched.iter().map(|it| it.records.len()).sum();
         if broker.quotas.charge_fetch(ctx, bytes) > 0 {
@@ -156,6 +166,7 @@ async fn handle(
             fetched.clear();
         }
     }
+
     let acknowledged = match acknowledgements {
         Some(acknowledgements) => acknowledgements.finish().await,
         None => HashMap::new(),
@@ -168,6 +179,7 @@ async fn handle(
     if context == SessionContext::Final {
         shares.release_session(&key);
     }
+
     response
 }
 
@@ -205,6 +217,7 @@ async fn fetch(
     let image = broker.image();
     let mut fetched = Vec::new();
     let mut known = Vec::new();
+
     for of_topic in partitions.chunk_by(|a, b| a.0 == b.0) {
         let access = broker.access(ctx).for_partitions(of_topic.len());
         let topic = image
@@ -216,6 +229,7 @@ async fn fetch(
                 .check(Read, Resource::topic(&topic.name))
                 .map(|()| topic)
         });
+
         for &(topic_id, index) in of_topic {
             match topic.and_then(|topic| {
                 topic
@@ -233,9 +247,11 @@ async fn fetch(
             }
         }
     }
+
     if known.is_empty() {
         return fetched;
     }
+
     let max_bytes =
         usize::try_from(request.max_bytes.min(broker.config().fetch_max_bytes)).unwrap_or(0);
     let max_bytes = max_bytes.min(
@@ -244,6 +260,7 @@ async fn fetch(
             .max_fetch_burst_bytes(ctx)
             .unwrap_or(usize::MAX),
     );
+
     let fetch = ShareFetch {
         group_id: key.group_id.clone(),
         member_id: key.member_id.as_str().into(),
@@ -260,6 +277,7 @@ async fn fetch(
         max_bytes,
         max_wait_ms,
     };
+
     let _waiting = broker.metrics.requests.waits(ctx.api);
     fetched.extend(broker.shares.fetch(&fetch, known).await);
     fetched
@@ -304,6 +322,7 @@ fn build_response(
             data.acknowledge_error_message = error.message;
         }
     };
+
     for it in fetched {
         let (topic_id, partition_index) = it.partition;
         if let Some(topic) = image.topics.topic_by_id(topic_id) {
@@ -313,6 +332,7 @@ fn build_response(
                 .of(&topic.name)
                 .fetched(it.error.is_none().then_some(it.records.len()));
         }
+
         let mut data = PartitionData {
             partition_index,
             records: Some(it.records),
@@ -328,9 +348,11 @@ fn build_response(
                 .collect(),
             ..Default::default()
         };
+
         if let Some(error) = it.error {
             data.error_code = error.code.code();
             data.error_message = error.message;
+
             if matches!(
                 error.code,
                 ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
@@ -347,11 +369,13 @@ fn build_response(
                 leaders.push(partition.leader);
             }
         }
+
         if let Some(result) = acknowledged.remove(&it.partition) {
             acknowledge(&mut data, result);
         }
         topics.entry(topic_id).or_default().push(data);
     }
+
     for ((topic_id, partition_index), result) in acknowledged {
         let mut data = PartitionData {
             partition_index,
@@ -361,6 +385,7 @@ fn build_response(
         acknowledge(&mut data, result);
         topics.entry(topic_id).or_default().push(data);
     }
+
     ShareFetchResponse {
         acquisition_lock_timeout_ms: broker.shares.lock_duration_ms(group_id),
         responses: topics

@@ -58,6 +58,7 @@ async fn handle(
     {
         return request.refuse(error);
     }
+
     let image = broker.image();
     let mut results = ResultsByTopic::default();
     for mut topic in std::mem::take(&mut request.topics) {
@@ -75,6 +76,7 @@ async fn handle(
         };
         topic.name.clone_from(&found.name);
         topic.topic_id = found.id;
+
         let missing: Vec<_> = topic
             .partitions
             .extract_if(.., |it| found.partition(it.partition_index).is_none())
@@ -89,6 +91,7 @@ async fn handle(
             request.topics.push(topic);
         }
     }
+
     if !request.topics.is_empty() {
         let asked = request.topics.clone();
         let committed = commit(broker, ctx, request)
@@ -99,6 +102,7 @@ async fn handle(
                 }
                 error => error,
             });
+
         match committed {
             Ok(committed) => committed.topics.into_iter().for_each(|it| {
                 results
@@ -111,6 +115,7 @@ async fn handle(
                 .for_each(|topic| reject_partitions(&mut results, topic, &topic.partitions, error)),
         }
     }
+
     let topic = |((name, topic_id), partitions)| TxnOffsetCommitResponseTopic {
         name,
         topic_id,
@@ -131,6 +136,7 @@ async fn commit(
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
+
     let partition = TopicPartition::new(
         topic_name::CONSUMER_OFFSETS,
         broker.groups.partition_for(&request.group_id),
@@ -142,6 +148,7 @@ async fn commit(
         producer_id: request.producer_id,
         producer_epoch: request.producer_epoch,
     };
+
     let verified = transaction_verification::verify(
         broker,
         &request.transactional_id,
@@ -153,6 +160,7 @@ async fn commit(
         TransactionSupport::from_offset_commit_version(ctx.api_version),
     )
     .await;
+
     let guard = verified
         .get(&partition)
         .copied()
@@ -163,6 +171,7 @@ async fn commit(
             ErrorCode::NetworkException => ErrorCode::CoordinatorLoadInProgress,
             error => operation_error(error),
         })?;
+
     let producer = TransactionalProducer {
         producer_id,
         producer_epoch,

@@ -41,6 +41,7 @@ async fn handle(
     {
         return request.refuse(error);
     }
+
     ctx.exempt_from_quotas();
     let markers: Vec<(TransactionMarker, Vec<TopicPartition>)> =
         request.markers.into_iter().map(parse_marker).collect();
@@ -49,6 +50,7 @@ async fn handle(
         .map(|(marker, _)| marker.producer_id)
         .collect();
     let mut response = WriteTxnMarkersResponse::default();
+
     for (producer_id, results) in producer_ids
         .into_iter()
         .zip(broker.transactions.markers().write_local(markers).await)
@@ -68,6 +70,7 @@ async fn handle(
             add_partition_result(&mut response.markers[at], partition, error)
         });
     }
+
     response
 }
 

@@ -85,6 +85,7 @@ impl<C: BatchedCall> CallBatcher<C> {
             waiting.remove(&broker);
             return None;
         }
+
         let mut calls = Vec::new();
         let mut senders = Vec::new();
         let mut later = Vec::new();
@@ -98,6 +99,7 @@ impl<C: BatchedCall> CallBatcher<C> {
                 later.push((call, sender));
             }
         }
+
         waiting.insert(broker, later);
         Some((calls, senders))
     }
@@ -163,6 +165,7 @@ mod tests {
             }
         })
         .await;
+
         let batches = CallBatcher::new(Arc::clone(&mock.brokers));
         let first = batches.submit(PEER_BROKER_ID, Describe("a"));
         assert_eq!(requests.recv().await, Some(vec!["a".to_owned()]));
@@ -172,10 +175,12 @@ mod tests {
             .collect();
         turns.add_permits(3);
         assert_eq!(first.await, Ok(Ok("of a".to_owned())));
+
         let mut answers = Vec::new();
         for answer in others {
             answers.push(answer.await.expect("an answer").expect("a response"));
         }
+
         assert_eq!(answers, ["of b", "of c", "of b"]);
         assert_eq!(
             requests.recv().await,

@@ -96,6 +96,7 @@ where
         let header = decode_request_header(&mut reader).expect("a header");
         let id = header.correlation_id;
         let version = header.request_api_version;
+
         let frame = if header.request_api_key == R::KEY.code() {
             let response = answer(R::decode(&mut reader, version).expect("a request")).await;
             encode_response(id, R::KEY, &response, version)
@@ -107,6 +108,7 @@ where
                 max_version: versions.max,
                 ..Default::default()
             };
+
             encode_response(
                 id,
                 ApiKey::ApiVersions,
@@ -117,6 +119,7 @@ where
                 version,
             )
         };
+
         stream
             .write_all(&frame.expect("encodes").to_bytes())
             .await?;

@@ -100,11 +100,13 @@ impl Publisher for ElectionCounters {
             let Some(before) = delta.image().topics.topic_by_id(topic.id) else {
                 continue;
             };
+
             for &index in &changes.partitions {
                 let after = image.topics.partition(&topic.name, index);
                 let (Some(before), Some(after)) = (before.partition(index), after) else {
                     continue;
                 };
+
                 if after.leader == self.node_id {
                     // A replica removed by a reassignment does not count as an ISR shrink.
                     let left = before
@@ -120,9 +122,11 @@ impl Publisher for ElectionCounters {
                     self.isr_shrinks.fetch_add(left as u64, Ordering::Relaxed);
                     self.isr_expands.fetch_add(joined as u64, Ordering::Relaxed);
                 }
+
                 if after.leader == before.leader || !after.has_leader() {
                     continue;
                 }
+
                 if after.leader_recovery_state == LeaderRecoveryState::Recovering {
                     self.unclean.fetch_add(1, Ordering::Relaxed);
                     if after.leader == self.node_id && after.replicas.len() > 1 {
@@ -131,6 +135,7 @@ impl Publisher for ElectionCounters {
                         self.elected_uncleanly_ms.lock().insert(name, at_ms);
                     }
                 }
+
                 if before.elr.contains(&after.leader) {
                     self.from_eligible.fetch_add(1, Ordering::Relaxed);
                 }
@@ -160,6 +165,7 @@ mod tests {
             elections.publish(&delta, &image);
             (elections.unclean(), elections.elr_elections())
         };
+
         let topic_id = Uuid::from_u128(1000);
         let topic = TopicRecord {
             name: "t".to_owned(),
@@ -183,12 +189,14 @@ mod tests {
         };
         assert_eq!(publish(vec![elect(2, &[2]).into()]), (0, 0));
         assert_eq!(elections.isr_changes(), (1, 0));
+
         let eligible = PartitionChangeRecord {
             eligible_leader_replicas: Some(vec![2]),
             ..elect(-1, &[])
         };
         assert_eq!(publish(vec![eligible.into()]), (0, 0));
         assert_eq!(publish(vec![elect(2, &[2]).into()]), (0, 1));
+
         let unclean = PartitionChangeRecord {
             leader_recovery_state: 1,
             ..elect(1, &[1])

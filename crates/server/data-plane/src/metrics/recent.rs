@@ -64,6 +64,7 @@ impl ScrapeHistory {
         if self.earlier.is_empty() {
             self.earlier.push_back(Arc::default());
         }
+
         let is_older = |readings: &Arc<CounterSnapshot>, ms| readings.at_ms + ms <= now.at_ms;
         while self
             .earlier
@@ -72,6 +73,7 @@ impl ScrapeHistory {
         {
             self.earlier.pop_front();
         }
+
         let earlier = Arc::clone(&self.earlier[0]);
         if self
             .earlier
@@ -80,6 +82,7 @@ impl ScrapeHistory {
         {
             self.earlier.push_back(Arc::clone(now));
         }
+
         earlier
     }
 }

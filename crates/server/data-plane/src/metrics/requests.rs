@@ -196,6 +196,7 @@ impl RequestMetrics {
                 });
             }
         }
+
         readings
     }
 }
@@ -223,6 +224,7 @@ fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiSnapshot {
         parts.iter().for_each(|part| all.add(&of(part).read()));
         all
     };
+
     let of_version = |version: usize| {
         (
             version,
@@ -232,6 +234,7 @@ fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiSnapshot {
                 .sum::<u64>(),
         )
     };
+
     // Zero wait and throttle times, the usual case, are not recorded. They count as 0 here.
     let local = durations(|api| &api.local);
     let send = durations(|api| &api.send);
@@ -268,6 +271,7 @@ mod tests {
             Duration::from_millis(510),
             Duration::from_millis(500),
         );
+
         metrics.answered(Api::Fetch, |visit| {
             [ErrorCode::None, ErrorCode::OffsetOutOfRange]
                 .iter()
@@ -279,6 +283,7 @@ mod tests {
             Duration::from_millis(511),
             Duration::ZERO,
         );
+
         let read = metrics.read();
         let counts: Vec<(&str, u64)> = read
             .iter()
@@ -294,6 +299,7 @@ mod tests {
             ]
         );
         assert!(read[0].requests.is_empty());
+
         let fetch = &read[1];
         assert_eq!(fetch.requests, [(18, 1)]);
         assert_eq!(fetch.errors, [("NONE", 1), ("OFFSET_OUT_OF_RANGE", 1)]);

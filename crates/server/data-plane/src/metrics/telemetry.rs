@@ -94,6 +94,7 @@ impl Subscription {
                 .map(str::to_owned)
                 .collect::<Vec<_>>()
         };
+
         let patterns = list("match").into_iter().filter_map(|pair| {
             let (param, pattern) = pair.split_once('=')?;
             let regex = Regex::new(pattern.trim());
@@ -102,6 +103,7 @@ impl Subscription {
             }
             Some((param.trim().to_owned(), regex.ok()))
         });
+
         Subscription {
             patterns: patterns.collect(),
             metrics: list("metrics").into_iter().collect(),
@@ -156,9 +158,11 @@ impl ClientInstance {
             metrics.extend(subscription.metrics.iter().cloned());
             interval_ms = interval_ms.min(subscription.interval_ms);
         }
+
         if metrics.contains(ALL_METRICS) {
             metrics = BTreeSet::from([ALL_METRICS.to_owned()]);
         }
+
         ClientInstance {
             subscription_id: subscription_id(id, &metrics, interval_ms),
             facts,
@@ -275,6 +279,7 @@ impl Telemetry {
             ErrorCode::UnsupportedCompressionType,
         ]
         .contains(&instance.last_error);
+
         if !instance.may_get_subscriptions(now_ms) && !forgiven {
             self.counters.throttled.fetch_add(1, Ordering::Relaxed);
             let error_code = ErrorCode::ThrottlingQuotaExceeded.code();
@@ -283,6 +288,7 @@ impl Telemetry {
                 ..Default::default()
             };
         }
+
         instance.last_error = ErrorCode::None;
         GetTelemetrySubscriptionsResponse {
             client_instance_id: id,
@@ -317,6 +323,7 @@ impl Telemetry {
                 "a client pushed metrics"
             );
         }
+
         PushTelemetryResponse {
             error_code: code.code(),
             ..Default::default()
@@ -332,6 +339,7 @@ impl Telemetry {
         if id == Uuid::ZERO || id == Uuid::from_u128(1) {
             return Err(ErrorCode::InvalidRequest);
         }
+
         let now_ms = self.now_ms();
         let mut state = self.state.lock();
         let instance = state.instance(id, ctx, now_ms);
@@ -354,6 +362,7 @@ impl Telemetry {
         } else {
             Ok(())
         };
+
         instance.terminating = request.terminating;
         instance.last_error = accepted.err().unwrap_or(ErrorCode::None);
         accepted
@@ -373,6 +382,7 @@ impl TelemetryState {
             Some(instance) => Some(instance.facts.clone()),
             None => Some(ClientAttributes::from_request(id, ctx)),
         };
+
         if let Some(facts) = facts {
             if self.instances.len() >= MAX_INSTANCES && !self.instances.contains_key(&id) {
                 self.evict_clients(now_ms);
@@ -382,6 +392,7 @@ impl TelemetryState {
                 ClientInstance::new(id, facts, self.version, &self.subscriptions),
             );
         }
+
         let version = self.version;
         let instance = self.instances.entry(id).or_insert_with(|| {
             ClientInstance::new(id, ClientAttributes::from_request(id, ctx), version, &[])
@@ -420,6 +431,7 @@ impl Publisher for Telemetry {
         {
             return;
         }
+
         let set = image
             .configs
             .iter()
@@ -450,6 +462,7 @@ mod tests {
     fn context(client_id: &str) -> RequestContext {
         let connection = ConnectionFacts::default();
         connection.set_software("apache-kafka-java", "4.3.0");
+
         RequestContext {
             api: ApiKey::GetTelemetrySubscriptions.api(),
             api_key: ApiKey::GetTelemetrySubscriptions,
@@ -553,6 +566,7 @@ mod tests {
                 ("interval.ms", "5000"),
             ],
         );
+
         node.set(
             "java",
             &[(
@@ -560,6 +574,7 @@ mod tests {
                 "client_software_name=apache-kafka-.*,client_id=app-[0-9]+",
             )],
         );
+
         node.set("odd", &[("metrics", "x"), ("match", "client_id=(unclosed")]);
         let response = node.get(&context("app-1"), Uuid::ZERO);
         assert_eq!(response.error_code, 0);
@@ -572,12 +587,14 @@ mod tests {
             (5000, 100)
         );
         assert_eq!(response.accepted_compression_types, [4, 3, 1, 2]);
+
         let other = node.get(&context("my-app-1"), Uuid::ZERO);
         assert_eq!(
             (other.requested_metrics.len(), other.push_interval_ms),
             (0, DEFAULT_INTERVAL_MS)
         );
         assert_ne!(other.client_instance_id, response.client_instance_id);
+
         node.set("all", &[("metrics", "*")]);
         assert_eq!(
             node.get(&context("app-1"), response.client_instance_id)
@@ -601,6 +618,7 @@ mod tests {
             ErrorCode::from_code(node.get(&ctx, id).error_code),
             ErrorCode::ThrottlingQuotaExceeded
         );
+
         node.clock.advance(1000);
         assert_eq!(
             node.push(&ctx, id, |request| request.subscription_id += 1),
@@ -615,11 +633,13 @@ mod tests {
             node.push(&ctx, id, |request| request.compression_type = 9),
             ErrorCode::ThrottlingQuotaExceeded
         );
+
         node.clock.advance(1000);
         assert_eq!(
             node.push(&ctx, id, |request| request.compression_type = 9),
             ErrorCode::UnsupportedCompressionType
         );
+
         node.clock.advance(1000);
         assert_eq!(
             node.push(&ctx, id, |request| request.metrics =
@@ -630,6 +650,7 @@ mod tests {
             node.push(&ctx, id, |request| request.terminating = true),
             ErrorCode::None
         );
+
         node.clock.advance(1000);
         assert_eq!(
             node.push(&ctx, id, |_| ()),
@@ -641,6 +662,7 @@ mod tests {
             ErrorCode::InvalidRequest
         );
         assert_eq!(node.telemetry.counters().pushes.load(Ordering::Relaxed), 2);
+
         node.telemetry.forget(id);
         assert_eq!(node.telemetry.instance_count(), 0);
     }

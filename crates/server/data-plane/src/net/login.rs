@@ -88,6 +88,7 @@ impl Session {
         let Some(ends_at) = self.ends_at else {
             return Ok(Some(request));
         };
+
         let now = Instant::now();
         if api_key(&request) == Some(Api::SaslHandshake)
             && self
@@ -101,6 +102,7 @@ impl Session {
             .await?;
             return Ok(None);
         }
+
         if now > ends_at {
             self.security.count(AuthOutcome::Expired, self.mechanism);
             return Err(AuthFailure::refused(format!(
@@ -108,6 +110,7 @@ impl Session {
                 peer.principal.name
             )));
         }
+
         Ok(Some(request))
     }
 }
@@ -165,6 +168,7 @@ impl<'a> Login<'a> {
         let (login, ends_at) = self
             .record_outcome(result, AuthOutcome::Authenticated, AuthOutcome::Refused)
             .await?;
+
         Ok((
             login,
             ends_at.map(|_| Session {
@@ -247,10 +251,12 @@ impl<'a> Login<'a> {
                     }
                     (read, _) => read?,
                 };
+
             if self.mechanism == "PLAIN" {
                 // Checking a password against a SCRAM credential costs more than a TLS handshake.
                 self.security.yield_before_handshake().await;
             }
+
             let now_ms = node.clock.now_ms();
             let image = node.image();
             let step = exchange.step(
@@ -258,12 +264,14 @@ impl<'a> Login<'a> {
                 &node.authentication.users(Arc::clone(&image)),
                 now_ms,
             );
+
             if let Step::Done { login, .. } = &step
                 && exchange.uses_metadata()
                 && self.renews.is_none()
             {
                 self.close_on_removal(login, &image)?;
             }
+
             drop(image);
 
             match self.require_same_identity(step) {
@@ -327,6 +335,7 @@ impl<'a> Login<'a> {
                 },
             )
         };
+
         let chosen = offered
             .iter()
             .find(|name| **name == wanted)
@@ -342,8 +351,10 @@ impl<'a> Login<'a> {
                 response: response(ErrorCode::UnsupportedSaslMechanism).ok(),
             });
         };
+
         self.mechanism = mechanism;
         self.write(response(ErrorCode::None)?).await?;
+
         match self.renews {
             Some(old) if old != wanted => Err(AuthFailure::refused(format!(
                 "the client tried to change the SASL mechanism from {old} to {wanted} during \

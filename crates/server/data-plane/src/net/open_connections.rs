@@ -66,11 +66,13 @@ impl OpenConnections {
             .collect();
         drop(entries);
         open.shared_sort_by_key(|&(last_used, _)| last_used);
+
         let closed = open
             .iter()
             .take(count)
             .filter(|(_, connection)| connection.close())
             .count();
+
         if closed > 0 {
             info!(
                 "closed the {closed} least recently used connections: there were more than \
@@ -96,6 +98,7 @@ mod tests {
         let began = Instant::now();
         let mut connections = Vec::new();
         let mut tasks = Vec::new();
+
         for (listener, used_after_s) in [(&clients, 5), (&clients, 1), (&clients, 3), (&brokers, 0)]
         {
             let connection = Arc::new(ConnectionFacts::default());
@@ -105,6 +108,7 @@ mod tests {
             connections.push(connection);
             tasks.push(task);
         }
+
         let closed = async |count| {
             open.close_least_recently_used(count, |listener| listener == "CLIENTS");
             // The tasks must run once to notice that they were aborted.

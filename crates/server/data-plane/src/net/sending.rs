@@ -55,15 +55,18 @@ pub(super) async fn send_encrypted(
                     read_into(room, slice, slice.position + copied as u64).await?
                 }
             }
+
             copied = copied + len;
             filled = filled + len;
             left = left - len;
+
             if filled == buffer.len() || left == 0 {
                 timeout(idle, stream.write_all(&buffer[..filled])).await??;
                 filled = 0;
             }
         }
     }
+
     timeout(idle, stream.flush()).await?
 }
 
@@ -84,6 +87,7 @@ impl PlainSender<'_> {
                 *chunk = Chunk::Bytes(read_region(slice, slice.position, slice.len).await?);
             }
         }
+
         let mut at = 0;
         while at < chunks.len() {
             match &mut chunks[at] {
@@ -102,6 +106,7 @@ impl PlainSender<'_> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -115,9 +120,11 @@ impl PlainSender<'_> {
             {
                 first += 1;
             }
+
             if first == chunks.len() {
                 return Ok(());
             }
+
             let mut written = self
                 .write_when_ready(|stream| {
                     let slices: Vec<IoSlice<'_>> = chunks[first..]
@@ -135,6 +142,7 @@ impl PlainSender<'_> {
                     )
                 })
                 .await?;
+
             for chunk in &mut chunks[first..] {
                 let Chunk::Bytes(bytes) = chunk else { continue };
                 let n = written.min(bytes.len());
@@ -150,6 +158,7 @@ impl PlainSender<'_> {
     async fn write_file(&self, slice: &FileSlice) -> io::Result<()> {
         let mut position = slice.position;
         let mut left = slice.len;
+
         // The bytes before this position are sent without another check, which guarantees progress.
         let mut reloaded_to = 0_u64;
         while left > 0 {
@@ -163,6 +172,7 @@ impl PlainSender<'_> {
                     reloaded => send_file(stream, slice, position, reloaded as usize),
                 }
             };
+
             let written = match self.write_when_ready(send).await {
                 Err(error)
                     if error.kind() == io::ErrorKind::ResourceBusy && position >= reloaded_to =>
@@ -178,9 +188,11 @@ impl PlainSender<'_> {
             if written == 0 {
                 return Err(short_segment_error());
             }
+
             position += written as u64;
             left -= written;
         }
+
         Ok(())
     }
 
@@ -352,6 +364,7 @@ mod tests {
         file.sync_data().expect("synced");
         #[cfg(target_os = "linux")]
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("evicted");
+
         let slice = FileSlice {
             file: file.into(),
             position: 7,

@@ -64,6 +64,7 @@ impl ClientQuotas {
     pub(super) fn update(&mut self, image: &ClientQuotasImage, key: &str) -> bool {
         self.limits.clear();
         self.levels = 0;
+
         for (entity, values) in image
             .entities
             .iter()
@@ -72,6 +73,7 @@ impl ClientQuotas {
             let Some(&limit) = values.get(key) else {
                 continue;
             };
+
             let name = |entity_type: &str| match entity.get(entity_type) {
                 None => EntityName::Absent,
                 Some(None) => EntityName::Any,
@@ -85,9 +87,11 @@ impl ClientQuotas {
             };
             self.limits.insert(entity, limit);
         }
+
         if self.levels == 0 {
             self.usage.clear();
         }
+
         self.levels != 0
     }
 
@@ -104,6 +108,7 @@ impl ClientQuotas {
                 let is_set = |user: &EntityName, client: &EntityName| {
                     self.limits.contains_key(&(user.clone(), client.clone()))
                 };
+
                 if is_set(&named_user, &named_client) || is_set(&named_user, &EntityName::Any) {
                     both()
                 } else if is_set(&named_user, &EntityName::Absent) {
@@ -291,6 +296,7 @@ mod tests {
             (&[(CLIENT_ID, Some("1"))], 7.0),
             (&[(CLIENT_ID, None)], 8.0),
         ]);
+
         let expected = [
             ("A", "1", 1.0),
             ("A", "2", 2.0),
@@ -299,6 +305,7 @@ mod tests {
             ("C", "1", 4.0),
             ("C", "2", 5.0),
         ];
+
         for (user, client_id, expected) in expected {
             assert_eq!(
                 limit(&all, user, client_id),
@@ -306,12 +313,14 @@ mod tests {
                 "{user} {client_id}"
             );
         }
+
         let some = quotas(&[(&[(USER, None)], 6.0), (&[(CLIENT_ID, Some("1"))], 7.0)]);
         assert_eq!(
             limit(&some, "C", "1"),
             Some(6.0),
             "a user's quota goes before a client id's"
         );
+
         let by_client = quotas(&[
             (&[(CLIENT_ID, Some("1"))], 7.0),
             (&[(CLIENT_ID, None)], 8.0),
@@ -320,6 +329,7 @@ mod tests {
             (limit(&by_client, "C", "1"), limit(&by_client, "C", "2")),
             (Some(7.0), Some(8.0))
         );
+
         let by_user = quotas(&[(&[(USER, Some("B"))], 3.0)]);
         assert_eq!(
             (limit(&by_user, "B", "x"), limit(&by_user, "C", "x")),

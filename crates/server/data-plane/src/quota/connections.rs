@@ -53,6 +53,7 @@ impl ConnectionLimits {
             else {
                 continue;
             };
+
             let Ok(value) = value.trim().parse::<i64>() else {
                 continue;
             };
@@ -67,6 +68,7 @@ impl ConnectionLimits {
                 _ => {}
             }
         }
+
         let client_listeners = config.broker_listeners().count();
         ConnectionLimits {
             total: to_count_limit(i64::from(config.max_connections)),
@@ -221,12 +223,14 @@ impl Connections {
         if !self.has_room(listener) {
             return Admission::Full;
         }
+
         if let Some(limit) = self.ip_rates.get(&ip).copied().or(self.default_ip_rate) {
             let windows = self.windows;
             self.sweep(ip, now_ms);
             let (rate, last_ms) = self.ip_usage.entry(ip).or_default();
             *last_ms = now_ms;
             rate.record(windows, 1.0, now_ms);
+
             let throttle_ms = rate.throttle_ms(windows, limit, now_ms);
             if throttle_ms > 0 {
                 // A rejected connection does not count towards the rates.
@@ -243,11 +247,13 @@ impl Connections {
                 };
             }
         }
+
         let limit = self.limits.per_ip(ip);
         let on_ip = self.per_ip.get(&ip).copied().unwrap_or(0);
         if on_ip >= limit {
             return Admission::TooMany { limit };
         }
+
         self.per_ip.insert(ip, on_ip + 1);
         *self.per_listener.entry(Arc::clone(listener)).or_default() += 1;
         self.total += 1;
@@ -334,8 +340,10 @@ mod tests {
             all.admit(&listener(), OTHER, 0),
             Admission::TooMany { limit: 2 }
         );
+
         all.left("PLAINTEXT", IP);
         assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
+
         // An IPv4-mapped IPv6 address counts as the same address.
         assert_eq!(
             all.admit(

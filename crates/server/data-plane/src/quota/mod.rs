@@ -76,6 +76,7 @@ impl Quotas {
                 .max(1)
                 .saturating_mul(1000),
         };
+
         let requests = windows("");
         let mutations = windows("controller.");
         let quotas = |kind| {
@@ -85,6 +86,7 @@ impl Quotas {
                 requests
             }
         };
+
         Quotas {
             clock,
             any: AtomicBool::new(false),
@@ -151,6 +153,7 @@ impl Quotas {
         if let Some(decided_ms) = account.decided() {
             return decided_ms;
         }
+
         let now_ms = self.now_ms();
         let bandwidth_ms = match ctx.api {
             Api::Produce => self.record(
@@ -162,6 +165,7 @@ impl Quotas {
             ),
             _ => 0,
         };
+
         let time_ms = if has_response {
             self.record_time(ctx, account, now_ms)
         } else {

@@ -206,12 +206,14 @@ impl RemoteReads {
         if let Some(job) = jobs.get(&place) {
             return Some((Arc::clone(job), false));
         }
+
         if max_bytes == 0
             || jobs.len() >= MAX_JOBS
             || self.account.is_over_quota(&self.config.current())
         {
             return None;
         }
+
         let job = ReadJob {
             place,
             max_bytes,
@@ -221,6 +223,7 @@ impl RemoteReads {
             waiters: Arc::default(),
             collected: Notify::new(),
         };
+
         let job = Arc::clone(jobs.entry(place).or_insert(Arc::new(job)));
         drop(jobs);
         tokio::spawn(boxed(
@@ -235,6 +238,7 @@ impl RemoteReads {
         } else {
             FetchIsolation::HighWatermark
         };
+
         let outcome = self
             .read(
                 &partition,
@@ -244,15 +248,18 @@ impl RemoteReads {
                 job.place.skips_cache,
             )
             .await;
+
         // A weak reference, so that uncollected records do not keep a stopped broker in memory.
         let reads = Arc::downgrade(&self);
         drop((self, partition));
         let outcome = job.outcome.get_or_init(|| outcome);
         job.waiters.wake_all();
+
         let ended = Instant::now();
         if matches!(outcome, Err(ErrorCode::KafkaStorageError)) {
             sleep(FAILURE_TTL).await;
         }
+
         // A retained result acts as a cache, so reads that bypass the cache do not keep theirs.
         let may_stay = outcome.is_ok() && !job.place.skips_cache;
         let is_kept = || {
@@ -260,11 +267,13 @@ impl RemoteReads {
                 && ended.elapsed() < RESULT_TTL
                 && reads.upgrade().is_some_and(|reads| reads.has_room())
         };
+
         while timeout(FAILURE_TTL, job.collected.notified())
             .await
             .is_err()
             && is_kept()
         {}
+
         if let Some(reads) = reads.upgrade() {
             reads.jobs.lock().remove(&job.place);
         }
@@ -287,11 +296,13 @@ impl RemoteReads {
         let begun = Instant::now();
         tiers.skips_cache = skips_cache;
         self.resize_read_permits();
+
         let mut awaited = "a read permit and memory, which other reads and their consumers hold";
         let reading = async {
             let _turn = self.permits.acquire().await;
             let mut reserved = self.reserve(max_bytes).await;
             awaited = "the store";
+
             // Only a broker that repairs its log skips the cache, and it needs every batch.
             let read = if skips_cache {
                 tiers.read(offset, max_bytes, isolation).await?
@@ -300,7 +311,9 @@ impl RemoteReads {
                     .read_for_consumer(offset, max_bytes, isolation)
                     .await?
             };
+
             let enough = reserved.split(read.records.len());
+
             // Release the memory before reserving more, or two reads could deadlock.
             drop(reserved);
             let memory = match enough {
@@ -315,6 +328,7 @@ impl RemoteReads {
                 aborted: read.aborted,
             })
         };
+
         let read = timeout(READ_TIMEOUT, reading).await;
         match read.unwrap_or_else(|_| {
             Err(ReadFailure::Store(format!(

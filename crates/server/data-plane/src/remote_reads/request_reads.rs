@@ -86,6 +86,7 @@ impl RequestReads {
             log_end_offset: log.log_end_offset(),
             aborted_transactions: is_committed.then(Vec::new),
         };
+
         let place = ReadKey {
             topic_id: partition.topic_id(),
             partition: partition.topic_partition().partition,
@@ -94,6 +95,7 @@ impl RequestReads {
             is_committed,
             skips_cache: self.skips_cache,
         };
+
         let Some(job) = self.join(
             at,
             partition,
@@ -102,6 +104,7 @@ impl RequestReads {
         ) else {
             return Ok(info);
         };
+
         match job.outcome.get() {
             None => {}
             Some(Err(error)) => {
@@ -122,6 +125,7 @@ impl RequestReads {
                 }
             }
         }
+
         self.has_records |= !info.records.is_empty();
         Ok(info)
     }
@@ -152,6 +156,7 @@ impl RequestReads {
             let (job, is_new) = self
                 .reads
                 .job(partition, place, max_bytes.min(self.allowance))?;
+
             // Joining an existing read uses no budget, so a hung or failed read cannot starve later
             // partitions.
             let bytes = if is_new {
@@ -160,6 +165,7 @@ impl RequestReads {
                 0
             };
             self.allowance -= bytes;
+
             let is_overtaken =
                 job.requests.fetch_add(1, Ordering::Relaxed) >= MAX_RESPONSES_WITHOUT_WAIT;
             self.joined.insert(
@@ -172,6 +178,7 @@ impl RequestReads {
                 },
             );
         }
+
         self.joined.get(&at).map(|joined| &*joined.job)
     }
 

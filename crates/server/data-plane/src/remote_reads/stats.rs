@@ -117,6 +117,7 @@ impl RemoteReadStats {
             }
             (ReadFailure::Store(cause), None) => format!("a search by time has failed: {cause}"),
         };
+
         let (name, mut state, now_ms) = (
             partition.topic_partition(),
             self.state.lock(),
@@ -125,6 +126,7 @@ impl RemoteReadStats {
         let fetches = state.topics.entry(name.topic.clone()).or_default();
         fetches.requests += 1;
         fetches.errors += 1;
+
         let last_failure = state.last_failures.entry(name.clone()).or_default();
         let should_log = last_failure
             .logged_ms
@@ -140,6 +142,7 @@ impl RemoteReadStats {
         if should_log {
             tracing::error!("{name}: {reason}; its clients keep trying");
         }
+
         ErrorCode::KafkaStorageError
     }
 

@@ -101,6 +101,7 @@ impl<'a> TieredLogReader<'a> {
                 .filter(|batch| batch.header().is_transactional())
         };
         let is_committed = isolation == FetchIsolation::TransactionCommitted;
+
         let Some(to) = is_committed
             .then(|| {
                 in_transaction()
@@ -114,6 +115,7 @@ impl<'a> TieredLogReader<'a> {
                 aborted: Vec::new(),
             });
         };
+
         let mut aborted = self
             .aborted(span.as_ref().map_or(offset, |span| span.start_offset), to)
             .await?;
@@ -121,6 +123,7 @@ impl<'a> TieredLogReader<'a> {
             self.add_unindexed_aborts(&span, &records, to, &mut aborted)
                 .await?;
         }
+
         Ok(ReadBatches { records, aborted })
     }
 
@@ -167,6 +170,7 @@ impl<'a> TieredLogReader<'a> {
             if offset >= end {
                 return Ok((Bytes::new(), None));
             }
+
             if offset >= self.log.local_log_start_offset() {
                 let records = self
                     .log
@@ -178,6 +182,7 @@ impl<'a> TieredLogReader<'a> {
                     })?;
                 return Ok((records, None));
             }
+
             let span = self.span_at(offset)?;
             let next = span.end_offset + 1;
             let read = if self.skips_cache {
@@ -189,6 +194,7 @@ impl<'a> TieredLogReader<'a> {
                     .read(&span.segment, offset, end.min(next), max_bytes, true)
                     .await
             };
+
             match read.map_err(with_segment_context(&span))? {
                 Some(batches) if !batches.records.is_empty() => {
                     if batches.is_near_end {
@@ -222,6 +228,7 @@ impl<'a> TieredLogReader<'a> {
         else {
             return self.add_aborts_from_markers(span, records, found).await;
         };
+
         for txn in &listed[listed.partition_point(|txn| txn.last_offset <= span.end_offset)..] {
             let known = AbortedTransaction {
                 producer_id: txn.producer_id,
@@ -234,6 +241,7 @@ impl<'a> TieredLogReader<'a> {
                 add_overlapping_abort(found, known);
             }
         }
+
         Ok(())
     }
 
@@ -250,6 +258,7 @@ impl<'a> TieredLogReader<'a> {
             .open_txns_after(&span.segment)
             .await
             .map_err(with_segment_context(span))?;
+
         for txn in &open {
             let known = AbortedTransaction {
                 producer_id: txn.producer_id,
@@ -265,6 +274,7 @@ impl<'a> TieredLogReader<'a> {
                 add_overlapping_abort(found, known);
             }
         }
+
         Ok(())
     }
 
@@ -283,6 +293,7 @@ impl<'a> TieredLogReader<'a> {
             if let Some(&aborts) = search.aborts.get(&txn.producer_id) {
                 return Ok(aborts);
             }
+
             let from = search.next_offset;
             let (records, _) = self
                 .batches(from, MARKER_SCAN_BYTES, FetchIsolation::HighWatermark)
@@ -299,6 +310,7 @@ impl<'a> TieredLogReader<'a> {
                 search.next_offset = header.next_offset();
                 search.epoch = Some(header.partition_leader_epoch);
             }
+
             if search.next_offset == from {
                 let id = txn.producer_id;
                 let offset = txn.first_offset;
@@ -306,6 +318,7 @@ impl<'a> TieredLogReader<'a> {
                     "the transaction of producer {id} at offset {offset} has no marker yet"
                 )));
             }
+
             self.tier.marker_searches.keep(span.segment.id, &search);
             tokio::task::consume_budget().await;
         }
@@ -323,6 +336,7 @@ impl<'a> TieredLogReader<'a> {
             .epoch_of(span.end_offset)
             .and_then(|epoch| self.log.end_offset_for_epoch(epoch));
         let mut offset = epoch_end.map_or(span.end_offset + 1, |(_, end)| end.min(txn.last_offset));
+
         while offset <= txn.last_offset {
             let (records, _) = self
                 .batches(offset, MARKER_SCAN_BYTES, FetchIsolation::HighWatermark)
@@ -336,6 +350,7 @@ impl<'a> TieredLogReader<'a> {
             let Some(last) = batches().last() else { break };
             offset = last.header().next_offset();
         }
+
         // Fail if this replica has not replicated the marker yet, as the records may be aborted.
         if offset <= txn.last_offset {
             Err(ErrorCode::ReplicaNotAvailable.into())
@@ -357,6 +372,7 @@ impl<'a> TieredLogReader<'a> {
                     .await
                     .map_err(with_segment_context(&span))?;
                 let first = index.partition_point(|txn| txn.last_offset < span.start_offset);
+
                 for txn in index[first..]
                     .iter()
                     .take_while(|txn| txn.last_offset <= span.end_offset)
@@ -372,6 +388,7 @@ impl<'a> TieredLogReader<'a> {
                     }
                 }
             }
+
             let local = self
                 .log
                 .look_up(move |log| log.aborted_transactions(at, to))
@@ -421,10 +438,12 @@ impl<'a> TieredLogReader<'a> {
         let least = best.map_or(0, |best| best.timestamp);
         let mut at = self.log.log_start_offset();
         let mut candidates = Vec::new();
+
         while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= least)? {
             candidates.push((span.segment.max_timestamp_ms, span.start_offset));
             tokio::task::consume_budget().await;
         }
+
         candidates.sort_unstable_by_key(|&(timestamp, offset)| rank(timestamp, offset));
         while let Some((timestamp, offset)) = candidates.pop()
             && best.is_none_or(|best| rank(timestamp, offset) > rank(best.timestamp, best.offset))
@@ -435,6 +454,7 @@ impl<'a> TieredLogReader<'a> {
                 .chain(found)
                 .max_by_key(|it| rank(it.timestamp, it.offset));
         }
+
         Ok(best)
     }
 
@@ -507,7 +527,9 @@ impl<'a> TieredLogReader<'a> {
         if from >= local_start {
             return Ok(None);
         }
+
         let span = self.tier.find_span(self.partition, from, &mut wanted)?;
+
         // Looking up the gap yields an error with its end offset, unless it was filled meanwhile.
         let span = span.map_err(|hole| {
             self.span_at(hole)
@@ -515,11 +537,13 @@ impl<'a> TieredLogReader<'a> {
                 .unwrap_or(ErrorCode::ReplicaNotAvailable.into())
         })?;
         let span = span.filter(|span| span.start_offset < local_start);
+
         // Recheck retention: just-deleted segments are not listed, so the scan could miss their
         // markers.
         if self.is_deleted(from) {
             return Err(ErrorCode::ReplicaNotAvailable.into());
         }
+
         *at = span
             .as_ref()
             .map_or(local_start, |span| span.end_offset + 1);

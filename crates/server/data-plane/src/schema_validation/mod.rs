@@ -59,6 +59,7 @@ impl SchemaValidation {
             ValidationRules::of(&validation_backup::topic_configs(image, topic))
         };
         let mut topics = self.topics.write();
+
         if rules.as_ref().is_ok_and(ValidationRules::is_empty) {
             // Keep the entry until it is idle, or a batch could overtake a deferred one.
             if let Some(known) = topics
@@ -82,6 +83,7 @@ impl SchemaValidation {
             let validated = ValidatedTopic::new(rules, topics.get(topic).map(Arc::as_ref));
             topics.insert(topic.to_owned(), Arc::new(validated));
         }
+
         self.is_used.store(!topics.is_empty(), Ordering::Release);
     }
 
@@ -147,6 +149,7 @@ impl SchemaValidation {
         if topics.is_empty() {
             return;
         }
+
         let each = |counter: fn(&ValidatedTopic) -> &AtomicU64| {
             topics.iter().map(move |(name, topic)| {
                 (
@@ -155,24 +158,28 @@ impl SchemaValidation {
                 )
             })
         };
+
         let help = "Records that were refused because of their schema.";
         out.counter(
             "ottla_schema_validation_invalid_records",
             help,
             each(|topic| &topic.invalid_records),
         );
+
         let help = "Batches that could not be checked, and that their producers must retry.";
         out.counter(
             "ottla_schema_validation_deferred_batches",
             help,
             each(|topic| &topic.deferred_batches),
         );
+
         let help = "Registered brokers that cannot validate schemas.";
         out.value(
             "ottla_schema_validation_unable_brokers",
             help,
             brokers_without_validation(image).count() as f64,
         );
+
         if let Ok(validator) = registry::validator() {
             let (lookups, failures) = validator.lookups();
             out.count(
@@ -211,6 +218,7 @@ pub fn warn_of_missing_registry(image: &MetadataImage, properties: &BTreeMap<Str
         .map(|topic| topic.name.as_str())
         .filter(validates)
         .collect();
+
     if let Some(first) = topics
         .first()
         .filter(|_| !settings(properties).contains_key(REGISTRY_URL))
@@ -246,6 +254,7 @@ impl Publisher for SchemaValidation {
         for topic in changed {
             self.update(image, topic);
         }
+
         self.forget_idle_topics();
         let lost = self.topics_without_full_backup(delta);
         if !lost.is_empty() {
@@ -257,6 +266,7 @@ impl Publisher for SchemaValidation {
                 lost.join(", ")
             );
         }
+
         if !was_used {
             self.warn_of_brokers_without_registry(image, |_| true);
         } else if !delta.changed_brokers().is_empty() {
@@ -291,6 +301,7 @@ mod tests {
         delta
             .replay(&MetadataRecord::Topic(topic))
             .expect("replayed");
+
         for (name, value) in backup {
             let config = ConfigRecord {
                 resource_type: ConfigResourceType::Broker.code(),
@@ -303,6 +314,7 @@ mod tests {
                 .replay(&MetadataRecord::Config(config))
                 .expect("replayed");
         }
+
         delta.next().clone()
     }
 
@@ -341,6 +353,7 @@ mod tests {
                 ..Default::default()
             })
         };
+
         let own = MetadataRecord::Config(ConfigRecord {
             resource_type: ConfigResourceType::Topic.code(),
             resource_name: "a".to_owned(),
@@ -348,6 +361,7 @@ mod tests {
             value: Some(SWITCH.1.to_owned()),
             ..Default::default()
         });
+
         let lost = |backup: &[(&str, &str)], last: &[MetadataRecord]| {
             let validation = SchemaValidation::default();
             let mut delta = MetadataDelta::new(Arc::new(apache_kafka_snapshot(1, backup)));
@@ -397,6 +411,7 @@ mod tests {
                     .is_full,
             )
         };
+
         assert_eq!(
             is_full_after(apache_kafka_snapshot(1, &[SWITCH, FULL])),
             Some(true)

@@ -117,11 +117,13 @@ impl ValidatedTopic {
         if !partition.is_leader() {
             partition.await_leadership(leader_wait).await;
         }
+
         let config = partition.leader_log(-1)?.config();
         let header = batch.header();
         if header.size_bytes() > usize::try_from(config.max_message_bytes).unwrap_or(0) {
             return Err(ErrorCode::MessageTooLarge.into());
         }
+
         let place = header.has_producer_id().then(|| BatchPosition {
             partition: partition.topic_partition().partition,
             leader_epoch: partition.leader_epoch(),
@@ -129,6 +131,7 @@ impl ValidatedTopic {
             producer_epoch: header.producer_epoch,
             base_sequence: header.base_sequence,
         });
+
         if place.is_some_and(|place| self.deferred.would_overtake_deferred(&place)) {
             // Defer instead of returning OUT_OF_ORDER_SEQUENCE_NUMBER, which fails a librdkafka
             // transaction.
@@ -137,6 +140,7 @@ impl ValidatedTopic {
                 "an earlier batch of this producer waits for the schema registry",
             ));
         }
+
         let limits = decompression_limits(&config);
         let attempt = ValidationAttempt {
             arrived: Instant::now(),
@@ -145,20 +149,24 @@ impl ValidatedTopic {
             is_brief: true,
             may_wait: true,
         };
+
         let outcome = if self.is_off() {
             Ok(BatchInspection::Unknown)
         } else {
             self.validate_batch(&produced, attempt).await
         };
+
         if let Some(place) = place {
             self.deferred.note(
                 place,
                 matches!(outcome, Err(Rejection::Batch(RETRIABLE_ERROR, _))),
             );
         }
+
         if attempt.arrived.elapsed() >= YIELD_AFTER_DURATION {
             tokio::task::yield_now().await;
         }
+
         outcome
     }
 
@@ -174,6 +182,7 @@ impl ValidatedTopic {
             batch,
             ..
         } = produced;
+
         let validator = self
             .validator(&partition.topic_partition().topic)
             .map_err(|reason| self.defer(produced, reason))?;
@@ -190,11 +199,13 @@ impl ValidatedTopic {
                 });
                 verdict
             };
+
             // Verify the CRC before rejecting, so corruption is not reported as a schema error.
             // The log verifies accepted batches itself.
             if !matches!(verdict, Ok(SchemaCheck::Valid | SchemaCheck::TooLong)) {
                 batch.verify_crc()?;
             }
+
             match verdict? {
                 SchemaCheck::Valid => return Ok(content),
                 SchemaCheck::Invalid { count, errors } => {

@@ -89,6 +89,7 @@ pub(crate) fn apply_acknowledgements(
         results: HashMap::new(),
         pending: Vec::new(),
     };
+
     // If a partition appears twice in the request, the last entry wins.
     for ((topic_id, index), batches) in partitions.into_iter().collect::<HashMap<_, _>>() {
         let refused = match image.topics.topic_by_id(topic_id) {
@@ -102,6 +103,7 @@ pub(crate) fn apply_acknowledgements(
             }
             Some(_) => None,
         };
+
         match refused {
             Some(code) => {
                 begun.results.insert(
@@ -121,6 +123,7 @@ pub(crate) fn apply_acknowledgements(
             }
         }
     }
+
     begun
 }
 
@@ -131,10 +134,12 @@ fn are_valid(batches: &[AcknowledgementBatch], rules: AcknowledgementRules) -> b
         acknowledge_type::REJECT
     };
     let mut last_offset = -1;
+
     batches.iter().all(|batch| {
         let types = &batch.acknowledge_types;
         let follows = batch.first_offset <= batch.last_offset && batch.first_offset >= last_offset;
         last_offset = batch.last_offset;
+
         let fits = match types.len() {
             0 => false,
             1 => true,
@@ -143,6 +148,7 @@ fn are_valid(batches: &[AcknowledgementBatch], rules: AcknowledgementRules) -> b
                     == i64::try_from(count).ok().map(|count| count - 1)
             }
         };
+
         let known = types
             .iter()
             .all(|kind| (acknowledge_type::GAP..=last_type).contains(kind));

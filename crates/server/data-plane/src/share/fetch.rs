@@ -120,17 +120,20 @@ impl PendingFetch<'_> {
                 .iter()
                 .filter_map(|(_, loaded)| loaded.as_ref().ok())
         };
+
         // Register the waiter before the first read, so that no wake-up is missed.
         let _of_groups: Vec<_> = loaded().map(|it| it.waiters.register(&waiter)).collect();
         let _of_logs: Vec<_> = loaded().map(|it| it.partition.register(&waiter)).collect();
         let mut is_late = self.fetch.max_wait_ms == 0;
         let mut round = None;
         let mut awaited = Vec::new();
+
         loop {
             let mut failed = self.failed();
             if failed.len() == self.partitions.len() {
                 return failed;
             }
+
             let mut cold = ColdReads::new(self.fetch.min_bytes);
             let candidates = self.candidates(&waiter, &mut round, &mut cold);
             let bytes: usize = candidates
@@ -138,6 +141,7 @@ impl PendingFetch<'_> {
                 .filter_map(|it| it.read.as_ref().ok())
                 .map(|read| read.records.len())
                 .sum();
+
             if !cold.is_empty()
                 && awaited.len()
                     < if bytes < self.fetch.min_bytes.max(1) {
@@ -150,6 +154,7 @@ impl PendingFetch<'_> {
                 awaited.push(cold);
                 continue;
             }
+
             // A failed remote read does not complete the fetch, because the member would retry in a
             // loop.
             let is_due = |it: &Candidate| {
@@ -158,6 +163,7 @@ impl PendingFetch<'_> {
                 })
             };
             let has_min_bytes = !candidates.is_empty() && bytes >= self.fetch.min_bytes;
+
             if is_late
                 || has_min_bytes
                 || candidates
@@ -174,11 +180,13 @@ impl PendingFetch<'_> {
                     tokio::task::yield_now().await;
                     continue;
                 }
+
                 if is_late || has_changes {
                     failed.extend(fetched);
                     return failed;
                 }
             }
+
             is_late = tokio::time::timeout_at(deadline, waiter.woken())
                 .await
                 .is_err();
@@ -231,6 +239,7 @@ impl PendingFetch<'_> {
                 offsets.push((at, partition.next_fetch_offset(), bound));
             }
         }
+
         let max_bytes = (self.fetch.max_bytes / offsets.len().max(1)).max(1);
         let mut bytes = 0;
         let mut candidates = Vec::with_capacity(offsets.len());
@@ -238,6 +247,7 @@ impl PendingFetch<'_> {
             let Ok(loaded) = &self.partitions[at].1 else {
                 continue;
             };
+
             let min_one_message = bytes == 0;
             let isolation = self.isolation;
             let params = FetchParams {
@@ -248,6 +258,7 @@ impl PendingFetch<'_> {
                 min_one_message,
                 isolation,
             };
+
             // Records that cannot be acquired are needed only to count towards `min_bytes`.
             let scope = ReadScope {
                 plan_below_bytes: 0,
@@ -257,6 +268,7 @@ impl PendingFetch<'_> {
                 Self::read(loaded, &params)
             });
             let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));
+
             if is_remote && let Some(reads) = &self.shares.remote_reads {
                 let round = round.get_or_insert_with(|| {
                     Box::new(RequestReads::new(reads, waiter, self.fetch.max_bytes))
@@ -270,6 +282,7 @@ impl PendingFetch<'_> {
                     },
                 );
             }
+
             bytes += read.as_ref().map_or(0, |read| read.records.len());
             candidates.push(Candidate {
                 at,
@@ -278,6 +291,7 @@ impl PendingFetch<'_> {
                 is_remote,
             });
         }
+
         candidates
     }
 
@@ -324,6 +338,7 @@ impl PendingFetch<'_> {
                 && matches!(&loaded.lock().state, State::Active(it) if it.next_fetch_offset() != candidate.fetch_offset);
             fetched.push(result);
         }
+
         (fetched, again)
     }
 
@@ -338,6 +353,7 @@ impl PendingFetch<'_> {
         if read.records.is_empty() || max_records <= 0 {
             return Ok(FetchedPartition::empty(id));
         }
+
         let first_new_offset = match &loaded.lock().state {
             State::Active(partition) => partition.first_new_offset(),
             _ => return Ok(FetchedPartition::empty(id)),
@@ -350,6 +366,7 @@ impl PendingFetch<'_> {
             max_records,
             read.aborted_transactions.as_deref(),
         );
+
         let located = located.map_err(|error| {
             tracing::error!("records of {} cannot be read: {error}", loaded.key);
             ErrorCode::KafkaStorageError
@@ -362,6 +379,7 @@ impl PendingFetch<'_> {
             max_records,
             fetch_offset,
         };
+
         let acquired = {
             let mut inner = loaded.lock();
             let State::Active(partition) = &mut inner.state else {
@@ -371,6 +389,7 @@ impl PendingFetch<'_> {
                 // Another member acquired the records first.
                 return Ok(FetchedPartition::empty(id));
             }
+
             let now_ms = self.shares.clock.monotonic_ms();
             let acquired = partition.acquire(now_ms, &settings, &params, &located.batches);
 
@@ -383,16 +402,19 @@ impl PendingFetch<'_> {
                 };
                 self.shares.queue(loaded, &mut inner, write);
             }
+
             let max_ratio = inner.offsets_per_record.saturating_mul(MAX_READ_GROWTH);
             inner.offsets_per_record =
                 offsets_per_record(fetch_offset, &located.batches).min(max_ratio);
             acquired
         };
+
         // There are new locks to expire, and the start offset may have skipped deleted records.
         loaded.locks_changed.notify_one();
         let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else {
             return Ok(FetchedPartition::empty(id));
         };
+
         let records = log_batches::slice(
             &read.records,
             &located,

@@ -89,6 +89,7 @@ impl GroupCoordinator {
             if group_id.is_empty() {
                 return failed(group_id, ErrorCode::InvalidGroupId);
             }
+
             let partition = self.partition_for(&group_id);
             let id = group_id.clone();
             let group = self
@@ -99,6 +100,7 @@ impl GroupCoordinator {
                 .await;
             group.unwrap_or_else(|error| failed(group_id, error))
         });
+
         described.await
     }
 
@@ -213,6 +215,7 @@ async fn initialize(
     if !initialization.partitions.is_empty() && !broker.share_coordinator.topic_exists() {
         auto_topic_creation::create_topics(broker, None, &[topic_name::SHARE_GROUP_STATE]).await;
     }
+
     let errors = run_concurrently(
         initialization.partitions.clone(),
         |(topic_id, partition, start_offset)| async move {
@@ -233,6 +236,7 @@ async fn initialize(
             Some(((topic_id, partition), error))
         },
     );
+
     errors.await.into_iter().flatten().collect()
 }
 
@@ -309,6 +313,7 @@ pub async fn alter_offsets(
     if request.group_id.is_empty() {
         return Err(group_error(ErrorCode::InvalidGroupId));
     }
+
     let (mut topics, initialization) = broker.groups.alter_share_group_offsets(request).await?;
     let errors = initialize(broker, &initialization, &|_| true).await;
     if errors.is_empty() {
@@ -320,6 +325,7 @@ pub async fn alter_offsets(
             .map_err(group_error)?;
         return Ok(topics);
     }
+
     for topic in &mut topics {
         for partition in topic
             .partitions
@@ -332,6 +338,7 @@ pub async fn alter_offsets(
             }
         }
     }
+
     Ok(topics)
 }
 
@@ -343,11 +350,13 @@ pub async fn delete_offsets(
     if request.group_id.is_empty() {
         return Err(group_error(ErrorCode::InvalidGroupId));
     }
+
     let OffsetDeletion { deletion, errors } =
         broker.groups.begin_share_offset_deletion(request).await?;
     let Some(deletion) = deletion else {
         return Ok(errors);
     };
+
     let failed = delete_states(broker, &deletion).await;
     let image = broker.image();
     let answer = |topic_id: Uuid, error: Option<ErrorCode>| DeleteShareGroupOffsetsResponseTopic {
@@ -361,6 +370,7 @@ pub async fn delete_offsets(
         error_message: error.map(|error| error.message().to_owned()),
         ..Default::default()
     };
+
     let (left, gone): (Vec<Uuid>, Vec<Uuid>) = deletion
         .partitions
         .keys()
@@ -372,6 +382,7 @@ pub async fn delete_offsets(
             .await;
         completed.map_err(group_error)?;
     }
+
     let answered = gone.into_iter().map(|id| answer(id, None));
     let unanswered = left
         .into_iter()

@@ -250,6 +250,7 @@ impl InFlight {
         let Some(mut current) = starts.next() else {
             return;
         };
+
         for start in starts {
             let (Some(left), Some(right)) = (self.runs.get(&current), self.runs.get(&start)) else {
                 continue;

@@ -48,6 +48,7 @@ impl ReadBuffer<'_> {
         };
         let end = position.saturating_add(len).min(slice.len);
         let held = self.start..self.start + self.bytes.len();
+
         if !(held.contains(&position) && end <= held.end) {
             let wanted = len
                 .max(READ_BUFFER_BYTES)
@@ -63,6 +64,7 @@ impl ReadBuffer<'_> {
             self.bytes = Bytes::from(buffer);
             self.start = position;
         }
+
         Ok(self.bytes.get(position - self.start..).unwrap_or_default())
     }
 }
@@ -255,6 +257,7 @@ mod tests {
         for at in 0..40 {
             bytes.extend(batch(at * 10, 5, -1));
         }
+
         let cut = bytes.len() - 10;
         for records in in_memory_and_in_file(&bytes[..cut]) {
             let found = read(&records, Path::new("log"), 0, i64::MAX, None).expect("read");
@@ -267,6 +270,7 @@ mod tests {
                     gaps: Vec::new()
                 }
             );
+
             let limited = read(&records, Path::new("log"), 12, 4, None).expect("read");
             assert_eq!(limited.batches.len(), 3);
             let part = slice(&records, &found, 12, 23);
@@ -284,12 +288,14 @@ mod tests {
         builder
             .append_control(1, &ControlRecord::end_transaction(false, 1))
             .expect("a marker");
+
         let mut marker = builder.finish().expect("a batch").to_vec();
         let mut view = BatchViewMut::parse(&mut marker).expect("a batch");
         view.set_base_offset(2);
         view.set_producer_state(7, 0, -1, true);
         bytes.extend(marker);
         bytes.extend(batch(3, 1, 7));
+
         let aborted = [AbortedTransaction {
             producer_id: 7,
             first_offset: 0,

@@ -235,6 +235,7 @@ impl SharePartitions {
         )
         .unwrap_or(0);
         let (request_archiving, archiving_requests) = mpsc::unbounded_channel();
+
         Arc::new_cyclic(|this| SharePartitions {
             sessions: ShareSessions::new(max_sessions),
             loaded: Mutex::default(),
@@ -280,6 +281,7 @@ impl SharePartitions {
         let renew = image
             .configs
             .value(&group, "share.renew.acknowledge.enable");
+
         ShareSettings {
             lock_duration_ms: u64::try_from(self.setting(
                 &image,
@@ -343,9 +345,11 @@ impl SharePartitions {
         if let Some(loaded) = loaded.get(&key).filter(|it| !it.is_abandoned()) {
             return Ok(Arc::clone(loaded));
         }
+
         if let Some(abandoned) = loaded.remove(&key) {
             abandoned.end(ErrorCode::NotLeaderOrFollower.into());
         }
+
         let partition = self.led_partition(topic_id, index)?;
         let new = Arc::new(LoadedShare {
             key: key.clone(),
@@ -364,9 +368,11 @@ impl SharePartitions {
             is_abandoned: AtomicBool::new(false),
         });
         loaded.insert(key, Arc::clone(&new));
+
         if let Some(this) = self.this.upgrade() {
             self.tasks.spawn(boxed(load(this, Arc::clone(&new))));
         }
+
         Ok(new)
     }
 
@@ -446,6 +452,7 @@ impl SharePartitions {
             let State::Active(partition) = &mut inner.state else {
                 return Err(ErrorCode::UnknownTopicOrPartition.into());
             };
+
             let change = partition.acknowledge(
                 self.clock.monotonic_ms(),
                 &settings,
@@ -458,6 +465,7 @@ impl SharePartitions {
             })?;
             change.map(|change| self.submit(&loaded, &mut inner, change))
         };
+
         // Renewals extend locks, so reschedule the expiry timer.
         loaded.locks_changed.notify_one();
         Ok(answer)
@@ -496,6 +504,7 @@ impl SharePartitions {
         let Some(partitions) = self.sessions.remove(key) else {
             return;
         };
+
         let settings = self.settings(&key.group_id);
         for partition in partitions {
             let Some(loaded) = self.find(&key.group_id, partition) else {
@@ -505,6 +514,7 @@ impl SharePartitions {
             let State::Active(partition) = &mut inner.state else {
                 continue;
             };
+
             if let Some(change) = partition.release_acquired(&settings, &key.member_id) {
                 let write = StateWrite {
                     transition: Some(change.transition),
@@ -514,6 +524,7 @@ impl SharePartitions {
                 self.queue(&loaded, &mut inner, write);
             }
         }
+
         if !self.sessions.has_group(&key.group_id) {
             self.unload_after_writes(&key.group_id);
         }
@@ -614,6 +625,7 @@ async fn restore(
     let (read, log_epoch) =
         lost_writes::read_and_repair(&shares.persister, loaded, leader_epoch).await?;
     loaded.lock().persisted = resets::PersistedState::read(&read);
+
     let reset =
         (read.start_offset == UNINITIALIZED_START_OFFSET).then(|| offset_reset_of(shares, loaded));
     let start_offset = match reset {
@@ -633,11 +645,13 @@ async fn restore(
             )),
         }
     })?;
+
     if reset.is_some_and(|reset| reset != OffsetReset::Earliest) {
         shares
             .persist(loaded, &partition.write_state(Vec::new()))
             .await?;
     }
+
     Ok(partition)
 }
 
@@ -690,6 +704,7 @@ async fn initial_offset(
                     .await
                     .map_err(|error| loaded.partition.read_error_code(&error))?,
             };
+
             let found = found
                 .map(|found| found.offset)
                 .filter(|&offset| offset < log.high_watermark());
@@ -721,12 +736,14 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
                 inner.is_writing = false;
                 break;
             }
+
             let state_batches = writes
                 .iter()
                 .flat_map(|write| write.state_batches.iter().copied())
                 .collect();
             (writes, partition.write_state(state_batches))
         };
+
         let result = shares.persist(&loaded, &request).await;
         let result = result.map_err(ShareError::from);
         if let Err(error) = &result {
@@ -735,6 +752,7 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
                 loaded.key
             );
         }
+
         let settings = shares.settings(&loaded.key.group_id);
         {
             let mut inner = loaded.lock();
@@ -749,11 +767,14 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
                 }
             }
         }
+
         for answer in writes.into_iter().filter_map(|write| write.answer) {
             let _ = answer.send(result.clone());
         }
+
         loaded.waiters.wake_all();
         loaded.locks_changed.notify_one();
+
         if let Err(error) = result
             && is_fencing(error.code)
         {
@@ -761,6 +782,7 @@ async fn write_all(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
             return shares.drop_loaded(&loaded, error);
         }
     }
+
     if !shares.sessions.has_group(&loaded.key.group_id) {
         shares.unload_after_writes(&loaded.key.group_id);
     }
@@ -784,12 +806,15 @@ async fn expire_locks(
             let State::Active(partition) = &mut inner.state else {
                 return;
             };
+
             let expired = partition.expire_locks(now_ms, &settings);
             let next = partition.next_lock_expiry();
+
             if !inner.is_archiving && inner.dead_record_count() > 0 {
                 inner.is_archiving = true;
                 let _ = shares.request_archiving.send(Arc::clone(&loaded));
             }
+
             if !expired.is_empty() {
                 shares.queue(
                     &loaded,
@@ -803,8 +828,10 @@ async fn expire_locks(
                 drop(inner);
                 loaded.waiters.wake_all();
             }
+
             next.map(|at| Duration::from_millis(at.saturating_sub(now_ms).max(1)))
         };
+
         tokio::select! {
             () = locks_changed.notified() => {}
             () = tokio::time::sleep(next.unwrap_or_default()), if next.is_some() => {}

@@ -30,6 +30,7 @@ fn duration_ms(text: &str) -> Option<i64> {
         None => (text.strip_prefix('P')?, ""),
     };
     let mut total: f64 = 0.0;
+
     for (part, units) in [
         (days, &[('D', 86_400_000.0)][..]),
         (
@@ -50,6 +51,7 @@ fn duration_ms(text: &str) -> Option<i64> {
             return None;
         }
     }
+
     // The cast saturates on overflow.
     (total.is_finite() && total >= 0.0).then_some(total as i64)
 }

@@ -110,11 +110,13 @@ impl SharePartitions {
             } => *persisted,
             _ => return Ok(false),
         };
+
         let summary = self.persister.read_summary(&loaded.key).await?;
         let inner = loaded.lock();
         let State::Active(partition) = &inner.state else {
             return Ok(false);
         };
+
         let own = partition.write_state(Vec::new());
         let has_moved = !(before.start_offset..=inner.persisted.sent_start_offset)
             .contains(&summary.start_offset);

@@ -103,10 +103,12 @@ impl ShareSessions {
                 if has_acknowledgements {
                     return Err(ErrorCode::InvalidRequest);
                 }
+
                 sessions.remove(key);
                 if sessions.len() >= self.max_sessions {
                     return Err(ErrorCode::ShareSessionLimitReached);
                 }
+
                 let mut seen = HashSet::with_capacity(requested.len());
                 let partitions: Vec<TopicIdPartition> = requested
                     .iter()
@@ -117,6 +119,7 @@ impl ShareSessions {
                     partition,
                     requires_update: false,
                 });
+
                 sessions.insert(
                     key.clone(),
                     Session {
@@ -125,6 +128,7 @@ impl ShareSessions {
                         partitions: cached.collect(),
                     },
                 );
+
                 Ok(SessionContext::Initial(partitions))
             }
             _ => {
@@ -134,6 +138,7 @@ impl ShareSessions {
                 if session.epoch != epoch {
                     return Err(ErrorCode::InvalidShareSessionEpoch);
                 }
+
                 let mut added: Vec<TopicIdPartition> = Vec::new();
                 if !requested.is_empty() {
                     let mut known: HashSet<TopicIdPartition> = session
@@ -153,12 +158,14 @@ impl ShareSessions {
                             requires_update: true,
                         }));
                 }
+
                 if !forgotten.is_empty() {
                     let forgotten: HashSet<&TopicIdPartition> = forgotten.iter().collect();
                     session
                         .partitions
                         .retain(|cached| !forgotten.contains(&cached.partition));
                 }
+
                 session.epoch = next_epoch(session.epoch);
                 let partitions = session
                     .partitions
@@ -214,6 +221,7 @@ impl ShareSessions {
             .collect();
         let mut had_records = HashSet::new();
         let mut selected = Vec::with_capacity(answers.len());
+
         for &(partition, has_records, has_error) in answers {
             let Some(cached) = places
                 .get(&partition)
@@ -228,6 +236,7 @@ impl ShareSessions {
                 had_records.insert(partition);
             }
         }
+
         // Move partitions that had records to the back. The stable sort preserves relative order.
         session
             .partitions
@@ -323,6 +332,7 @@ mod tests {
                 epoch: 3
             })
         );
+
         assert_eq!(it.acknowledge(&key("m"), 3), Ok(()));
         assert_eq!(
             it.acknowledge(&key("m"), 3),

@@ -152,6 +152,7 @@ impl SharePartition {
             in_flight: InFlight::default(),
             next_transition: 0,
         };
+
         let mut next_offset = start_offset;
         for batch in &read.state_batches {
             if batch.first_offset < next_offset
@@ -163,25 +164,30 @@ impl SharePartition {
                     batch.first_offset, batch.last_offset
                 ));
             }
+
             let state = RecordState::from_code(batch.delivery_state)
                 .filter(|&state| state != RecordState::Acquired);
             let state = state.ok_or_else(|| format!("delivery state {}", batch.delivery_state))?;
+
             if batch.first_offset > next_offset {
                 partition.in_flight.insert(
                     next_offset,
                     RecordRange::unlocked(batch.first_offset - 1, RecordState::Available, 0),
                 );
             }
+
             partition.in_flight.insert(
                 batch.first_offset,
                 RecordRange::unlocked(batch.last_offset, state, batch.delivery_count),
             );
             next_offset = batch.last_offset + 1;
         }
+
         if let Some(last_offset) = partition.in_flight.last_offset() {
             partition.end_offset = last_offset;
             partition.advance_start_offset();
         }
+
         Ok(partition)
     }
 
@@ -335,11 +341,13 @@ impl SharePartition {
         if first > last {
             return 0;
         }
+
         let throttle_at = throttle_delivery_count(settings);
         let max_delivery_count = settings.max_delivery_count;
         let mut taken: Vec<AcquiredRange> = Vec::new();
         let mut count = 0;
         let mut throttle_limit: Option<i64> = None;
+
         for (begin, run) in self
             .in_flight
             .runs_between(first, last)
@@ -352,22 +360,27 @@ impl SharePartition {
             if is_last_attempt && count > 0 {
                 break;
             }
+
             if run.delivery_count >= throttle_at && throttle_limit.is_none() {
                 let halvings = u32::try_from(run.delivery_count - throttle_at + 1)
                     .unwrap_or(0)
                     .min(62);
                 throttle_limit = Some(((batch.1 - batch.0 + 1) >> halvings).max(1));
             }
+
             let mut take = end - begin + 1;
             if is_last_attempt {
                 take = 1;
             }
+
             for limit in [limit, throttle_limit].into_iter().flatten() {
                 take = take.min(limit - count);
             }
+
             if take <= 0 {
                 break;
             }
+
             count += take;
             taken.push(AcquiredRange {
                 first_offset: begin,
@@ -378,6 +391,7 @@ impl SharePartition {
                 break;
             }
         }
+
         for it in &taken {
             self.in_flight
                 .update(it.first_offset, it.last_offset, |_, run| {
@@ -386,6 +400,7 @@ impl SharePartition {
                     run.lock = Some(lock.clone());
                 });
         }
+
         // Merge adjacent records with the same delivery count into one range, but only within this
         // batch.
         let of_earlier_batches = acquired.len();
@@ -403,6 +418,7 @@ impl SharePartition {
                 _ => acquired.push(it),
             }
         }
+
         count
     }
 
@@ -471,6 +487,7 @@ impl SharePartition {
                 return Err(error);
             }
         }
+
         Ok((!state_batches.is_empty()).then_some(StateChange {
             transition,
             state_batches,
@@ -493,26 +510,31 @@ impl SharePartition {
         {
             return Err(invalid_request("Invalid acknowledge type."));
         }
+
         if batch.last_offset < self.start_offset {
             // The delivery of these records is complete, so the acknowledgement has no effect.
             return Ok(());
         }
+
         let floor = self.in_flight.floor_batch(batch.first_offset);
         let floor = floor.or_else(|| {
             (batch.first_offset < self.start_offset)
                 .then(|| self.in_flight.floor_batch(self.start_offset))
                 .flatten()
         });
+
         let Some((floor, _)) = floor else {
             return Err(invalid_state(
                 "Batch record not found. The request batch offsets are not found in the cache.",
             ));
         };
+
         let last_known = self
             .in_flight
             .floor_batch(batch.last_offset)
             .filter(|&(first, _)| first >= floor)
             .map(|(_, last)| last);
+
         match last_known {
             Some(last) if last < batch.first_offset => {
                 return Err(invalid_request(
@@ -526,6 +548,7 @@ impl SharePartition {
                 ));
             }
         }
+
         let first = batch.first_offset.max(self.start_offset);
         let acquired = self.in_flight.runs_between(first, batch.last_offset);
         for (_, run) in acquired {
@@ -535,6 +558,7 @@ impl SharePartition {
                      completed.",
                 ));
             }
+
             match &run.lock {
                 Some(lock) if *lock.member_id == *member_id => {}
                 Some(_) => return Err(invalid_state("Member is not the owner of batch record")),
@@ -545,6 +569,7 @@ impl SharePartition {
                 }
             }
         }
+
         // Update consecutive offsets with the same acknowledge type as one range.
         let type_at = |offset: i64| match batch.acknowledge_types.as_slice() {
             [one] => Some(*one),
@@ -553,10 +578,12 @@ impl SharePartition {
                 .and_then(|at| many.get(at).copied()),
         };
         let mut begin = first;
+
         while begin <= batch.last_offset {
             let Some(kind) = type_at(begin) else {
                 return Err(invalid_request("An offset without acknowledge type."));
             };
+
             let mut end = begin;
             if batch.acknowledge_types.len() == 1 {
                 end = batch.last_offset;
@@ -565,6 +592,7 @@ impl SharePartition {
                     end += 1;
                 }
             }
+
             self.acknowledge_range(
                 now_ms,
                 settings,
@@ -576,6 +604,7 @@ impl SharePartition {
             )?;
             begin = end + 1;
         }
+
         Ok(())
     }
 
@@ -607,6 +636,7 @@ impl SharePartition {
             });
             return Ok(());
         }
+
         let state = match kind {
             acknowledge_type::ACCEPT => RecordState::Acknowledged,
             acknowledge_type::RELEASE => RecordState::Available,
@@ -635,6 +665,7 @@ impl SharePartition {
                     .as_ref()
                     .is_some_and(|lock| *lock.member_id == *member_id)
         };
+
         let held: Vec<(i64, i64)> = self
             .in_flight
             .runs()
@@ -642,12 +673,14 @@ impl SharePartition {
             .map(|(first, run)| (first, run.last_offset))
             .collect();
         let mut state_batches = Vec::with_capacity(held.len());
+
         for (first, last) in held {
             self.in_flight.update(first, last, |begin, run| {
                 begin_transition(settings, run, RecordState::Available, transition);
                 state_batches.push(state_batch(begin, run));
             });
         }
+
         (!state_batches.is_empty()).then_some(StateChange {
             transition,
             state_batches,
@@ -681,12 +714,14 @@ impl SharePartition {
             .map(|(first, run)| (first, run.last_offset))
             .collect();
         let mut state_batches = Vec::with_capacity(expired.len());
+
         for (first, last) in expired {
             self.in_flight.update(first, last, |begin, run| {
                 unlock(settings, run);
                 state_batches.push(state_batch(begin, run));
             });
         }
+
         self.advance_start_offset();
         state_batches
     }
@@ -711,6 +746,7 @@ impl SharePartition {
             .filter(|(_, run)| is_part(run))
             .map(|(first, run)| (first, run.last_offset))
             .collect();
+
         for (first, last) in parts {
             self.in_flight.update(first, last, |_, run| {
                 let Some(before) = run.transition.take() else {
@@ -727,6 +763,7 @@ impl SharePartition {
                 }
             });
         }
+
         self.advance_start_offset();
     }
 
@@ -766,6 +803,7 @@ impl SharePartition {
             }
             done_to = Some(run.last_offset);
         }
+
         let Some(done_to) = done_to else { return };
         match next {
             Some(next) => {

@@ -70,6 +70,7 @@ impl MetadataDelta {
     pub fn between(image: Arc<MetadataImage>, next: MetadataImage) -> MetadataDelta {
         let mut delta = MetadataDelta::new(Arc::clone(&image));
         delta.snapshot = Some(Arc::new(next.clone()));
+
         for topic in next.topics.iter() {
             let known = image.topics.topic_by_id(topic.id);
             let partitions = topic.partitions.iter().filter(|&(&index, partition)| {
@@ -79,6 +80,7 @@ impl MetadataDelta {
                 partitions: partitions.map(|(&index, _)| index).collect(),
                 created: known.is_none(),
             };
+
             for &index in &changes.partitions {
                 if let Some((before, after)) = known
                     .and_then(|known| known.partition(index))
@@ -90,10 +92,12 @@ impl MetadataDelta {
                         .insert((topic.id, index), after.leader_epoch);
                 }
             }
+
             if changes.created || !changes.partitions.is_empty() {
                 delta.topics.insert(topic.id, changes);
             }
         }
+
         let is_gone = |topic: &&Arc<TopicImage>| next.topics.topic_by_id(topic.id).is_none();
         delta.deleted_topics = image
             .topics
@@ -104,6 +108,7 @@ impl MetadataDelta {
         delta.brokers = changed_keys(&image.cluster.brokers, &next.cluster.brokers);
         delta.controllers = changed_keys(&image.cluster.controllers, &next.cluster.controllers);
         delta.configs = changed_keys(&image.configs.by_resource, &next.configs.by_resource);
+
         let is_of_deleted = |resource: &ConfigResource| {
             resource.type_ == ConfigResourceType::Topic
                 && next.topics.topic(&resource.name).is_none()

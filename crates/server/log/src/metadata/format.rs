@@ -61,6 +61,7 @@ pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatEr
         .iter()
         .filter(|dir| !is_formatted(dir))
         .collect();
+
     match missing.first() {
         None => return Ok(false),
         Some(_) if missing.len() < options.log_dirs.len() => {
@@ -75,11 +76,13 @@ pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatEr
         }
         Some(_) => {}
     }
+
     for dir in &options.log_dirs {
         if fs::is_dir(dir) && holds_logs(dir)? {
             return Err(FormatError::HoldsLogs { path: dir.clone() });
         }
     }
+
     Ok(true)
 }
 
@@ -98,6 +101,7 @@ pub fn format_if_new_with(
     if !needs_formatting(options)? {
         return Ok(false);
     }
+
     let directories: Vec<NewDirectory> = options
         .log_dirs
         .iter()
@@ -107,6 +111,7 @@ pub fn format_if_new_with(
             is_metadata: *dir == options.metadata_log_dir,
         })
         .collect();
+
     let voter = directories
         .iter()
         .find(|directory| directory.is_metadata)
@@ -118,6 +123,7 @@ pub fn format_if_new_with(
             endpoints: vec![options.controller_endpoint.clone()],
             kraft_versions: KRAFT_VERSIONS,
         });
+
     let formatting = Formatting {
         cluster_id: options
             .cluster_id
@@ -182,11 +188,13 @@ impl Formatting {
         let bootstrap = bootstrap
             .to_bytes(0, now_ms)
             .map_err(unwritable(BOOTSTRAP))?;
+
         // All new files become durable together. Then one rename per directory marks it as
         // formatted.
         let mut unsynced: Vec<PathBuf> = Vec::new();
         let mut renames: Vec<(PathBuf, PathBuf)> = Vec::new();
         let date = format_java_date(now_ms);
+
         for directory in directories {
             let dir = &directory.path;
             fs::create_dir_all(dir)?;
@@ -203,6 +211,7 @@ impl Formatting {
             fs::write(&tmp, meta.to_text(&date).as_bytes())?;
             unsynced.extend([dir.join(BOOTSTRAP), tmp.clone()]);
             renames.push((tmp, path));
+
             if let (true, Some(voters)) = (directory.is_metadata, &self.voters) {
                 let metadata_dir = dir.join(CLUSTER_METADATA_DIR);
                 fs::create_dir_all(&metadata_dir)?;
@@ -222,6 +231,7 @@ impl Formatting {
                     }
                     .file_name(),
                 );
+
                 // An earlier attempt may have left this file, which is read-only.
                 fs::remove_file(&path)?;
                 fs::write(&path, &first)?;
@@ -229,6 +239,7 @@ impl Formatting {
                 unsynced.extend([path, metadata_dir]);
             }
         }
+
         // Also sync the parents, so that all directories exist before any is marked as formatted.
         let mut dirs: Vec<&Path> = directories
             .iter()
@@ -244,9 +255,11 @@ impl Formatting {
         dirs.dedup();
         unsynced.extend(dirs.iter().map(|dir| dir.to_path_buf()));
         fs::sync_together(&unsynced)?;
+
         for (tmp, path) in &renames {
             fs::rename_unsynced(tmp, path)?;
         }
+
         fs::sync_together(
             &directories
                 .iter()

@@ -107,6 +107,7 @@ impl MetadataLoader {
                     .replay(record)?,
             }
         }
+
         let last = batch.base_offset + batch.records.len() as i64 - 1;
         self.passed(last, batch.epoch, batch.timestamp_ms);
         Ok(())
@@ -175,6 +176,7 @@ mod tests {
             epoch: 1,
             timestamp_ms: 0,
         };
+
         loader
             .load_snapshot(
                 &[
@@ -186,6 +188,7 @@ mod tests {
                 at(9),
             )
             .expect("loaded");
+
         let (delta, _) = loader.take().expect("an image");
         assert_eq!(
             delta
@@ -206,6 +209,7 @@ mod tests {
                 at(20),
             )
             .expect("loaded");
+
         let (delta, image) = loader.take().expect("an image");
         let changed: Vec<_> = delta
             .changed_topics()

@@ -378,6 +378,7 @@ mod tests {
         let MetadataRecord::Partition(partition) = record else {
             panic!("a partition")
         };
+
         assert_eq!(
             (
                 version,
@@ -387,10 +388,12 @@ mod tests {
             ),
             (2, vec![1], 1, 1)
         );
+
         let (record, _) = MetadataRecord::from_value(decode_hex(GOLDEN[10].1)).expect("decodes");
         let MetadataRecord::BrokerRegistrationChange(change) = record else {
             panic!("a change")
         };
+
         assert_eq!(
             (change.broker_id, change.broker_epoch, change.fenced),
             (1, 11, -1)

@@ -133,6 +133,7 @@ impl MetadataDelta {
             | MetadataRecord::EndTransaction(_)
             | MetadataRecord::AbortTransaction(_) => {}
         }
+
         Ok(())
     }
 
@@ -193,6 +194,7 @@ impl MetadataDelta {
         if directories.is_empty() {
             directories = vec![directory::MIGRATING; record.replicas.len()];
         }
+
         let partition = PartitionRegistration {
             replicas: record.replicas.clone(),
             directories,
@@ -248,6 +250,7 @@ impl MetadataDelta {
                     .ok_or_else(unknown)?,
             )]
         };
+
         for topic in topics {
             for (&index, partition) in &topic.partitions {
                 if partition.elr.is_empty() && partition.last_known_elr.is_empty() {
@@ -260,6 +263,7 @@ impl MetadataDelta {
                 self.put_partition(topic.id, index, cleared);
             }
         }
+
         Ok(())
     }
 
@@ -272,6 +276,7 @@ impl MetadataDelta {
                 value,
             });
         };
+
         let resource = ConfigResource {
             type_,
             name: record.resource_name.clone(),
@@ -281,15 +286,18 @@ impl MetadataDelta {
             .get(&resource)
             .map(|configs| BTreeMap::clone(configs))
             .unwrap_or_default();
+
         match &record.value {
             Some(value) => configs.insert(record.name.clone(), value.clone()),
             None => configs.remove(&record.name),
         };
+
         if configs.is_empty() {
             by_resource.remove(&resource);
         } else {
             by_resource.insert(resource.clone(), Arc::new(configs));
         }
+
         self.configs.insert(resource);
         Ok(())
     }
@@ -304,6 +312,7 @@ impl MetadataDelta {
         let features = record.features.iter();
         let mut directories = record.log_dirs.clone();
         directories.sort_unstable();
+
         let broker = BrokerRegistration {
             id: record.broker_id,
             epoch: record.broker_epoch,
@@ -324,6 +333,7 @@ impl MetadataDelta {
             cordoned_directories: record.cordoned_log_dirs.clone(),
         };
         self.brokers.insert(broker.id);
+
         self.next
             .cluster
             .brokers
@@ -376,6 +386,7 @@ impl MetadataDelta {
         record: &BrokerRegistrationChangeRecord,
     ) -> Result<(), ReplayError> {
         const NAME: &str = "BrokerRegistrationChangeRecord";
+
         let unknown = |field, value: i8| ReplayError::UnknownValue {
             record: NAME,
             field,
@@ -387,12 +398,14 @@ impl MetadataDelta {
             -1 => Some(false),
             value => return Err(unknown("fenced", value)),
         };
+
         if !matches!(record.in_controlled_shutdown, 0 | 1) {
             return Err(unknown(
                 "inControlledShutdown",
                 record.in_controlled_shutdown,
             ));
         }
+
         self.change_broker(NAME, record.broker_id, record.broker_epoch, |broker| {
             if let Some(fenced) = fenced {
                 broker.fenced = fenced;
@@ -418,6 +431,7 @@ impl MetadataDelta {
             security_protocol: endpoint.security_protocol,
         });
         let features = record.features.iter();
+
         let controller = ControllerRegistration {
             id: record.controller_id,
             incarnation_id: record.incarnation_id,
@@ -433,6 +447,7 @@ impl MetadataDelta {
                 .collect(),
         };
         self.controllers.insert(controller.id);
+
         self.next
             .cluster
             .controllers
@@ -442,11 +457,13 @@ impl MetadataDelta {
     fn feature_level(&mut self, record: &FeatureLevelRecord) -> Result<(), ReplayError> {
         let name = record.name.as_str();
         let level = record.feature_level;
+
         if name == features::KRAFT_VERSION {
             // Some releases wrote such a record by mistake (KAFKA-18979). The real level is in
             // control records.
             return Ok(());
         }
+
         if let Some(supported) = features::supported(name)
             && !supported.contains(level)
         {
@@ -460,6 +477,7 @@ impl MetadataDelta {
                 max,
             });
         }
+
         self.features = true;
         if name == features::METADATA_VERSION {
             self.next.features.metadata_version = Some(level);
@@ -468,6 +486,7 @@ impl MetadataDelta {
         } else {
             self.next.features.finalized.insert(name.to_owned(), level);
         }
+
         Ok(())
     }
 
@@ -482,11 +501,13 @@ impl MetadataDelta {
             .get(&entity)
             .map(|quotas| BTreeMap::clone(quotas))
             .unwrap_or_default();
+
         if record.remove {
             quotas.remove(&record.key);
         } else {
             quotas.insert(record.key.clone(), record.value);
         }
+
         if quotas.is_empty() {
             entities.remove(&entity);
         } else {
@@ -590,35 +611,45 @@ pub fn merge(
     if let Some(replicas) = &record.replicas {
         changed.replicas = replicas.clone();
     }
+
     if let Some(directories) = &record.directories {
         changed.directories = directories.clone();
     }
+
     if changed.directories.len() != changed.replicas.len() {
         changed.directories = vec![directory::MIGRATING; changed.replicas.len()];
     }
+
     if let Some(isr) = &record.isr {
         changed.isr = isr.clone();
     }
+
     if let Some(removing) = &record.removing_replicas {
         changed.removing_replicas = removing.clone();
     }
+
     if let Some(adding) = &record.adding_replicas {
         changed.adding_replicas = adding.clone();
     }
+
     if record.leader != NO_LEADER_CHANGE {
         changed.leader = record.leader;
         changed.leader_epoch += 1;
     }
+
     if record.leader_recovery_state != -1 {
         changed.leader_recovery_state =
             recovery_state("PartitionChangeRecord", record.leader_recovery_state)?;
     }
+
     if let Some(elr) = &record.eligible_leader_replicas {
         changed.elr = elr.clone();
     }
+
     if let Some(last_known) = &record.last_known_elr {
         changed.last_known_elr = last_known.clone();
     }
+
     changed.partition_epoch += 1;
     Ok(changed)
 }

@@ -22,6 +22,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
     for broker in image.cluster.brokers.values() {
         records.push(broker_record(broker, version));
     }
+
     if version.has_controller_registration() {
         records.extend(
             image
@@ -31,6 +32,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
                 .map(|controller| controller_record(controller)),
         );
     }
+
     for topic in image.topics.iter() {
         let record = TopicRecord {
             name: topic.name.clone(),
@@ -45,6 +47,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
                 .map(|(&index, partition)| partition_record(topic.id, index, partition, version)),
         );
     }
+
     for (resource, configs) in image.configs.iter() {
         records.extend(
             configs
@@ -52,6 +55,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
                 .map(|(name, value)| config_record(resource, name, value)),
         );
     }
+
     for (entity, quotas) in &image.client_quotas.entities {
         records.extend(
             quotas
@@ -59,6 +63,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
                 .map(|(key, &value)| quota_record(entity, key, value)),
         );
     }
+
     if let Some(next_producer_id) = image.producer_ids.next_producer_id {
         let record = ProducerIdsRecord {
             broker_id: -1,
@@ -68,6 +73,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
         };
         records.push(VersionedRecord::new(record, 0));
     }
+
     records.extend(image.acls.entries.values().map(|entry| acl_record(entry)));
     if version.has_scram() {
         records.extend(
@@ -89,6 +95,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
                 }),
         );
     }
+
     if version.has_delegation_tokens() {
         records.extend(
             image
@@ -98,6 +105,7 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
                 .map(|token| token_record(token)),
         );
     }
+
     records
 }
 
@@ -125,6 +133,7 @@ fn push_feature_records(image: &FeaturesImage, records: &mut Vec<VersionedRecord
 
 fn broker_record(broker: &BrokerRegistration, version: MetadataVersion) -> VersionedRecord {
     use register_broker_record::{BrokerEndpoint, BrokerFeature};
+
     let end_points = broker.listeners.iter().map(|endpoint| BrokerEndpoint {
         name: endpoint.name.clone(),
         host: endpoint.host.clone(),
@@ -132,6 +141,7 @@ fn broker_record(broker: &BrokerRegistration, version: MetadataVersion) -> Versi
         security_protocol: endpoint.security_protocol,
         ..Default::default()
     });
+
     let features = broker
         .supported_features
         .iter()
@@ -141,6 +151,7 @@ fn broker_record(broker: &BrokerRegistration, version: MetadataVersion) -> Versi
             max_supported_version: max,
             ..Default::default()
         });
+
     let record = RegisterBrokerRecord {
         broker_id: broker.id,
         incarnation_id: broker.incarnation_id,
@@ -161,11 +172,13 @@ fn broker_record(broker: &BrokerRegistration, version: MetadataVersion) -> Versi
             .filter(|_| version.has_cordoned_directories()),
         ..Default::default()
     };
+
     VersionedRecord::new(record, version.register_broker_record_version())
 }
 
 fn controller_record(controller: &ControllerRegistration) -> VersionedRecord {
     use register_controller_record::{ControllerEndpoint, ControllerFeature};
+
     let end_points = controller
         .listeners
         .iter()
@@ -176,6 +189,7 @@ fn controller_record(controller: &ControllerRegistration) -> VersionedRecord {
             security_protocol: endpoint.security_protocol,
             ..Default::default()
         });
+
     let features = controller
         .supported_features
         .iter()
@@ -185,6 +199,7 @@ fn controller_record(controller: &ControllerRegistration) -> VersionedRecord {
             max_supported_version: max,
             ..Default::default()
         });
+
     let record = RegisterControllerRecord {
         controller_id: controller.id,
         incarnation_id: controller.incarnation_id,
@@ -224,6 +239,7 @@ pub fn partition_record(
         last_known_elr: unless_empty(&partition.last_known_elr),
         ..Default::default()
     };
+
     VersionedRecord::new(record, version.partition_record_version())
 }
 

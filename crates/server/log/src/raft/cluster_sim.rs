@@ -206,6 +206,7 @@ impl Sim {
         } else {
             (1..=3).collect()
         };
+
         let named = |id| {
             if kraft_version == 0 {
                 ReplicaKey {
@@ -216,6 +217,7 @@ impl Sim {
                 replica_key(id)
             }
         };
+
         let voters = VoterSet::new(ids.iter().map(|&id| Voter {
             key: named(id),
             endpoints: Vec::new(),
@@ -227,6 +229,7 @@ impl Sim {
             .chain([OBSERVER_ID])
             .map(|id| (id, Replica::new(replica_key(id))))
             .collect();
+
         let mut sim = Sim {
             random,
             broken,
@@ -246,6 +249,7 @@ impl Sim {
             votes: BTreeMap::new(),
             committed: BTreeMap::new(),
         };
+
         let ids: Vec<i32> = sim.replicas.keys().copied().collect();
         ids.into_iter().for_each(|id| sim.start(id));
         sim.schedule_after(100, SimEvent::Write);
@@ -279,6 +283,7 @@ impl Sim {
             .log
             .batches()
             .for_each(|batch| note_voters(&mut voters, batch));
+
         let log_end = LogEnd {
             last_epoch: replica.log.last_epoch().max(latest.epoch),
             end_offset: replica.log.end_offset(),
@@ -296,6 +301,7 @@ impl Sim {
             engine.epoch() >= replica.epoch,
             "the epoch of replica {id} decreased after a restart"
         );
+
         replica.engine = Some(engine);
         replica.high_watermark = 0;
         replica.publish_snapshots();
@@ -310,6 +316,7 @@ impl Sim {
         if let Some(engine) = replica.engine.take() {
             replica.committed = engine.committed_offset();
             replica.log.crash(&mut self.random);
+
             match self.broken {
                 Some(BrokenDisk::ForgetsVotes) => {
                     replica.quorum_state = replica.quorum_state.map(|state| QuorumState {
@@ -369,6 +376,7 @@ impl Sim {
                 .map(|voter| voter.key)
                 .filter(|voter| voter.id != id)
                 .collect();
+
             match command {
                 Command::Persist(state) => {
                     replica.quorum_state = Some(state);
@@ -427,14 +435,17 @@ impl Sim {
                 }
             }
         }
+
         let replica = self.replicas.get_mut(&id).expect("a replica");
         let Some(engine) = &replica.engine else {
             return;
         };
+
         assert!(
             engine.epoch() >= replica.epoch,
             "the epoch of replica {id} decreased"
         );
+
         replica.epoch = engine.epoch();
         if let Some(deadline_ms) = engine.next_deadline_ms() {
             let delay_ms = deadline_ms.saturating_sub(self.now_ms);
@@ -449,6 +460,7 @@ impl Sim {
             .log
             .append_as_leader(batch, epoch)
             .expect("appended");
+
         let log_end = LogEnd {
             last_epoch: epoch,
             end_offset: replica.log.end_offset(),
@@ -488,6 +500,7 @@ impl Sim {
             }
             return;
         };
+
         match message {
             Message::Vote(asked) => {
                 let (answer, commands) = engine.vote(asked, now_ms);
@@ -532,6 +545,7 @@ impl Sim {
                 let is_static = engine.voters().kraft_version() == 0;
                 let local = engine.local();
                 self.execute_commands(to, commands);
+
                 if is_static && self.random.one_in(5) {
                     self.send(
                         to,
@@ -543,6 +557,7 @@ impl Sim {
                         }),
                     );
                 }
+
                 if error == ErrorCode::NotLeaderOrFollower && epoch == asked.epoch {
                     match leader_id {
                         None => self.handle(
@@ -558,6 +573,7 @@ impl Sim {
                         Some(_) => {}
                     }
                 }
+
                 let delay_ms = self.random.below(60);
                 self.schedule_after(delay_ms, SimEvent::Fetch { id: to, number });
             }
@@ -648,12 +664,15 @@ impl Sim {
         else {
             return;
         };
+
         let target = engine.fetch_target();
         let asked = engine.fetch(500);
         replica.fetches += 1;
         let number = replica.fetches;
+
         // Retry if no response arrives in time.
         self.schedule_after(500, SimEvent::Fetch { id, number });
+
         let others: Vec<i32> = self
             .replicas
             .keys()
@@ -685,6 +704,7 @@ impl Sim {
                 )
             })
             .collect();
+
         for (id, epoch, end_offset) in leaders {
             self.written += 1;
             let values = (0..1 + self.random.below(3))
@@ -706,11 +726,13 @@ impl Sim {
         else {
             return;
         };
+
         let Some(last) =
             entries(&replica.log).find(|entry| entry.last_offset + 1 == replica.high_watermark)
         else {
             return;
         };
+
         let snapshot = SnapshotId {
             end_offset: replica.high_watermark,
             epoch: last.epoch,
@@ -735,6 +757,7 @@ impl Sim {
                 *first, voters,
                 "replica {id} has a different voter set at {snapshot:?}"
             );
+
             replica.snapshots.push(snapshot);
             if self.random.one_in(2) {
                 replica.snapshots = vec![snapshot];
@@ -780,6 +803,7 @@ impl Sim {
             else {
                 continue;
             };
+
             let Some(voters) = engine.voters().latest() else {
                 continue;
             };
@@ -799,14 +823,17 @@ impl Sim {
                     VoterChange::Add(voter)
                 }
             };
+
             if next.len() < 3 || next.iter().filter(has_disk).count() < next.majority() {
                 continue;
             }
+
             let now_ms = self.now_ms;
             let engine = self
                 .replicas
                 .get_mut(&id)
                 .and_then(|replica| replica.engine.as_mut());
+
             if let Some(Ok((_, commands))) =
                 engine.map(|engine| engine.change_voters(change, now_ms))
             {
@@ -861,6 +888,7 @@ impl Sim {
             }
             _ => self.cut.clear(),
         }
+
         let delay_ms = 200 + self.random.below(6_000);
         self.schedule_after(delay_ms, SimEvent::Fault);
     }
@@ -876,6 +904,7 @@ impl Sim {
                 return;
             };
             self.now_ms = at_ms;
+
             match happening {
                 SimEvent::Message { from, to, message } => self.receive(from, to, message),
                 SimEvent::Tick(id) => {
@@ -1025,6 +1054,7 @@ impl Sim {
             high_watermark > known,
             "the high watermark of replica {id} went from {known} to {high_watermark}"
         );
+
         if high_watermark == replica.log.start_offset() {
             // A snapshot was installed.
             assert!(
@@ -1035,6 +1065,7 @@ impl Sim {
             );
             return;
         }
+
         let told: Vec<Entry> = entries(&replica.log)
             .filter(|entry| entry.last_offset >= known && entry.base_offset < high_watermark)
             .collect();
@@ -1051,10 +1082,12 @@ impl Sim {
                 "replica {id} has a batch that differs from the committed one"
             );
         }
+
         assert!(
             next_offset.is_some_and(|next_offset| next_offset >= high_watermark),
             "replica {id} is missing committed records"
         );
+
         // Only the leader knows which voter set committed these records.
         let voters = replica
             .engine
@@ -1065,6 +1098,7 @@ impl Sim {
         let (Some(&last), Some(voters)) = (told.last(), voters) else {
             return;
         };
+
         let has_it = |voter: &&Voter| {
             let replica = &self.replicas[&voter.key.id];
             let is_in_log = || {
@@ -1074,7 +1108,9 @@ impl Sim {
             voter.key.matches(replica.key)
                 && (replica.log.start_offset() > last.last_offset || is_in_log())
         };
+
         let on_disk = voters.iter().filter(has_it).count();
+
         // The majority may have included the replica that lost its disk.
         let lost = usize::from(self.has_lost_a_disk);
         assert!(

@@ -119,6 +119,7 @@ impl RaftRecord {
             ),
             RaftRecord::Other(_) => return Err(RaftRecordError::Incomplete),
         };
+
         Ok(ControlRecord::new(type_, value))
     }
 }
@@ -180,6 +181,7 @@ pub fn read_batches(bytes: &Bytes) -> impl Iterator<Item = Result<LogBatch, Raft
     ottla_wire::protocol::batch::Batches::new(bytes).map(move |batch| {
         let batch = batch?;
         batch.verify_crc()?;
+
         let header = batch.header();
         let records = batch.records_shared(bytes);
         let content = if header.is_control() {
@@ -196,6 +198,7 @@ pub fn read_batches(bytes: &Bytes) -> impl Iterator<Item = Result<LogBatch, Raft
             let values = records.map(|record| record?.value.ok_or(RaftRecordError::NoValue));
             BatchContent::Data(values.collect::<Result<_, _>>()?)
         };
+
         Ok(LogBatch {
             base_offset: header.base_offset,
             last_offset: header.last_offset(),

@@ -48,6 +48,7 @@ impl Engine {
             log_end,
             pre_vote,
         } = asked;
+
         if self.is_from_other_quorum(voter) {
             // The request is from a different quorum, so do not exchange epochs or leaders.
             return (
@@ -60,6 +61,7 @@ impl Engine {
                 commands,
             );
         }
+
         // A vote's epoch must exceed the log's last epoch. A pre-vote's epoch may equal it.
         let is_illegal = if pre_vote {
             log_end.last_epoch > epoch
@@ -69,24 +71,29 @@ impl Engine {
         if is_illegal || log_end.end_offset < 0 || log_end.last_epoch < 0 {
             return (self.vote_answer(ErrorCode::InvalidRequest, false), commands);
         }
+
         if epoch < self.epoch {
             return (
                 self.vote_answer(ErrorCode::FencedLeaderEpoch, false),
                 commands,
             );
         }
+
         if candidate.id < 0 || candidate.id == self.options.local.id {
             return (self.vote_answer(ErrorCode::InvalidRequest, false), commands);
         }
+
         if epoch > self.epoch {
             self.become_unattached(epoch, now_ms, &mut commands);
         }
+
         if voter.is_some_and(|voter| !voter.matches(self.options.local)) {
             return (
                 self.vote_answer(ErrorCode::InvalidVoterKey, false),
                 commands,
             );
         }
+
         let is_up_to_date = log_end >= self.log_end;
         let granted = if pre_vote {
             is_up_to_date && self.grants_pre_votes(now_ms)
@@ -96,6 +103,7 @@ impl Engine {
         if granted && !pre_vote {
             self.record_vote(candidate, now_ms, &mut commands);
         }
+
         (self.vote_answer(ErrorCode::None, granted), commands)
     }
 
@@ -178,6 +186,7 @@ impl Engine {
             self.become_candidate(now_ms, commands);
             return;
         }
+
         // Ignore responses to requests of an earlier epoch.
         if self.handle_common_response(
             answer.error,
@@ -189,6 +198,7 @@ impl Engine {
         {
             return;
         }
+
         let voters = self.voter_set();
         let ballot = match &mut self.state {
             EpochState::Prospective { ballot, .. } if pre_vote => ballot,
@@ -198,6 +208,7 @@ impl Engine {
         if voters.get(from).is_none() {
             return;
         }
+
         ballot.record(from, answer.granted);
         if ballot.is_won(voters.len()) {
             if pre_vote {
@@ -253,6 +264,7 @@ impl Engine {
         {
             return;
         }
+
         if leader_id == Some(self.options.local.id) {
             // Differs: Kafka stops the node if a peer wrongly names it as an epoch's leader.
             if epoch > self.epoch {
@@ -263,6 +275,7 @@ impl Engine {
             }
             return;
         }
+
         match leader_id {
             Some(leader_id) if epoch > self.epoch || self.leader_id().is_none() => {
                 self.become_follower(leader_id, epoch, now_ms, commands)
@@ -291,6 +304,7 @@ impl Engine {
         if epoch < self.epoch {
             return;
         }
+
         self.learn_epoch(Some(leader_id), epoch, now_ms, commands);
         let position = successors
             .iter()
@@ -300,6 +314,7 @@ impl Engine {
             successors.len(),
             self.options.election_backoff_max_ms,
         );
+
         if let EpochState::Follower {
             leader_id: known,
             fetch_deadline_ms,
@@ -345,10 +360,12 @@ impl Engine {
         else {
             return commands;
         };
+
         self.refused_leader = Some((leader_id, self.epoch));
         if !may_vote {
             self.epoch = self.log_end.last_epoch;
         }
+
         let election_deadline_ms = if self.is_voter() {
             self.election_deadline(now_ms)
         } else {
@@ -373,13 +390,16 @@ impl Engine {
         {
             return;
         }
+
         if self.leaderless.0 != epoch {
             self.leaderless = (epoch, BTreeSet::new());
         }
+
         self.leaderless.1.insert(voter_id);
         if self.leaderless.1.len() + 1 < voters.majority() {
             return;
         }
+
         let early_election_ms = self.early_election_ms(None, now_ms);
         if let EpochState::Unattached {
             leader_id: None,
@@ -412,10 +432,12 @@ impl Engine {
             };
             return;
         }
+
         if self.is_only_voter() {
             self.become_candidate(now_ms, commands);
             return;
         }
+
         let leader_id = self.leader_id();
         let voted = self.voted();
         let election_deadline_ms = self.election_deadline(now_ms);
@@ -445,6 +467,7 @@ impl Engine {
         else {
             return;
         };
+
         let leader_id = *leader_id;
         let voted = *voted;
         let is_lost = ballot.is_lost(voters);
@@ -453,6 +476,7 @@ impl Engine {
             self.become_follower(leader_id, self.epoch, now_ms, commands);
             return;
         }
+
         let election_deadline_ms = if is_lost {
             self.election_deadline(now_ms)
         } else {
@@ -497,6 +521,7 @@ impl Engine {
             granting.clone(),
             now_ms,
         ));
+
         // The high watermark is unknown until a record of the new epoch is committed.
         self.high_watermark = None;
         self.persist(commands);
@@ -509,6 +534,7 @@ impl Engine {
             &voters,
             granting,
         )];
+
         let mut current = voters.clone();
         if let (Some(endpoints), Some(voter)) =
             (&self.local_endpoints, voters.get(self.options.local.id))
@@ -518,6 +544,7 @@ impl Engine {
                 ..voter.clone()
             });
         }
+
         // Copy the voter set into the log, so that the bootstrap snapshot is not needed.
         let kraft_version = self.voters.kraft_version();
         if kraft_version > 0 && (!self.voters.is_in_log() || current != voters) {
@@ -527,6 +554,7 @@ impl Engine {
                 .add_kraft_version(epoch_start_offset + 1, kraft_version);
             self.voters.add_voters(epoch_start_offset + 2, current);
         }
+
         commands.push(Command::AppendControl {
             epoch: self.epoch,
             records,
@@ -547,6 +575,7 @@ impl Engine {
         commands: &mut Vec<Command>,
     ) {
         self.lose_leadership(commands);
+
         // Do not postpone an election that is already scheduled.
         let election_deadline_ms = match &self.state {
             _ if !self.is_voter() => NO_DEADLINE,
@@ -568,6 +597,7 @@ impl Engine {
             } if !ballot.is_lost(self.voter_set().len()) => *election_deadline_ms,
             _ => self.election_deadline(now_ms),
         };
+
         self.epoch = epoch;
         self.state = EpochState::Unattached {
             leader_id: None,

@@ -193,6 +193,7 @@ impl Engine {
         let deadline_ms =
             now_ms + options.election_timeout_ms + random.below(options.election_timeout_ms.max(1));
         let election_deadline_ms = if is_voter { deadline_ms } else { NO_DEADLINE };
+
         let (epoch, state) = if log_end.last_epoch > stored.epoch {
             (
                 log_end.last_epoch,
@@ -224,6 +225,7 @@ impl Engine {
                 leader_id,
                 voted,
             } = stored;
+
             let state = match leader_id {
                 Some(leader_id)
                     if voters
@@ -245,8 +247,10 @@ impl Engine {
                     election_deadline_ms,
                 },
             };
+
             (epoch, state)
         };
+
         Engine {
             options,
             voters,
@@ -382,6 +386,7 @@ impl Engine {
                 .announce_deadline_ms
                 .min(self.check_quorum_deadline_ms(leadership)),
         };
+
         (deadline_ms != NO_DEADLINE).then_some(deadline_ms)
     }
 
@@ -472,6 +477,7 @@ impl Engine {
                 }
             }
         }
+
         commands
     }
 
@@ -514,6 +520,7 @@ impl Engine {
         let EpochState::Leader(leadership) = &self.state else {
             return;
         };
+
         if now_ms >= self.check_quorum_deadline_ms(leadership) {
             tracing::warn!(
                 epoch = self.epoch,
@@ -522,12 +529,14 @@ impl Engine {
             self.resign(now_ms, commands);
             return;
         }
+
         let EpochState::Leader(leadership) = &mut self.state else {
             return;
         };
         leadership.forget_observers(&voters, now_ms);
         let announce_interval_ms = self.options.fetch_timeout_ms / 2;
         leadership.announce_deadline_ms = now_ms + announce_interval_ms.max(1);
+
         let to = leadership.silent_voters(&voters, local, announce_interval_ms, now_ms);
         if !to.is_empty() {
             commands.push(Command::AnnounceLeader {

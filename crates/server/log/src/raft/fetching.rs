@@ -101,6 +101,7 @@ impl Engine {
             self.leader_only_error(asked.epoch, asked.from)
         };
         let mut content = FetchedContent::Records(Bytes::new());
+
         if error == ErrorCode::None {
             content = match self.difference(asked, log) {
                 Some(difference) => difference,
@@ -111,6 +112,7 @@ impl Engine {
                 }
             };
         }
+
         let high_watermark = self.high_watermark.filter(|_| error == ErrorCode::None);
         Ok((
             FetchAnswer {
@@ -192,12 +194,14 @@ impl Engine {
         {
             return Ok(commands);
         }
+
         // A stale response could truncate records that have been committed since.
         if (asked.epoch, asked.fetch_offset, asked.last_fetched_epoch)
             != (self.epoch, self.log_end.end_offset, self.log_end.last_epoch)
         {
             return Ok(commands);
         }
+
         match answer.content {
             FetchedContent::Diverging(end) => self.truncate(end, log)?,
             FetchedContent::Snapshot(id) if self.covers_snapshot(id, log)? => {
@@ -236,6 +240,7 @@ impl Engine {
                 }
             }
         }
+
         self.leader_answered(now_ms);
         Ok(commands)
     }
@@ -283,17 +288,20 @@ impl Engine {
             epoch if local.last_epoch == epoch => end.end_offset.min(local.end_offset),
             _ => local.end_offset,
         };
+
         if offset < self.committed {
             return Err(FetchError::TruncationBelowHighWatermark {
                 offset,
                 high_watermark: self.committed,
             });
         }
+
         tracing::info!(
             offset,
             "truncating the metadata log: it diverges from the leader's"
         );
         log.truncate_to(offset)?;
+
         // An empty log continues at the end of the snapshot.
         let snapshot = self
             .snapshots
@@ -342,9 +350,11 @@ impl Engine {
                 }
             }
         }
+
         if batches.is_empty() {
             return Ok(true);
         }
+
         log.append_as_follower(&records[..size_bytes])?;
         log.flush()?;
         batches
@@ -374,6 +384,7 @@ impl Engine {
         if self.is_leader() || id.end_offset <= self.committed || self.covers_snapshot(id, log)? {
             return Ok(commands);
         }
+
         log.truncate_fully_and_start_at(id.end_offset)?;
         self.log_end = end;
         self.flushed = id.end_offset;
@@ -384,12 +395,14 @@ impl Engine {
             latest: Some(id),
         };
         self.raise_high_watermark(id.end_offset, &mut commands);
+
         if let EpochState::Follower {
             fetch_deadline_ms, ..
         } = &mut self.state
         {
             *fetch_deadline_ms = now_ms + self.options.fetch_timeout_ms;
         }
+
         Ok(commands)
     }
 
@@ -401,6 +414,7 @@ impl Engine {
             ..
         } = asked;
         let SnapshotRange { earliest, latest } = self.snapshots;
+
         // An empty replica catches up faster from a snapshot, except the bootstrap one at 0.
         if let Some(latest) = latest.filter(|latest| fetch_offset == 0 && latest.end_offset > 0) {
             return Some(FetchedContent::Snapshot(latest));
@@ -408,6 +422,7 @@ impl Engine {
         if fetch_offset == 0 && log.start_offset() == 0 {
             return None;
         }
+
         if let (Some(earliest), Some(latest)) = (earliest, latest) {
             let is_cut_off = fetch_offset < log.start_offset()
                 || fetch_offset == log.start_offset() && last_fetched_epoch != earliest.epoch
@@ -416,6 +431,7 @@ impl Engine {
                 return Some(FetchedContent::Snapshot(latest));
             }
         }
+
         let end = self.end_of_epoch(log, last_fetched_epoch);
         (end.last_epoch != last_fetched_epoch || end.end_offset < fetch_offset)
             .then_some(FetchedContent::Diverging(end))

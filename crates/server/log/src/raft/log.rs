@@ -105,6 +105,7 @@ impl RaftLog for MemoryLog {
         if self.is_full {
             return Err(RaftLogError::Full("no space".to_owned()));
         }
+
         let bytes = Bytes::copy_from_slice(batches);
         let mut position = 0;
         for batch in super::control::read_batches(&bytes) {
@@ -116,6 +117,7 @@ impl RaftLog for MemoryLog {
                     self.end_offset()
                 )));
             }
+
             if batch.epoch < self.last_epoch() {
                 return Err(RaftLogError::Failed(format!(
                     "batch epoch {} is lower than the last epoch {}",
@@ -123,10 +125,12 @@ impl RaftLog for MemoryLog {
                     self.last_epoch()
                 )));
             }
+
             let raw = bytes.slice(position..position + batch.size_bytes);
             position += batch.size_bytes;
             self.batches.push((batch, raw));
         }
+
         Ok(())
     }
 

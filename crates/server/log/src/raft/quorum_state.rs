@@ -53,6 +53,7 @@ impl QuorumState {
             }
             None => return Err(malformed("data_version is missing")),
         }
+
         let number = |name: &'static str| -> Result<i32, QuorumStateError> {
             let number = value
                 .get(name)
@@ -60,6 +61,7 @@ impl QuorumState {
                 .and_then(|number| i32::try_from(number).ok());
             number.ok_or_else(|| malformed(&format!("{name} is not a number")))
         };
+
         let directory = match value.get("votedDirectoryId") {
             Some(id) => id
                 .as_str()
@@ -67,6 +69,7 @@ impl QuorumState {
                 .ok_or_else(|| malformed("votedDirectoryId is not a UUID"))?,
             None => Uuid::ZERO,
         };
+
         let voted = number("votedId")?;
         Ok(QuorumState {
             epoch: number("leaderEpoch")?,

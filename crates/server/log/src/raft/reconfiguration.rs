@@ -82,6 +82,7 @@ impl Engine {
         if self.voters.kraft_version() < 1 {
             return Err(VoterChangeRefusal::Static);
         }
+
         let high_watermark = self.high_watermark.ok_or(VoterChangeRefusal::NotReady)?;
         let latest = self
             .voters
@@ -90,6 +91,7 @@ impl Engine {
         let mut voters = latest
             .map(|(_, voters)| voters.clone())
             .ok_or(VoterChangeRefusal::NotReady)?;
+
         match change {
             VoterChange::Add(voter) => {
                 if voters.get(voter.key.id).is_some() {
@@ -117,6 +119,7 @@ impl Engine {
                 voters.insert(voter);
             }
         }
+
         let offset = self.log_end.end_offset;
         self.voters.add_voters(offset, voters.clone());
         Ok((

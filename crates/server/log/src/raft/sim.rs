@@ -58,6 +58,7 @@ impl Node<'_> {
             disk.log.start_offset() <= id.end_offset,
             "the log must continue from the snapshot's end offset"
         );
+
         let mut offset = id.end_offset;
         let mut last_epoch = id.epoch;
         let bytes = disk.log.read(offset, usize::MAX).expect("read");
@@ -68,6 +69,7 @@ impl Node<'_> {
             offset = batch.last_offset + 1;
             last_epoch = batch.epoch;
             note_voters(&mut voters, &batch);
+
             if let BatchContent::Data(values) = batch.content {
                 for value in values {
                     assert_eq!(
@@ -79,6 +81,7 @@ impl Node<'_> {
                 }
             }
         }
+
         let stored = disk
             .quorum_state
             .as_deref()
@@ -87,12 +90,14 @@ impl Node<'_> {
             last_epoch,
             end_offset: disk.log.end_offset(),
         };
+
         if let Some(stored) = stored {
             assert!(
                 stored.epoch >= last_epoch,
                 "the epoch must be persisted before its first batch"
             );
         }
+
         let engine = Engine::new(
             RaftOptions::new(LOCAL_REPLICA),
             stored,
@@ -101,6 +106,7 @@ impl Node<'_> {
             Random::new(random.next_u64()),
             0,
         );
+
         Node {
             disk,
             engine,
@@ -140,6 +146,7 @@ impl Node<'_> {
                 other => panic!("unexpected command in a single-node quorum: {other:?}"),
             }
         }
+
         Ok(())
     }
 
@@ -183,6 +190,7 @@ impl Node<'_> {
         {
             return Ok(());
         }
+
         let voters = self.engine.voters();
         let snapshot = Snapshot {
             last_contained_log_timestamp_ms: 0,
@@ -192,17 +200,20 @@ impl Node<'_> {
                 .map(|number| Bytes::copy_from_slice(&number.to_be_bytes()))
                 .collect(),
         };
+
         self.step()?;
         self.disk
             .snapshots
             .push((id, snapshot.to_bytes(id.epoch, 0).expect("written")));
         self.step()?;
+
         if self.random.one_in(2) {
             self.disk.snapshots.remove(0);
             self.step()?;
             let oldest = self.disk.snapshots[0].0;
             self.disk.log.delete_before(oldest.end_offset).expect("cut");
         }
+
         Ok(())
     }
 
@@ -251,6 +262,7 @@ fn what_was_acknowledged_survives_every_crash_of_random_histories() {
                 },
                 first.to_bytes(0, 0).expect("written"),
             );
+
             let mut disk = Disk {
                 log: MemoryLog::default(),
                 quorum_state: None,
@@ -258,6 +270,7 @@ fn what_was_acknowledged_survives_every_crash_of_random_histories() {
             };
             let mut acknowledged = 0;
             let mut epoch = 0;
+
             for _ in 0..12 {
                 let mut node = Node::boot(&mut disk, &mut random);
                 assert!(

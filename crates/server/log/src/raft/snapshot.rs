@@ -82,6 +82,7 @@ impl Snapshot {
             header.push(RaftRecord::KRaftVersion(self.kraft_version));
             header.push(RaftRecord::Voters(voters.clone()));
         }
+
         let mut offset = header.len() as i64;
         let mut bytes = control_batch(0, epoch, now_ms, &header)?.to_vec();
         let mut rest = self.values.as_slice();
@@ -97,6 +98,7 @@ impl Snapshot {
             offset += batch.len() as i64;
             rest = later;
         }
+
         bytes.extend_from_slice(&control_batch(
             offset,
             epoch,
@@ -133,6 +135,7 @@ impl Snapshot {
                 }
             }
         }
+
         match (has_header, has_footer) {
             (true, true) => Ok(snapshot),
             (true, false) => Err(SnapshotError::NoFooter),
@@ -304,6 +307,7 @@ mod tests {
             size_bytes: 60 << 20,
             last_timestamp_ms,
         };
+
         let policy = SnapshotPolicy::default();
         let day = 24 * 60 * 60 * 1000;
         let snapshots = [stored(1, 0), stored(2, 8 * day), stored(3, 8 * day)];
@@ -313,6 +317,7 @@ mod tests {
             !policy.is_surplus(&snapshots[2..], 1 << 40, 100 * day),
             "the newest"
         );
+
         let small = SnapshotPolicy {
             retention_bytes: 60 << 21,
             ..policy

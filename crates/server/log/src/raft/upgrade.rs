@@ -46,6 +46,7 @@ impl Engine {
         if self.voters.kraft_version() >= DYNAMIC_QUORUM_VERSION {
             return Err("The voters are in the metadata log already.".to_owned());
         }
+
         let mut upgraded = VoterSet::default();
         let mut silent = Vec::new();
         for configured in self.voter_set().iter() {
@@ -63,6 +64,7 @@ impl Engine {
             } else {
                 leadership.reported_voter(configured.key.id).cloned()
             };
+
             match voter {
                 Some(voter) => {
                     check_kraft_version_support(&voter)?;
@@ -76,9 +78,11 @@ impl Engine {
                 None => silent.push(configured.key.id.to_string()),
             }
         }
+
         if silent.is_empty() {
             return Ok(upgraded);
         }
+
         let (noun, verb) = if silent.len() == 1 {
             ("Voter", "has")
         } else {

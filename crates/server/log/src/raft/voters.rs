@@ -122,6 +122,7 @@ impl VoterSet {
             },
             ..Default::default()
         });
+
         VotersRecord {
             version: 0,
             voters: voters.collect(),

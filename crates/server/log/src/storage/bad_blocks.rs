@@ -105,6 +105,7 @@ mod tests {
         for block in [5, 1, 3, 2] {
             bad.add(block * BLOCK_BYTES_U64 + 7);
         }
+
         assert_eq!(
             bad.all(),
             [
@@ -119,6 +120,7 @@ mod tests {
             ),
             (None, Some(5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64))
         );
+
         let ends = std::iter::successors(Some(0), |end| Some(bad.add(*end).end));
         assert!(ends.take_while(|end| *end < 1 << 30).count() < 100);
     }

@@ -236,21 +236,25 @@ impl<'a> Checker<'a> {
                 Repair::None,
             ),
         }
+
         let starts = self.offsets(dir, checkpoint::LOG_START_OFFSET_CHECKPOINT);
         let recovery_points = self.offsets(dir, checkpoint::RECOVERY_POINT_CHECKPOINT);
         let high_watermarks = self.offsets(dir, checkpoint::HIGH_WATERMARK_CHECKPOINT);
         let cleaned_to = self.offsets(dir, checkpoint::CLEANER_OFFSET_CHECKPOINT);
         self.recovery_points.clone_from(&recovery_points);
+
         let before = self.logs.len();
         for path in paths.iter().filter(|path| fs::is_dir(path)) {
             if let Some(topic_partition) = TruncatedRecords::partition_of(path) {
                 self.report_truncated_records(path, &topic_partition);
             }
+
             let Some(topic_partition) = parse_topic_partition_name(path) else {
                 continue;
             };
             let start = starts.get(&topic_partition).copied().unwrap_or(0);
             let mut attempts = 0;
+
             // A running broker may remove files while they are read. The log is then checked again,
             // if it still exists.
             while let Err(error) = self.check_log(path, topic_partition.clone(), start) {
@@ -262,6 +266,7 @@ impl<'a> Checker<'a> {
                 }
             }
         }
+
         for log in &mut self.logs[before..] {
             if let Some(&cleaned_to) = cleaned_to.get(&log.topic_partition) {
                 (log.was_compacted, log.compacted_to) = (true, log.compacted_to.max(cleaned_to));
@@ -270,6 +275,7 @@ impl<'a> Checker<'a> {
                 log.high_watermark = high_watermark;
             }
         }
+
         self.check_duplicates(before);
         let checked: Vec<CheckedLog> = self.logs[before..].to_vec();
 
@@ -279,6 +285,7 @@ impl<'a> Checker<'a> {
                 && !fs::is_dir(&dir.join(tp.to_string()))
                 && !checked.iter().any(|log| log.topic_partition == **tp)
         };
+
         for topic_partition in starts.keys().filter(is_unknown) {
             self.without_log.push((
                 dir.join(checkpoint::LOG_START_OFFSET_CHECKPOINT),
@@ -298,6 +305,7 @@ impl<'a> Checker<'a> {
                 "committed",
             ),
         ];
+
         for (name, offsets, what) in committed {
             for (topic_partition, &offset) in offsets {
                 match checked
@@ -320,6 +328,7 @@ impl<'a> Checker<'a> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -388,25 +397,30 @@ impl<'a> Checker<'a> {
             .file_name()
             .is_some_and(|name| name == CLUSTER_METADATA_DIR);
         self.check_topic_id(dir, &topic_partition, is_metadata);
+
         let mut bases = Vec::new();
         let mut producer_snapshots = Vec::new();
         let mut indexes = Vec::new();
+
         // The metadata log starts at its oldest snapshot, so collect the snapshot offsets.
         let mut metadata_snapshots = Vec::new();
         let files = fs::list(dir)?;
         let unsynced_tail = UnsyncedTail::from_files(&files);
+
         for path in files {
             let name = path
                 .file_name()
                 .and_then(|name| name.to_str())
                 .unwrap_or_default()
                 .to_owned();
+
             let Some((base, suffix)) = name
                 .split_at_checked(20)
                 .and_then(|(digits, suffix)| Some((digits.parse::<i64>().ok()?, suffix)))
             else {
                 continue;
             };
+
             match suffix {
                 LOG_SUFFIX => bases.push(base),
                 INDEX_SUFFIX | TIME_INDEX_SUFFIX | TXN_INDEX_SUFFIX => indexes.push((base, path)),
@@ -435,6 +449,7 @@ impl<'a> Checker<'a> {
                 _ => {}
             }
         }
+
         bases.sort_unstable();
         for (_, path) in indexes
             .iter()
@@ -447,6 +462,7 @@ impl<'a> Checker<'a> {
                 Repair::Lossless("it is removed"),
             );
         }
+
         let first_base = bases.first().copied().unwrap_or(checkpointed_start);
         let mut walk = LogScan {
             first_base,
@@ -455,6 +471,7 @@ impl<'a> Checker<'a> {
             unsynced_tail,
             ..LogScan::default()
         };
+
         let mut is_damaged = false;
         let mut is_unreadable = false;
         for (n, &base) in bases.iter().enumerate() {
@@ -475,13 +492,16 @@ impl<'a> Checker<'a> {
                 }
                 is_sound => !is_sound?,
             };
+
             if is_damaged {
                 break;
             }
         }
+
         if walk.is_foreign {
             return Ok(());
         }
+
         let start = checkpointed_start.max(bases.first().copied().unwrap_or(0));
         if checkpointed_start > walk.next_offset && !is_unreadable {
             let problem = format!(
@@ -491,6 +511,7 @@ impl<'a> Checker<'a> {
             );
             let first_offset = bases.first().copied().unwrap_or(0);
             let bytes = self.size_of_segments(dir, &bases)?;
+
             self.found(
                 dir,
                 None,
@@ -502,6 +523,7 @@ impl<'a> Checker<'a> {
                 },
             );
         }
+
         let bad_epochs = !is_unreadable
             && self.check_epochs(
                 dir,
@@ -512,6 +534,7 @@ impl<'a> Checker<'a> {
                     .copied()
                     .unwrap_or(0),
             );
+
         for (offset, path) in producer_snapshots {
             let problem = match fs::read(&path) {
                 Err(error) if error.is_unreadable() => Some(error.reason.to_string()),
@@ -519,6 +542,7 @@ impl<'a> Checker<'a> {
                     .err()
                     .map(|problem| problem.to_string()),
             };
+
             if let Some(problem) = problem {
                 self.found(
                     &path,
@@ -534,6 +558,7 @@ impl<'a> Checker<'a> {
                 self.found(&path, None, problem, Repair::Lossless("it is removed"));
             }
         }
+
         // Recovery would fail at the bad block.
         let end_offset = walk.next_offset;
         let repairable = if is_unreadable { 0 } else { self.repairable };
@@ -557,6 +582,7 @@ impl<'a> Checker<'a> {
             is_damaged,
             is_unreadable,
         });
+
         Ok(())
     }
 
@@ -612,6 +638,7 @@ impl<'a> Checker<'a> {
             );
             let last_offset = last_readable_offset(dir, &mut log.batches(0, u64::MAX), later)?;
             let bytes = log.size_bytes() + self.size_of_segments(dir, later)?;
+
             self.found(
                 &path,
                 0,
@@ -624,6 +651,7 @@ impl<'a> Checker<'a> {
             );
             return Ok(false);
         }
+
         walk.record_gap_before(base, &path, 0);
         let mut batches = log.batches(0, u64::MAX);
         let mut offset_index = IndexChecker::open(dir, base);
@@ -631,11 +659,13 @@ impl<'a> Checker<'a> {
         let mut markers = AbortMarkers::new();
         let mut segment_next = base;
         let mut before = None;
+
         let wrong = loop {
             let position = batches.position();
             if batches.is_at_padding()? {
                 break None;
             }
+
             let batch = match batches.next_batch() {
                 Ok(Some(batch)) => batch,
                 Ok(None) => {
@@ -664,11 +694,13 @@ impl<'a> Checker<'a> {
                 Err(error) => break Some((position, error.to_string())),
             };
             (self.progress)(batch.size_bytes);
+
             self.counts.batches += 1;
             self.counts.bytes += batch.size_bytes;
             if let Some(problem) = find_batch_problem(&mut batches, &batch, base, segment_next)? {
                 break Some((position, problem));
             }
+
             let header = batch.header;
             walk.record_gap_before(header.base_offset, &path, position);
             segment_next = header.next_offset();
@@ -678,10 +710,12 @@ impl<'a> Checker<'a> {
             if let Some(problem) = walk.track_epoch(&header) {
                 self.found(&path, before, problem, Repair::None);
             }
+
             before = Some(position);
             if i64::from(header.record_count) != header.count_from_offsets() {
                 walk.is_compacted = true;
             }
+
             let content = batches.bytes(&batch).map_err(|error| {
                 StorageError::new(&path, std::io::Error::other(error.to_string()))
             })?;
@@ -692,6 +726,7 @@ impl<'a> Checker<'a> {
                 walk.track_transaction(&view, &mut markers);
             }
         };
+
         if let Some((position, problem)) = wrong {
             let last_offset = last_readable_offset(dir, &mut batches, later)?;
             let bytes = log.size_bytes() - position + self.size_of_segments(dir, later)?;
@@ -707,6 +742,7 @@ impl<'a> Checker<'a> {
             );
             return Ok(false);
         }
+
         let is_wrong = "it is rebuilt from the log";
         let size = log.size_bytes();
         for (suffix, problem) in [
@@ -719,11 +755,13 @@ impl<'a> Checker<'a> {
                 self.found(&path, position, problem, Repair::Lossless(is_wrong));
             }
         }
+
         let txn_index = segment_path(dir, base, TXN_INDEX_SUFFIX, "");
         let problem = match txn_index_problem(&txn_index, base, segment_next, markers, walk) {
             Err(error) if error.is_unreadable() => Some((None, error.reason.to_string())),
             problem => problem?,
         };
+
         if let Some((position, problem)) = problem {
             // Startup does not read the markers, so it detects only some of these problems.
             self.found(
@@ -733,6 +771,7 @@ impl<'a> Checker<'a> {
                 Repair::Lossless("--repair rebuilds it from the log"),
             );
         }
+
         Ok(true)
     }
 
@@ -750,6 +789,7 @@ impl<'a> Checker<'a> {
                     ));
                 }
             };
+
             self.counts.records += 1;
             if record.offset <= last || record.offset > header.last_offset() {
                 return Some(format!(
@@ -760,6 +800,7 @@ impl<'a> Checker<'a> {
             }
             last = record.offset;
         }
+
         None
     }
 
@@ -780,6 +821,7 @@ impl<'a> Checker<'a> {
                 return true;
             }
         };
+
         let falls = entries
             .windows(2)
             .find(|pair| pair[1].0 <= pair[0].0 || pair[1].1 < pair[0].1);
@@ -804,6 +846,7 @@ impl<'a> Checker<'a> {
                     .find(|(_, from)| *from <= offset)
                     .map(|(epoch, _)| *epoch)
             };
+
             let live = walk
                 .epochs
                 .iter()
@@ -812,6 +855,7 @@ impl<'a> Checker<'a> {
                 .filter(|run| {
                     run.start_offset < recovery_point || known(i64::MAX) >= Some(run.epoch)
                 });
+
             let ends = live.flat_map(|run| {
                 [
                     (run.start_offset.max(log_start_offset), run.epoch),
@@ -825,10 +869,12 @@ impl<'a> Checker<'a> {
                     None => format!("offset {offset} is of epoch {epoch}, which is missing"),
                 })
         };
+
         match problem {
             Some(problem) => self.found(&path, None, problem, repair),
             None => return false,
         }
+
         true
     }
 }
@@ -900,12 +946,14 @@ impl LogScan {
         if !header.is_transactional() {
             return;
         }
+
         if !header.is_control() {
             self.open
                 .entry(header.producer_id)
                 .or_insert(header.base_offset);
             return;
         }
+
         let first_offset = self.open.remove(&header.producer_id);
         if end_txn_marker(view).is_some_and(|marker| !marker.commit) {
             let last_stable_offset = self
@@ -914,6 +962,7 @@ impl LogScan {
                 .copied()
                 .min()
                 .unwrap_or(header.next_offset());
+
             markers.insert(
                 header.last_offset(),
                 AbortMarker {

@@ -124,10 +124,12 @@ fn parse_lines<T>(content: &[u8], parse: impl Fn(&str) -> Option<T>) -> Result<V
     if version.trim() != "0" {
         return Err(format!("unknown checkpoint version '{version}'"));
     }
+
     // Kafka reads a file that ends after the version as an empty one.
     let Some(count) = lines.next() else {
         return Ok(Vec::new());
     };
+
     let count: usize = count
         .trim()
         .parse()
@@ -136,12 +138,14 @@ fn parse_lines<T>(content: &[u8], parse: impl Fn(&str) -> Option<T>) -> Result<V
     for line in lines {
         entries.push(parse(line).ok_or_else(|| format!("malformed line '{line}'"))?);
     }
+
     if entries.len() != count {
         return Err(format!(
             "expected {count} entries in the checkpoint but found {}",
             entries.len()
         ));
     }
+
     Ok(entries)
 }
 

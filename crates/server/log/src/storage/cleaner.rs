@@ -150,6 +150,7 @@ impl Cleaner<'_> {
         for segment in &segments {
             segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
         }
+
         // The active segment is never included.
         let whole = |segment: &&Arc<Segment>| segment.base_offset() < cleanable.end_offset;
         let inactive: Vec<Arc<Segment>> = segments[..segments.len().saturating_sub(1)]
@@ -160,6 +161,7 @@ impl Cleaner<'_> {
         inactive
             .iter()
             .try_for_each(|segment| self.verify(log, segment))?;
+
         let mut round = CompactionResult {
             end_offset: cleanable.first_dirty_offset,
             ..CompactionResult::default()
@@ -174,8 +176,10 @@ impl Cleaner<'_> {
         if map.latest_offset() < cleanable.first_dirty_offset {
             return Ok(round);
         }
+
         // Flush first: a record may be removed only once its replacement or abort is durable.
         log.flush()?;
+
         let config = log.config();
         let mut survivors = CompactionFilter {
             map: &map,
@@ -186,6 +190,7 @@ impl Cleaner<'_> {
             round_end_offset: cleanable.end_offset,
             counts: Counts::default(),
         };
+
         let rewritten: Vec<Arc<Segment>> = inactive
             .iter()
             .filter(|segment| segment.base_offset() <= map.latest_offset())
@@ -202,6 +207,7 @@ impl Cleaner<'_> {
         for group in group_segments(&rewritten, max_bytes, max_index_bytes, cleanable.end_offset) {
             self.clean_group(log, &group, &mut survivors, truncations, min_free_bytes)?;
         }
+
         round.end_offset = map.latest_offset() + 1;
         round.counts = survivors.counts;
         round.buffer_utilization = map.utilization();
@@ -266,6 +272,7 @@ impl Cleaner<'_> {
                 }
             };
             self.pause(log, batch.bytes().len())?;
+
             visit(&batch).map_err(|error| match error {
                 CleanError::Unreadable { path, error, .. } => CleanError::Unreadable {
                     path,
@@ -295,12 +302,14 @@ impl Cleaner<'_> {
             if next <= cleanable.first_dirty_offset {
                 continue;
             }
+
             let size = segment.size_bytes();
             let mut is_full = false;
             if let Some(start) = segment.translate_offset(cleanable.first_dirty_offset, size)? {
                 self.visit(log, segment, (start.position, size), |batch| {
                     let header = batch.header();
                     round.map_bytes_read += batch.bytes().len() as u64;
+
                     if header.is_control() {
                         transactions.is_discardable_marker(batch);
                     } else if !transactions.is_aborted(header) {
@@ -312,6 +321,7 @@ impl Cleaner<'_> {
                             is_full = true;
                             return Ok(false);
                         }
+
                         let keyed =
                             batch.visit_records::<BatchError>(Default::default(), |record| {
                                 if let Some(key) = record
@@ -322,22 +332,27 @@ impl Cleaner<'_> {
                                 }
                                 Ok(())
                             });
+
                         keyed.map_err(|error| CleanError::Unreadable {
                             path: segment.path().to_owned(),
                             position: 0,
                             error,
                         })?;
                     }
+
                     map.set_latest_offset(header.last_offset());
                     Ok(true)
                 })?;
             }
+
             if is_full {
                 break;
             }
+
             // Includes offsets without records, left by an earlier round or a moved log start.
             map.set_latest_offset(next - 1);
         }
+
         Ok(map)
     }
 
@@ -353,8 +368,10 @@ impl Cleaner<'_> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else {
             return Ok(());
         };
+
         let dir = log.dir();
         let base_offset = first.base_offset();
+
         survivors.last_records = log
             .last_data_offsets()
             .into_iter()
@@ -368,6 +385,7 @@ impl Cleaner<'_> {
                 )
             })
             .collect();
+
         remove_leftover_files(&dir, base_offset)?;
         let cleaned = Segment::open(
             &dir,
@@ -378,12 +396,14 @@ impl Cleaner<'_> {
             CLEANED_SUFFIX,
         )
         .map_err(|error| self.abandon_cleaned_segment(&dir, base_offset, error.into()))?;
+
         let written = self
             .write_group(log, group, survivors, &cleaned, min_free_bytes)
             .and_then(|()| {
                 fs::set_modified_ms(cleaned.path(), fs::modified_ms(last.path())?)?;
                 Ok(log.replace_segments(group, &cleaned, truncations)?)
             });
+
         match written {
             Ok(true) => Ok(()),
             Ok(false) => Err(self.abandon_cleaned_segment(&dir, base_offset, CleanError::Aborted)),
@@ -426,6 +446,7 @@ impl Cleaner<'_> {
                         position: 0,
                         error,
                     })?;
+
                 if pending.len() >= chunk {
                     let needed = min_free_bytes + pending.len() as u64;
                     if usable_space(&log.dir()).is_some_and(|(_, free)| free < needed) {
@@ -437,9 +458,11 @@ impl Cleaner<'_> {
                     }
                     self.write(log, cleaned, &mut pending)?;
                 }
+
                 Ok(true)
             })?;
         }
+
         self.write(log, cleaned, &mut pending)?;
         cleaned.append_aborted(&survivors.transactions.take_retained())?;
         cleaned.on_become_inactive()?;
@@ -489,6 +512,7 @@ fn group_segments(
     for (n, segment) in segments.iter().enumerate() {
         let size = segment.size_bytes();
         let (index, time_index) = segment.index_sizes_bytes();
+
         // Relative offsets have 31 bits. The base offset of the next segment limits the offsets in
         // this one.
         let last = segments
@@ -499,6 +523,7 @@ fn group_segments(
             && index_bytes.0 + index <= max_index_bytes
             && index_bytes.1 + time_index <= max_index_bytes
             && (size == 0 || last - first <= i64::from(i32::MAX));
+
         match groups.last_mut() {
             Some(group) if fits => group.push(segment.clone()),
             _ => {
@@ -508,8 +533,10 @@ fn group_segments(
                 first = segment.base_offset();
             }
         }
+
         bytes += size;
         index_bytes = (index_bytes.0 + index, index_bytes.1 + time_index);
     }
+
     groups
 }

@@ -90,6 +90,7 @@ impl Default for LogConfig {
     /// Kafka's defaults.
     fn default() -> LogConfig {
         const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+
         LogConfig {
             segment_bytes: 1 << 30,
             segment_ms: 7 * DAY_MS,

@@ -199,6 +199,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         {
             return Ok(self.cached_from + self.cache.partition_point(pred));
         }
+
         let mut low = 0;
         let mut high = self.cached_from;
         while low < high {
@@ -214,6 +215,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
                     read => return read.map(|_| low + entries.partition_point(&pred)),
                 }
             }
+
             let middle = low + (high - low) / 2;
             if pred(&self.readable_entry(middle)?) {
                 low = middle + 1;
@@ -221,6 +223,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
                 high = middle;
             }
         }
+
         Ok(low)
     }
 
@@ -323,6 +326,7 @@ mod tests {
         for n in 0..3000 {
             file.push(numbered_entry(n)).expect("pushed");
         }
+
         assert_eq!(file.len(), 3000);
         for target in [0, 1, 700, 1500, 2990, 2999, 4000] {
             let found = file
@@ -330,6 +334,7 @@ mod tests {
                 .expect("searched");
             assert_eq!(found, (target + 1).min(3000));
         }
+
         assert_eq!(file.entry(5).expect("read"), numbered_entry(5));
         file.flush().expect("flushed");
         file.release();
@@ -338,6 +343,7 @@ mod tests {
                 .expect("searched"),
             2999
         );
+
         let mut again = EntryFile::<4>::from_existing(path).expect("opened");
         assert_eq!(
             (again.len(), again.entry(2999).expect("read")),

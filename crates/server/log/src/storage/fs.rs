@@ -142,9 +142,11 @@ pub fn write_all_atomically(
 /// syncs that arrive together. Ignores paths that no longer exist.
 pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
     const THREADS: usize = 8;
+
     for path in paths {
         check_sync_fault(path.as_ref())?;
     }
+
     let (sender, results) = mpsc::channel();
     let paths: Arc<[PathBuf]> = paths.iter().map(|path| path.as_ref().to_owned()).collect();
     let next = Arc::new(AtomicUsize::new(0));
@@ -157,6 +159,7 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
             }
         }
     };
+
     for _ in 1..paths.len().min(THREADS) {
         // Helper threads are best effort: if one fails to spawn or starts late, the other threads
         // do its work, so it is not joined.
@@ -164,6 +167,7 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
             .name("sync".to_owned())
             .spawn(work.clone());
     }
+
     work();
     drop(work);
     let lost = |path| StorageError::new(path, io::Error::other("a sync did not complete"));
@@ -472,12 +476,14 @@ pub fn read_at(
     faults::check(path)?;
     faults::check_read(path, position, buffer.len())?;
     let _call = Call::begin_fast(path)?;
+
     if page_cache::mode() != MayWait::Always {
         let read = page_cache::read_cached(file, buffer, position).map(|()| buffer.len());
         return read.map_err(|errno| {
             page_cache::to_miss(errno, path, position..position + buffer.len() as u64)
         });
     }
+
     let mut done = 0;
     while done < buffer.len() {
         let end = done + faults::at_most(buffer.len() - done);
@@ -488,6 +494,7 @@ pub fn read_at(
             Err(error) => return Err(StorageError::new(path, error)),
         }
     }
+
     Ok(done)
 }
 
@@ -501,6 +508,7 @@ pub(super) fn read_vec_at(
     faults::check(path)?;
     faults::check_read(path, position, len)?;
     let _call = Call::begin_fast(path)?;
+
     if page_cache::mode() != MayWait::Always {
         // A read that does not wait needs a zeroed buffer, which costs more than two probes.
         let bytes = position..position + len as u64;
@@ -508,6 +516,7 @@ pub(super) fn read_vec_at(
             .map_err(|errno| page_cache::to_miss(errno, path, bytes.clone()))?;
         page_cache::check_cached(file, path, bytes)?;
     }
+
     let mut buffer = Vec::with_capacity(len);
     while buffer.len() < len {
         let next = position + buffer.len() as u64;
@@ -517,6 +526,7 @@ pub(super) fn read_vec_at(
             Err(error) => return Err(StorageError::new(path, error.into())),
         }
     }
+
     buffer.truncate(len);
     Ok(buffer)
 }
@@ -545,9 +555,11 @@ pub fn write_vectored_at(
     mut position: u64,
 ) -> Result<(), StorageError> {
     const IOV_MAX: usize = 1024;
+
     faults::check(path)?;
     faults::will_write(path);
     let _call = Call::begin_fast(path)?;
+
     let wanted = slices.iter().map(|slice| slice.len()).sum();
     let granted = faults::grant(wanted);
     if granted < wanted {
@@ -560,6 +572,7 @@ pub fn write_vectored_at(
             .map_err(to_storage_error(path))?;
         return check_fully_written(path, granted, wanted);
     }
+
     IoSlice::advance_slices(&mut slices, 0);
     while !slices.is_empty() {
         match rustix::io::pwritev(file, &slices[..slices.len().min(IOV_MAX)], position) {
@@ -572,6 +585,7 @@ pub fn write_vectored_at(
             Err(error) => return Err(StorageError::new(path, error.into())),
         }
     }
+
     Ok(())
 }
 
@@ -592,6 +606,7 @@ pub(super) fn copy_range(
     to: &Path,
 ) -> Result<File, StorageError> {
     const COPY_CHUNK_BYTES: u64 = 1 << 20;
+
     let target = open_or_create(to)?;
     let mut buffer = Vec::new();
     for position in bytes.clone().step_by(COPY_CHUNK_BYTES as usize) {
@@ -610,6 +625,7 @@ pub(super) fn copy_range(
         };
         write_at(&target, to, &buffer[..read], position - bytes.start)?;
     }
+
     Ok(target)
 }
 

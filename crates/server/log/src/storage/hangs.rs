@@ -128,12 +128,14 @@ impl HangWatchdog {
                 });
             }
         }
+
         let mut sight = HangReport {
             has_call: self.threads.iter().any(|seen| seen.call.number.is_some()),
             ..HangReport::default()
         };
         let mut held_up_ms = vec![0; self.dirs.len()];
         let mut slowest_ms = vec![0; self.dirs.len()];
+
         for seen in self
             .threads
             .iter()
@@ -143,24 +145,28 @@ impl HangWatchdog {
             else {
                 continue;
             };
+
             let held_ms = self.held_up_ms(seen);
             sight.has_overdue_call = true;
             sight.is_held_up |= held_ms >= OVERDUE_CALL_MS;
             let Some(index) = self.index_of(&path) else {
                 continue;
             };
+
             held_up_ms[index] = held_ms.max(held_up_ms[index]);
             slowest_ms[index] = held_ms.max(slowest_ms[index]).max(if is_bulk {
                 seen.call.ms / BULK_FACTOR
             } else {
                 seen.call.ms
             });
+
             let dir = &self.dirs[index];
             let limit_ms = if is_bulk {
                 limits.bulk_call_ms
             } else {
                 limits.call_ms
             };
+
             if seen.call.ms >= limit_ms && !dir.health.is_offline_after_hang() {
                 let reason = io::Error::new(
                     ErrorKind::TimedOut,
@@ -168,6 +174,7 @@ impl HangWatchdog {
                 );
                 let error = StorageError::new(path, reason);
                 dir.health.give_up(&error);
+
                 let inner = self
                     .dirs
                     .iter()
@@ -181,6 +188,7 @@ impl HangWatchdog {
                 sight.has_given_up = true;
             }
         }
+
         let blocked_threads = self
             .threads
             .iter()
@@ -191,6 +199,7 @@ impl HangWatchdog {
         } else {
             STALL_MS
         };
+
         for (index, dir) in self.dirs.iter_mut().enumerate() {
             // A failed directory stays stalled: hung threads hold their locks between two calls
             // too.
@@ -201,6 +210,7 @@ impl HangWatchdog {
                 sight.blocked_threads = blocked_threads;
             }
         }
+
         sight
     }
 
@@ -242,6 +252,7 @@ impl WatchedDir {
         } else {
             self.quiet_ms + passed_ms
         };
+
         if is_slow {
             if self.slow_ms == 0 && self.health.is_online() {
                 tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions wait");
@@ -253,6 +264,7 @@ impl WatchedDir {
         {
             tracing::info!(%dir, "the disk is responsive again");
         }
+
         self.health
             .set_stall(is_stalled, if is_slow { self.slow_ms } else { 0 });
         is_new
@@ -370,8 +382,10 @@ mod tests {
                 .expect("it runs")
                 .success()
         );
+
         let path = pipe.clone();
         let (ended, end) = mpsc::channel();
+
         // Simulate a hang: opening a FIFO blocks until its other end is opened.
         std::thread::spawn(move || ended.send(fs::sync_path(&path)));
         let is_in_call = |thread: &Arc<calls::Thread>| {
@@ -381,10 +395,12 @@ mod tests {
         while !calls::threads().iter().any(is_in_call) {
             std::thread::yield_now();
         }
+
         assert_eq!(
             [0, 39_999, 1].map(|ms| it.check_after_ms(ms).1),
             [true, true, false]
         );
+
         std::fs::write(&pipe, b"").expect("opened");
         end.recv()
             .expect("ended")

@@ -140,17 +140,20 @@ mod tests {
             ),
             ((100, 0), (100, 0))
         );
+
         for n in 1..=10i64 {
             assert!(!index.is_full());
             index
                 .append(100 + n * 10, n as u64 * 1000)
                 .expect("appended");
         }
+
         assert!(index.is_full());
         assert_eq!(index.lookup(109).expect("found"), (100, 0));
         assert_eq!(index.lookup(110).expect("found"), (110, 1000));
         assert_eq!(index.lookup(125).expect("found"), (120, 2000));
         assert_eq!(index.last().expect("read"), (200, 10_000));
+
         index.truncate_to(150).expect("truncated");
         assert_eq!(index.last().expect("read"), (140, 4000));
     }

@@ -122,6 +122,7 @@ impl Inflater {
         const GZIP_HEADER: [u8; 4] = [0x1f, 0x8b, 8, 0];
         /// The spare output capacity that the decoder's fast loop needs.
         const SLACK_BYTES: usize = 512;
+
         let (header, rest) = member.split_first_chunk::<10>()?;
         let (rest, size) = rest.split_last_chunk::<4>()?;
         let (deflated, checksum) = rest.split_last_chunk::<4>()?;
@@ -129,11 +130,13 @@ impl Inflater {
         if !header.starts_with(&GZIP_HEADER) || size > MAX_INFLATED_BYTES {
             return None;
         }
+
         let decoder = self
             .gzip
             .get_or_insert_with(|| flate2::Decompress::new(false));
         decoder.reset(false);
         self.batch.resize(BATCH_OVERHEAD + size + SLACK_BYTES, 0);
+
         let status = decoder
             .decompress(
                 deflated,
@@ -141,6 +144,7 @@ impl Inflater {
                 FlushDecompress::Finish,
             )
             .ok()?;
+
         self.batch.truncate(BATCH_OVERHEAD + size);
         let mut crc = flate2::Crc::new();
         crc.update(&self.batch[BATCH_OVERHEAD..]);
@@ -156,6 +160,7 @@ impl Inflater {
     fn zstd(&mut self, frame: &[u8]) -> Option<()> {
         const ZSTD_SINGLE_SEGMENT_FLAG: u8 = 0x20;
         const MAX_WINDOW_BYTES: u64 = 128 << 20;
+
         let &[0x28, 0xb5, 0x2f, 0xfd, flags, window, ..] = frame else {
             return None;
         };
@@ -164,14 +169,17 @@ impl Inflater {
             // The window is as large as the content.
             _ => MAX_WINDOW_BYTES,
         };
+
         if window_bytes > MAX_WINDOW_BYTES
             || zstd_safe::find_frame_compressed_size(frame) != Ok(frame.len())
         {
             return None;
         }
+
         if self.zstd.is_none() {
             self.zstd = DCtx::try_create();
         }
+
         // Memory that is reserved but never written costs nothing.
         self.batch.reserve_exact(MAX_INFLATED_BYTES);
         let mut end = Cursor::new(&mut self.batch);
@@ -230,6 +238,7 @@ mod tests {
             let plain = batch(Compression::None, records, value_bytes);
             let survey = BatchView::parse(&plain).expect("a batch").survey();
             assert!(survey.is_some());
+
             for codec in CODECS {
                 let content = inspect(&inflaters, &batch(codec, records, value_bytes));
                 assert_eq!(
@@ -242,6 +251,7 @@ mod tests {
                 );
             }
         }
+
         assert_eq!(inflaters.idle().len(), 1);
         inflaters.release();
         assert_eq!(inflaters.idle().capacity(), 0);
@@ -264,12 +274,14 @@ mod tests {
     #[test]
     fn zstd_uses_the_fast_path_unless_its_window_is_too_large() {
         let plain = batch(Compression::None, 10, 100);
+
         // Java's producer streams, so its frames have a window and no size.
         let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).expect("an encoder");
         encoder
             .write_all(&plain[BATCH_OVERHEAD..])
             .and_then(|()| encoder.flush())
             .expect("written");
+
         let mut bytes = with_payload(
             &batch(Compression::Zstd, 10, 100),
             &encoder.finish().expect("finished"),
@@ -314,11 +326,13 @@ mod tests {
                     3 => {}
                     _ => payload[at] ^= 1 << random.below(8),
                 }
+
                 let bytes = with_payload(&whole, &payload);
                 let view = BatchView::parse(&bytes).expect("a batch");
                 let streamed: Result<Vec<_>, _> =
                     view.summaries(DecompressionLimits::default()).collect();
                 refused += u32::from(streamed.is_err());
+
                 if let BatchInspection::Inflated {
                     survey: Some(survey),
                     ..
@@ -337,6 +351,7 @@ mod tests {
                     surveyed += 1;
                 }
             }
+
             assert!(
                 surveyed > 200 && refused > 500,
                 "{codec}: {surveyed} {refused}"

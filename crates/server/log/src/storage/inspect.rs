@@ -150,11 +150,14 @@ impl LogBatches<'_> {
         if position + HEADER_SIZE_UP_TO_MAGIC as u64 >= self.end {
             return Ok(None);
         }
+
         let bytes = self.window.bytes(position, HEADER_SIZE_UP_TO_MAGIC)?;
+
         // The file is shorter than when it was opened, because it is being truncated.
         let Some(prefix) = bytes.first_chunk::<HEADER_SIZE_UP_TO_MAGIC>() else {
             return Ok(None);
         };
+
         let length = i32::from_be_bytes(prefix[8..12].try_into().expect("four bytes"));
         if length < MIN_MESSAGE_LENGTH {
             return Err(InspectError::Corrupt(format!(
@@ -163,10 +166,12 @@ impl LogBatches<'_> {
                 self.path.display()
             )));
         }
+
         let size_bytes = LOG_OVERHEAD as u64 + length as u64;
         if position + size_bytes > self.end {
             return Ok(None);
         }
+
         let magic = prefix[MAGIC_POSITION] as i8;
         if magic < 2 {
             let size = usize::try_from(size_bytes).unwrap_or(usize::MAX);
@@ -180,6 +185,7 @@ impl LogBatches<'_> {
             self.position += size_bytes;
             return Ok(Some(LogEntry::Message(message)));
         }
+
         let Some(mut bytes) = self
             .window
             .bytes(position, BATCH_OVERHEAD)?
@@ -191,6 +197,7 @@ impl LogBatches<'_> {
                 self.path.display()
             )));
         };
+
         // Force magic 2, so that a header with a bad magic or length can still be displayed.
         bytes[MAGIC_POSITION] = 2;
         bytes[8..12].copy_from_slice(
@@ -198,6 +205,7 @@ impl LogBatches<'_> {
                 .max((BATCH_OVERHEAD - LOG_OVERHEAD) as i32)
                 .to_be_bytes(),
         );
+
         let mut header = BatchHeader::parse(&bytes).map_err(|source| InspectError::Batch {
             path: self.path.to_owned(),
             position,
@@ -231,6 +239,7 @@ impl LogBatches<'_> {
         if batch.size_bytes < BATCH_OVERHEAD as u64 {
             return Ok(false);
         }
+
         let end = batch.position + batch.size_bytes;
         let mut position = batch.position + CRC_START_POSITION;
         let mut crc = 0;
@@ -247,6 +256,7 @@ impl LogBatches<'_> {
             crc = crc32c::crc32c_append(crc, piece);
             position += piece.len() as u64;
         }
+
         Ok(crc == batch.header.crc)
     }
 

@@ -82,6 +82,7 @@ pub(super) fn new_empty_log(options: &LogOptions) -> LoadedLog {
         options.producer_id_expiration_ms,
     );
     producers.set_map_end_offset(base_offset);
+
     LoadedLog {
         segments: Segments::from([(base_offset, Arc::new(segment))]),
         log_start_offset: base_offset,
@@ -222,6 +223,7 @@ impl LogLoader<'_> {
             }
             loaded => loaded?,
         };
+
         let had_epochs = epochs.latest().is_some();
         let txn_indexes = if self.has_file(TXN_INDEX_LIST) {
             TxnIndexList::read(self.dir())?
@@ -229,6 +231,7 @@ impl LogLoader<'_> {
             TxnIndexList::default()
         };
         self.salvage_first_snapshot(&found, &epochs)?;
+
         let mut segments = self.open_segments(found, &txn_indexes, &mut epochs)?;
         if !had_epochs {
             epochs = LeaderEpochs::new(self.dir());
@@ -236,6 +239,7 @@ impl LogLoader<'_> {
                 .values()
                 .try_for_each(|segment| segment.collect_epochs(&mut epochs))?;
         }
+
         if !self.options.had_clean_shutdown {
             self.recover_unflushed(&mut segments, &txn_indexes, &mut epochs)?;
         } else if let Some(last) = segments.values().next_back().cloned()
@@ -249,9 +253,11 @@ impl LogLoader<'_> {
                 .collect();
             self.recover_segment(&last, &before, &[], false, &mut epochs)?;
         }
+
         if is_start_known {
             ignore_disk_full(self.mark_lost_first_segments(&mut segments, &epochs))?;
         }
+
         let mut log_end_offset = None;
         if let Some(last) = segments.values().next_back() {
             // The segment was recovered, or ends with a whole batch or with unreadable ones.
@@ -265,6 +271,7 @@ impl LogLoader<'_> {
                     block_at(position).start,
                 ));
             }
+
             if self.options.had_clean_shutdown
                 && end != synced_end
                 && (is_unreadable || last.would_end_at(synced_end)?)
@@ -273,6 +280,7 @@ impl LogLoader<'_> {
                 last.set_end_offset(end);
                 last.survey(end - 1, u64::MAX)?;
             }
+
             last.set_end_offset(end);
             if end < synced_end && !self.recovered.borrow().values().any(|is_cut| *is_cut) {
                 let what = format_args!(
@@ -281,6 +289,7 @@ impl LogLoader<'_> {
                 );
                 damage::report_damage(last.path(), last.size_bytes(), what);
             }
+
             if end >= self.options.log_start_offset {
                 log_end_offset = Some(end);
             } else {
@@ -298,6 +307,7 @@ impl LogLoader<'_> {
                     .truncate_fully_and_start_at(self.options.log_start_offset)?;
             }
         }
+
         if segments.is_empty() {
             let base_offset = self.options.log_start_offset;
             let segment =
@@ -310,6 +320,7 @@ impl LogLoader<'_> {
             }
             segments.insert(base_offset, Arc::new(segment));
         }
+
         let recovery_point = match log_end_offset {
             Some(end) if self.options.had_clean_shutdown => end,
             // Not beyond the checkpoint, because only a flush may advance the recovery point.
@@ -319,12 +330,14 @@ impl LogLoader<'_> {
                 .recovery_point
                 .min(self.options.log_start_offset),
         };
+
         let log_end_offset = log_end_offset.unwrap_or(self.options.log_start_offset);
         let first_base_offset = segments.keys().next().copied().unwrap_or(0);
         let log_start_offset = self.options.log_start_offset.max(first_base_offset);
         restore_missing_epochs(&mut epochs, &segments, log_start_offset)?;
         epochs.truncate_on_load(log_end_offset);
         epochs.truncate_from_start(self.options.log_start_offset);
+
         // A tiered log starts at its checkpoint entry, or else at its first epoch. If the epochs
         // are lost too, use the lowest possible start. An empty log may have no epochs.
         let has_lost_epochs = !has_epochs || (!had_epochs && epochs.latest().is_some());
@@ -338,19 +351,23 @@ impl LogLoader<'_> {
             first_epoch_start.or(entry)
         };
         let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
+
         if let Some(start) =
             earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed)
         {
             ignore_disk_full(self.checkpoint_start(start))?;
         }
+
         ignore_disk_full(epochs.write_if_dirty())?;
         let mut producers = self.new_producer_state()?;
         let was_cut = producers
             .latest_snapshot_offset()
             .is_some_and(|offset| offset > log_end_offset);
         producers.remove_stray_snapshots(&segments.keys().copied().collect::<Vec<_>>())?;
+
         // Rebuilding a segment's indexes may have removed the snapshots of later segments.
         let clean = self.options.had_clean_shutdown && self.recovered.borrow().is_empty();
+
         // A tiered log needs the snapshot at its first segment.
         let start = earlier_start
             .filter(|_| producers.has_snapshot(first_base_offset))
@@ -363,15 +380,18 @@ impl LogLoader<'_> {
             self.now_ms,
             clean,
         )?;
+
         if let Some(recovered) = self.recovered_producers.take() {
             producers.merge_cached_batches(recovered);
         }
+
         producers
             .unsynced_snapshots
             .append(&mut self.unsynced_snapshots.borrow_mut());
         if was_cut {
             fs::sync_dir(self.dir())?;
         }
+
         Ok(LoadedLog {
             segments,
             log_start_offset,
@@ -461,22 +481,26 @@ impl LogLoader<'_> {
             .earliest()
             .map_or(0, |(_, start)| start)
             .max(self.options.log_start_offset);
+
         let Some(&first) = bases
             .first()
             .filter(|first| start < **first && !self.options.config.cleanup_policy.compact)
         else {
             return Ok(());
         };
+
         let mut producers = self.new_producer_state()?;
         if producers.read_snapshot(first)?.is_some() {
             return Ok(());
         }
+
         let mut aborted = Vec::new();
         for &base_offset in &bases {
             self.open(base_offset)?
                 .collect_aborted(first, first, &mut aborted)
                 .or_else(|it| if it.is_damage() { Ok(false) } else { Err(it) })?;
         }
+
         let mut open: Vec<(i64, i64)> = aborted
             .iter()
             .map(|txn| (txn.producer_id, txn.first_offset))
@@ -496,10 +520,12 @@ impl LogLoader<'_> {
                     .filter_map(|it| Some((it.producer_id, it.current_txn_first_offset?))),
             );
         }
+
         open.retain(|(_, first_offset)| (0..first).contains(first_offset));
         if open.is_empty() {
             return Ok(());
         }
+
         tracing::warn!(dir = %self.dir().display(), offset = first, "rebuilding a missing or damaged producer snapshot");
         self.listing_is_stale.set(true);
         producers.store_snapshot(
@@ -540,6 +566,7 @@ impl LogLoader<'_> {
             .found
             .iter()
             .any(|path| file_name(path).ends_with(SWAP_SUFFIX));
+
         for index in self
             .found
             .iter()
@@ -551,6 +578,7 @@ impl LogLoader<'_> {
             let Err(at) = bases.binary_search(&base_offset) else {
                 continue;
             };
+
             // If there is a `.deleted` index, the deleted files belong to a compacted-away segment.
             let has_deleted = |suffix| {
                 self.found.contains(&segment_path(
@@ -560,7 +588,9 @@ impl LogLoader<'_> {
                     DELETED_SUFFIX,
                 ))
             };
+
             let is_deleted = is_swapping || (has_deleted(LOG_SUFFIX) && !has_deleted(INDEX_SUFFIX));
+
             // The first segment's directory entry is always synced before the first roll.
             let is_kept = |&next: &i64| {
                 next > self.options.log_start_offset && (at == 0 || next <= self.synced_below())
@@ -568,6 +598,7 @@ impl LogLoader<'_> {
             let is_lost = !is_deleted
                 && bases.get(at).is_some_and(is_kept)
                 && self.index_reveals_gap(base_offset, at.checked_sub(1).map(|at| bases[at]))?;
+
             if is_lost {
                 fs::open_or_create(&segment_path(self.dir(), base_offset, LOG_SUFFIX, ""))?;
                 self.lost_below.set(bases[at]);
@@ -576,6 +607,7 @@ impl LogLoader<'_> {
             }
             has_changed |= is_lost || is_deleted;
         }
+
         // Detect segments that lost whole batches before recovery rebuilds the indexes that prove
         // it.
         for pair in bases
@@ -586,9 +618,11 @@ impl LogLoader<'_> {
                 self.lost_below.set(pair[1]);
             }
         }
+
         if !has_changed {
             return Ok(self.found.clone());
         }
+
         fs::sync_dir(self.dir())?;
         fs::list(self.dir())
     }
@@ -638,6 +672,7 @@ impl LogLoader<'_> {
                 _ => others.push(path),
             }
         }
+
         // Swap files at or after the first cleaned file belong to an incomplete set.
         let first_cleaned = cleaned
             .iter()
@@ -647,12 +682,15 @@ impl LogLoader<'_> {
         let (invalid, swaps): (Vec<_>, Vec<_>) = swaps
             .into_iter()
             .partition(|path| base_offset_of(path).is_none_or(|base| base >= first_cleaned));
+
         // Delete these first and durably: only the `.cleaned` files show that they are invalid.
         invalid.iter().try_for_each(|path| fs::remove_file(path))?;
+
         // Sync the directory, because a killed process may also have left unsynced renames.
         if !invalid.is_empty() || !swaps.is_empty() || has_deleted {
             fs::sync_dir(self.dir())?;
         }
+
         cleaned.iter().try_for_each(|path| fs::remove_file(path))?;
         let mut first = i64::MAX;
         let mut end = i64::MIN;
@@ -674,10 +712,13 @@ impl LogLoader<'_> {
                     .max(base_offset.saturating_add(1));
             }
         }
+
         if swaps.is_empty() {
             return Ok(others);
         }
+
         self.listing_is_stale.set(true);
+
         // Remove the segments that the swap files replace.
         for path in fs::list(self.dir())? {
             if !file_name(&path).ends_with(SWAP_SUFFIX)
@@ -686,6 +727,7 @@ impl LogLoader<'_> {
                 fs::remove_file(&path)?;
             }
         }
+
         tracing::info!(dir = %self.dir().display(), "finishing an interrupted swap");
         finish_swap(self.dir(), &swaps)?;
         fs::list(self.dir())
@@ -699,6 +741,7 @@ impl LogLoader<'_> {
     ) -> Result<Segments, StorageError> {
         let mut segments = Segments::new();
         let bases = segment_base_offsets(&found);
+
         // All segments from this offset on are recovered later anyway.
         let unflushed_from = match self.options.had_clean_shutdown {
             true => i64::MAX,
@@ -709,10 +752,12 @@ impl LogLoader<'_> {
                 .max()
                 .unwrap_or(i64::MIN),
         };
+
         for path in &found {
             let Some(base_offset) = base_offset_of(path) else {
                 continue;
             };
+
             let name = file_name(path);
             if [INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX]
                 .iter()
@@ -726,6 +771,7 @@ impl LogLoader<'_> {
                 let segment = Arc::new(self.open(base_offset)?);
                 let next = bases.get(bases.partition_point(|&base| base <= base_offset));
                 next.inspect(|&&next| segment.set_end_offset(next));
+
                 let has_lost_entries =
                     txn_indexes.had_more_entries(base_offset, segment.aborted_count());
                 let lacks_indexes = base_offset < unflushed_from
@@ -758,9 +804,11 @@ impl LogLoader<'_> {
                         fs::sync_dir(self.dir())?;
                     }
                 }
+
                 segments.insert(base_offset, segment);
             }
         }
+
         Ok(segments)
     }
 
@@ -797,6 +845,7 @@ impl LogLoader<'_> {
         };
         let mut producers;
         let mut is_cut = false;
+
         // The metadata log is not repaired from other replicas.
         let skips_bad_blocks = !self.options.records_count_when_flushed;
         let kept = loop {
@@ -804,6 +853,7 @@ impl LogLoader<'_> {
             let kept =
                 keeps_snapshots.then(|| producers.ignore_snapshots_after(segment.base_offset()));
             self.listing_is_stale.set(true);
+
             rebuild_producer_state(
                 &mut producers,
                 before,
@@ -812,6 +862,7 @@ impl LogLoader<'_> {
                 self.now_ms,
                 false,
             )?;
+
             let recovery =
                 segment.recover(&mut producers, epochs, skips_bad_blocks, &read, &|cut| {
                     self.prepare_truncation(segment, cut, later)
@@ -822,15 +873,18 @@ impl LogLoader<'_> {
             }
             keeps_snapshots = false;
         };
+
         *self
             .recovered
             .borrow_mut()
             .entry(segment.base_offset())
             .or_default() |= is_cut;
+
         // With this snapshot, recovering the next segment need not read this one again.
         if !kept.contains(&producers.map_end_offset()) {
             producers.take_snapshot_if_there_is_space()?;
         }
+
         self.unsynced_snapshots
             .borrow_mut()
             .append(&mut producers.unsynced_snapshots);
@@ -865,6 +919,7 @@ impl LogLoader<'_> {
                 }
                 Ok::<_, StorageError>(aside)
             };
+
             let offset = cut.offset;
             let aside = keep()?;
             let what = format_args!(
@@ -874,6 +929,7 @@ impl LogLoader<'_> {
             );
             damage::report_damage(segment.path(), cut.position, what);
         }
+
         self.delete(later)
     }
 
@@ -903,6 +959,7 @@ impl LogLoader<'_> {
             .next_back()
             .map_or(i64::MIN, |(base, _)| *base);
         let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).collect();
+
         for (n, base_offset) in unflushed.iter().enumerate() {
             let segment = segments[base_offset].clone();
             let is_suspect = txn_indexes.had_more_entries(*base_offset, segment.aborted_count())
@@ -910,6 +967,7 @@ impl LogLoader<'_> {
             if n == 0 && !is_suspect && self.is_synced(&segment, epochs)? {
                 continue;
             }
+
             let before: Segments = segments
                 .range(..base_offset)
                 .map(|(base, segment)| (*base, segment.clone()))
@@ -929,6 +987,7 @@ impl LogLoader<'_> {
                     fs::sync_dir(self.dir())?;
                 }
             }
+
             self.recover_segment(&segment, &before, &unflushed[n + 1..], false, epochs)?;
             if self
                 .recovered
@@ -940,6 +999,7 @@ impl LogLoader<'_> {
                 break;
             }
         }
+
         Ok(())
     }
 
@@ -972,6 +1032,7 @@ impl LogLoader<'_> {
                 fs::remove_file(&path(suffix))?;
             }
         }
+
         // Sync, or a crash could resurrect a snapshot of records that have since been replaced.
         if base_offsets.is_empty() {
             Ok(())
@@ -1043,6 +1104,7 @@ pub(super) fn rebuild_producer_state(
     let mut snapshots_at: Vec<i64> = segments.keys().rev().take(2).copied().collect();
     snapshots_at.reverse();
     snapshots_at.push(end_offset);
+
     if producers.latest_snapshot_offset().is_none() && from_clean_shutdown {
         // A log that was closed cleanly without snapshots has no producers. Empty snapshots save a
         // scan if the log is truncated.
@@ -1052,8 +1114,10 @@ pub(super) fn rebuild_producer_state(
         }
         return Ok(());
     }
+
     let was_empty = producers.is_empty() && producers.map_end_offset() >= end_offset;
     producers.truncate_and_reload(log_start_offset, end_offset, now_ms)?;
+
     if !was_empty {
         advance_producer_state(
             producers,
@@ -1063,6 +1127,7 @@ pub(super) fn rebuild_producer_state(
             &snapshots_at,
         )?;
     }
+
     producers.set_map_end_offset(end_offset);
     producers.take_snapshot_if_there_is_space()?;
     Ok(())
@@ -1091,6 +1156,7 @@ pub(super) fn advance_producer_state(
             if snapshots_at.contains(&base_offset) {
                 producers.take_snapshot_if_there_is_space()?;
             }
+
             let Some(position) = segment.position_of(start)? else {
                 continue;
             };
@@ -1106,6 +1172,7 @@ pub(super) fn advance_producer_state(
             }
         }
     }
+
     Ok(aborted)
 }
 
@@ -1117,6 +1184,7 @@ pub(super) fn replay_batch(
 ) -> Option<AbortedTxn> {
     let batch = producer_batch(header, || batch.and_then(end_txn_marker))?;
     let mut append = producers.prepare_update(batch.producer_id);
+
     // The leader has accepted this batch, so only an impossible transaction state can fail it.
     let completed = append
         .append(
@@ -1125,6 +1193,7 @@ pub(super) fn replay_batch(
             producers.topic_partition(),
         )
         .ok()?;
+
     producers.update(append);
     let completed = completed?;
     let CompletedTxn {

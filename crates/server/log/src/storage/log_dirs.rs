@@ -237,6 +237,7 @@ impl LogDirs {
         let mut clusters = BTreeSet::new();
         let mut broker_epochs = BTreeSet::new();
         let mut replicated_times = Vec::new();
+
         for path in &options.dirs {
             match open_dir(path, &options) {
                 Ok((dir, cluster_id, last_shutdown)) => {
@@ -248,6 +249,7 @@ impl LogDirs {
                 Err(OpenError::Storage(error)) if options.dirs.len() > 1 => {
                     let health = Arc::new(DirHealth::default());
                     health.fail(&error);
+
                     dirs.push(Dir {
                         path: path.clone(),
                         id: Uuid::ZERO,
@@ -264,6 +266,7 @@ impl LogDirs {
                 Err(error) => return Err(error),
             }
         }
+
         if let Some(error) = dirs
             .first()
             .and_then(|dir| dir.health.error())
@@ -271,17 +274,20 @@ impl LogDirs {
         {
             return Err(error.into());
         }
+
         let mut clusters = clusters.into_iter();
         let (Some(cluster_id), None) = (clusters.next(), clusters.next()) else {
             return Err(OpenError::Inconsistent(
                 "the log directories do not all belong to one cluster".to_owned(),
             ));
         };
+
         let mut broker_epochs = broker_epochs.into_iter();
         let previous_broker_epoch = match (broker_epochs.next(), broker_epochs.next()) {
             (Some(epoch), None) => epoch,
             _ => -1,
         };
+
         Ok(LogDirs {
             producer_id_expiration_ms: AtomicI64::new(options.producer_id_expiration_ms),
             options,
@@ -399,6 +405,7 @@ impl LogDirs {
                 .error()
                 .map_or_else(String::new, |error| format!(": {error}"))
         };
+
         if let Some(dir) = self
             .all_dirs()
             .filter(failed)
@@ -410,6 +417,7 @@ impl LogDirs {
                 reason(dir)
             ));
         }
+
         let last = self
             .dirs
             .last()
@@ -676,6 +684,7 @@ impl LogDirs {
                 .collect();
             let all_at_once =
                 logs.iter().filter(|(_, log)| log.is_dirty()).count() > SYNCFS_FILE_THRESHOLD;
+
             let closed = logs.iter().try_for_each(|(_, log)| {
                 let _paused = log.cleaning().abort_and_pause();
                 if all_at_once {
@@ -684,6 +693,7 @@ impl LogDirs {
                     log.flush().and_then(|()| log.close())
                 }
             });
+
             let closed = match all_at_once {
                 true => closed.and_then(|()| dir.health.note(fs::sync_file_system(&dir.path))),
                 false => closed,
@@ -691,6 +701,7 @@ impl LogDirs {
             if all_at_once && closed.is_ok() {
                 logs.iter().for_each(|(_, log)| log.mark_synced());
             }
+
             // Unresolved duplicate logs are not flushed or checkpointed, so the shutdown is
             // unclean.
             let was_loaded = dir.loaded.load(Ordering::Acquire)
@@ -698,6 +709,7 @@ impl LogDirs {
                     .duplicates()
                     .iter()
                     .all(|duplicate| duplicate.dir != index);
+
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
                 let _ = dir.health.note(clean_shutdown::write(
                     &dir.path,
@@ -706,6 +718,7 @@ impl LogDirs {
                 ));
             }
         }
+
         dir.unlock();
     }
 }
@@ -719,10 +732,12 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
         if MetaProperties::is_of_zookeeper(path) {
             return Err(OpenError::OfZooKeeper { path: path.clone() });
         }
+
         // An unreadable directory is taken offline later.
         let Ok(Some(properties)) = MetaProperties::read(path) else {
             continue;
         };
+
         let inconsistent = |text: String| Err(OpenError::Inconsistent(text));
         if properties.node_id != options.node_id {
             let found = properties.node_id;
@@ -732,6 +747,7 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
                 path.display()
             ));
         }
+
         match &cluster {
             Some((id, _)) if *id == properties.cluster_id => {}
             Some((id, first)) => {
@@ -744,6 +760,7 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
             }
             None => cluster = Some((properties.cluster_id, path)),
         }
+
         let Some(id) = properties.directory_id else {
             continue;
         };
@@ -753,6 +770,7 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
                 path.display()
             ));
         }
+
         if let Some(first) = ids.insert(id, path) {
             return inconsistent(format!(
                 "duplicate directory id {id} in {} and {}",
@@ -761,6 +779,7 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
             ));
         }
     }
+
     Ok(())
 }
 
@@ -785,11 +804,13 @@ fn open_dir(
             path: path.to_owned(),
         });
     }
+
     let lock_path = path.join(LOCK_FILE);
     let lock = fs::open_or_create(&lock_path)?;
     if !fs::try_lock(&lock, &lock_path)? {
         return Err(OpenError::Locked { path: lock_path });
     }
+
     let mut properties = MetaProperties::read(path)?.ok_or_else(|| OpenError::NotFormatted {
         path: path.to_owned(),
     })?;
@@ -802,6 +823,7 @@ fn open_dir(
             id
         }
     };
+
     let last_shutdown = clean_shutdown::read(path)?;
     let dir = Dir {
         path: path.to_owned(),

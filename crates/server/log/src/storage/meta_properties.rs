@@ -34,6 +34,7 @@ impl MetaProperties {
         let Some(content) = fs::read_if_exists(&path)? else {
             return Ok(None);
         };
+
         let mut properties = properties::read(&content)
             .map_err(|error| malformed(error.to_string()))?
             .properties;
@@ -46,6 +47,7 @@ impl MetaProperties {
                 ));
             }
         }
+
         let cluster_id = properties
             .remove("cluster.id")
             .ok_or_else(|| malformed("cluster.id is missing".to_owned()))?;
@@ -62,6 +64,7 @@ impl MetaProperties {
             ),
             None => None,
         };
+
         Ok(Some(MetaProperties {
             cluster_id,
             node_id,

@@ -130,6 +130,7 @@ impl OpenFiles {
             let Some(other) = oldest.upgrade() else {
                 continue;
             };
+
             if other.used.swap(false, Ordering::AcqRel) {
                 queue.push_back(oldest);
                 continue;
@@ -138,6 +139,7 @@ impl OpenFiles {
                 queue.push_back(oldest);
                 continue;
             };
+
             if !state.pinned
                 && state
                     .file
@@ -147,6 +149,7 @@ impl OpenFiles {
                 queue.push_back(oldest);
                 continue;
             }
+
             state.queued = false;
             if !state.pinned {
                 state.file = None;

@@ -19,9 +19,11 @@ pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     else {
         return Ok(None);
     };
+
     if is_truncated(&content) && !has_records(dir)? {
         return Ok(None);
     }
+
     let malformed = || {
         StorageError::new(
             &path,
@@ -31,6 +33,7 @@ pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
             ),
         )
     };
+
     let text = String::from_utf8(content).map_err(|_| malformed())?;
     let mut version = None;
     let mut topic_id = None;
@@ -42,6 +45,7 @@ pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
             _ => return Err(malformed()),
         }
     }
+
     match (version, topic_id) {
         (Some("0"), Some(id)) if !id.is_zero() => Ok(Some(id)),
         _ => Err(malformed()),

@@ -489,13 +489,16 @@ impl ProducerState {
         {
             self.remove_snapshot(offset)?;
         }
+
         if log_end_offset == self.map_end_offset {
             self.on_log_start_offset_incremented(log_start_offset);
             return Ok(());
         }
+
         self.producers.clear();
         self.ongoing.clear();
         self.unreplicated.clear();
+
         while let Some(offset) = self.latest_snapshot_offset() {
             let path = self.snapshot_path(offset);
             let Ok(mut producers) = parse_snapshot(&fs::empty_if_unreadable(|| fs::read(&path))?)
@@ -508,6 +511,7 @@ impl ProducerState {
             self.fill(offset, producers);
             return Ok(());
         }
+
         self.last_snapshot_offset = log_start_offset;
         self.map_end_offset = log_start_offset;
         Ok(())
@@ -595,6 +599,7 @@ impl ProducerState {
         if self.map_end_offset <= self.last_snapshot_offset {
             return Ok(None);
         }
+
         let path = self.snapshot_path(self.map_end_offset);
         let content = snapshot_bytes(&self.producers);
         let written = if sync {
@@ -602,14 +607,17 @@ impl ProducerState {
         } else {
             fs::write(&path, &content)
         };
+
         if let Err(error) = written {
             // Remove the partial snapshot to free space. Loading would reject it anyway.
             let _ = fs::remove_file(&path);
             return Err(error);
         }
+
         if !sync {
             self.unsynced_snapshots.push(path.clone());
         }
+
         self.snapshots.insert(self.map_end_offset);
         self.last_snapshot_offset = self.map_end_offset;
         Ok(Some(path))

@@ -111,6 +111,7 @@ impl<'a> ReadWindow<'a> {
                 position..position + wanted.max(self.chunk).min(available) as u64,
             )?;
         }
+
         let from = (self.held.start + (position - self.start) as usize).min(self.held.end);
         let bytes = &self.buffer[from..(from + wanted).min(self.held.end)];
         Ok((
@@ -148,6 +149,7 @@ impl<'a> ReadWindow<'a> {
         let end = bad
             .as_ref()
             .map_or(bytes.end, |bad| bad.start.max(bytes.start));
+
         match self.read(position, (end - position) as usize) {
             // Reread block by block, to locate the bad block and to retry transient errors.
             Err(error) if error.is_unreadable() => {
@@ -167,12 +169,14 @@ impl<'a> ReadWindow<'a> {
                         break;
                     }
                 }
+
                 self.start = position;
                 self.held = 0..content.len();
                 self.buffer = content;
             }
             read => read?,
         }
+
         self.bad = bad;
         Ok(())
     }
@@ -183,6 +187,7 @@ impl<'a> ReadWindow<'a> {
         if len == 0 {
             return Ok(());
         }
+
         if !self.is_uncached {
             self.held.end = if let Some(buffer) = self.buffer.get_mut(..len) {
                 fs::read_at(self.file, self.path, buffer, position)?
@@ -192,6 +197,7 @@ impl<'a> ReadWindow<'a> {
             };
             return Ok(());
         }
+
         let before = (position % BLOCK_BYTES as u64) as usize;
         let blocks = (before + len).next_multiple_of(BLOCK_BYTES);
         self.buffer.resize(blocks + BLOCK_BYTES, 0);

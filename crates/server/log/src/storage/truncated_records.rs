@@ -59,6 +59,7 @@ impl TruncatedRecords {
                     .filter(|&offset| offset > 0)?,
             })
         };
+
         let parsed = serde_json::from_slice(&fs::read(&path)?)
             .ok()
             .and_then(parse);

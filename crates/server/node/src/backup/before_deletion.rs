@@ -34,6 +34,7 @@ pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRe
     {
         return;
     }
+
     let image = broker.image();
     let mut by_leader = BTreeMap::<i32, BTreeSet<String>>::new();
     let names = request
@@ -44,6 +45,7 @@ pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRe
         .filter_map(|name| Some(image.topics.topic(name)?.id))
         .collect();
     ids.extend(request.topics.iter().map(|it| it.topic_id));
+
     for topic in ids
         .into_iter()
         .filter_map(|id| image.topics.topic_by_id(id))
@@ -55,12 +57,14 @@ pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRe
                 .insert(topic.name.clone());
         }
     }
+
     // librdkafka sends a timeout of 0, and still waits for the response.
     let timeout_ms = u16::try_from(request.timeout_ms / 2)
         .ok()
         .filter(|&ms| ms > 0)
         .unwrap_or(u16::MAX)
         .min(MAX_TIMEOUT_MS);
+
     let ask = |(leader, topics): (i32, BTreeSet<String>)| async move {
         let topics = topics
             .into_iter()
@@ -69,6 +73,7 @@ pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRe
                 ..Default::default()
             })
             .collect();
+
         let mut request = DescribeLogDirsRequest {
             topics: Some(topics),
             ..Default::default()
@@ -77,6 +82,7 @@ pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRe
             tag: UPLOAD_TAG,
             data: Bytes::copy_from_slice(&timeout_ms.to_be_bytes()),
         });
+
         if leader == broker.node_id() {
             upload_if_requested(broker, &request).await;
         } else {
@@ -147,9 +153,11 @@ async fn upload(
             );
         }
     }
+
     if tiered.is_empty() && compacted.is_empty() {
         return Ok(());
     }
+
     // Give up early during an outage, when topics may be deleted to free disk space.
     let has_outage = backup_loop.tiering.status().problem.is_some();
     let reached = timeout(limit / if has_outage { 15 } else { 3 }, async {
@@ -158,6 +166,7 @@ async fn upload(
         }
     });
     reached.await.map_err(|_| "the store cannot be used")?;
+
     let checkpoints = async {
         while !compacted.is_empty() {
             if backup_loop.backups.request_checkpoint().await {
@@ -169,6 +178,7 @@ async fn upload(
             }
         }
     };
+
     // The metadata backup may lack a new topic or its latest configs.
     let (metadata, (), ()) = tokio::join!(
         backup_loop.try_upload_metadata(),

@@ -24,10 +24,12 @@ pub(crate) fn start_log_rebuild(
     let Some(backups) = broker.backups.clone() else {
         return refusal("it lacks remote.backup.enable=true");
     };
+
     let topic_id = request.topic_id;
     if exists(broker, topic_id) {
         return refusal("the topic exists");
     }
+
     let has_logs = !logs_of(broker, topic_id).is_empty();
     let mut prepared = backups.prepared();
     match prepared.get(&topic_id).cloned() {
@@ -49,8 +51,10 @@ pub(crate) fn start_log_rebuild(
         None if has_logs => return PrepareLogsResponse::default(),
         _ => {}
     }
+
     prepared.insert(topic_id, (request.clone(), PrepareLogsResponse::default()));
     drop(prepared);
+
     let broker = Arc::clone(broker);
     tokio::spawn(boxed(async move {
         let progress = match build_logs(&broker, &request).await {
@@ -68,6 +72,7 @@ pub(crate) fn start_log_rebuild(
         };
         backups.prepared().insert(topic_id, (request, progress));
     }));
+
     PrepareLogsResponse::default()
 }
 
@@ -110,6 +115,7 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
         .owns_bucket()
         .await
         .map_err(|reason| anyhow!(reason))?;
+
     let store = Store::new(tiering.storage().clone());
     let backup = Backup::load(&store, &broker.cluster_id).await?;
     let topic = backup
@@ -123,6 +129,7 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
     let are_valid = indexes.is_sorted_by(|a, b| a < b)
         && indexes.iter().all(|index| (0..count).contains(index));
     ensure!(are_valid, "the topic has no such partitions");
+
     let dirs = Arc::clone(broker.replicas.log_dirs());
     let mut partitions = topic::plan_deleted_partitions(&store, &backup, topic, &indexes).await?;
     for (partition, (_, end_offset)) in partitions.iter_mut().zip(&request.partitions) {
@@ -134,6 +141,7 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
             partition.name(),
             partition.end_offset
         );
+
         ensure!(
             broker
                 .replicas
@@ -144,6 +152,7 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
                 .is_none(),
             "a topic of that name exists"
         );
+
         let logs = replicas::create_logs(
             &store,
             vec![Arc::clone(&dirs)],
@@ -154,11 +163,13 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
         .await?;
         spawn_blocking(move || logs.iter().try_for_each(|log| log.flush())).await??;
     }
+
     spawn_blocking(move || {
         dirs.checkpoint_offsets();
         dirs.checkpoint_high_watermarks();
     })
     .await?;
+
     ensure!(
         logs_of(broker, topic.id)
             .iter()
@@ -167,6 +178,7 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
             == partitions.len(),
         "a log directory has failed"
     );
+
     ensure!(
         broker.clock.now_ms() < topic.kept_until_ms,
         "the deleted topic's grace time has expired"

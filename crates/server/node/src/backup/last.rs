@@ -62,11 +62,13 @@ impl ShutdownBackup {
         if limit.is_zero() {
             return None;
         }
+
         let owned = timeout_at(begun + limit / 2, check_owner(&backup_loop)).await;
         if let Err(reason) = owned.unwrap_or_else(|_| Err(TIMEOUT_REASON.to_owned())) {
             warn_of_failure(&reason);
             return None;
         }
+
         let mut waiting = Vec::new();
         let uploads = async {
             waiting = backup_loop
@@ -74,6 +76,7 @@ impl ShutdownBackup {
                 .await;
             wait_for_uploads(&mut waiting).await;
         };
+
         if timeout_at(begun + limit / 2, uploads).await.is_err()
             && let Some(first) = waiting.first()
         {
@@ -84,6 +87,7 @@ impl ShutdownBackup {
                  because {TIMEOUT_REASON}"
             );
         }
+
         Some(ShutdownBackup {
             before: broker.image(),
             time_left: limit.saturating_sub(begun.elapsed()),
@@ -111,12 +115,14 @@ impl ShutdownBackup {
         if owner.as_ref() != Some(&self.backup_loop.broker.cluster_id) {
             return Err("the bucket no longer belongs to this cluster".to_owned());
         }
+
         self.backup_loop.load_tails().await?;
         let due = self.extend_tails().await;
         let (ends, logs) = tokio::join!(self.store_metadata_and_checkpoint(), self.store_logs(due));
         let now_ms = ends?;
         let broker = &self.backup_loop.broker;
         logs?;
+
         cluster::write_shutdown_marker(
             &self.backup_loop.store,
             &broker.cluster_id,
@@ -133,6 +139,7 @@ impl ShutdownBackup {
         let broker = &backup_loop.broker;
         let id = broker.node_id();
         let now_ms = broker.clock.now_ms();
+
         // Records above the high watermark may be acknowledged too, and the next start commits
         // them.
         let present = backup_loop
@@ -143,6 +150,7 @@ impl ShutdownBackup {
                 })
             })
             .await;
+
         let image = broker.image();
         let assigned = image
             .topics
@@ -157,11 +165,13 @@ impl ShutdownBackup {
             backup_loop.save_checkpoint(present, backup_loop.backups.tails.unflushed(), now_ms);
         let (metadata, checkpoint) = tokio::join!(backup_loop.try_upload_metadata(), checkpoint);
         metadata.and(checkpoint)?;
+
         if !is_whole {
             return Err(
                 "cannot determine the end offsets, because some logs are offline".to_owned(),
             );
         }
+
         Ok(now_ms)
     }
 
@@ -212,6 +222,7 @@ impl ShutdownBackup {
                 let Some(leader_epoch) = self.epoch_of(&partition) else {
                     continue;
                 };
+
                 let backup_loop = Arc::clone(&self.backup_loop);
                 let now_ms = self.backup_loop.broker.clock.now_ms();
                 tasks.spawn(async move {
@@ -232,6 +243,7 @@ impl ShutdownBackup {
                     })
                 });
             }
+
             let Some(stored) = tasks.join_next().await else {
                 return outcome;
             };

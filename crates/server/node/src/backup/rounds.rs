@@ -177,6 +177,7 @@ impl BackupLoop {
             if self.is_check_due(&mut checked_at) {
                 stored = None;
             }
+
             let image = self.broker.image();
             if !stored.as_ref().is_some_and(|(old, due_ms)| {
                 self.broker.clock.now_ms() < *due_ms && old.same_state(&image)
@@ -186,9 +187,11 @@ impl BackupLoop {
                     .attempt(BackupUnit::Metadata, self.save_metadata())
                     .await;
             }
+
             let wait = self.next_delay(stored.is_some());
             let topics = topics_fingerprint(&image);
             sleep(wait.min(MIN_METADATA_INTERVAL)).await;
+
             // Wake early when topics change: a new topic's segments cannot be restored without its
             // metadata.
             let _ = timeout(
@@ -296,19 +299,23 @@ impl BackupLoop {
         let mut logs = LogBackups::default();
         let mut checked_at = Instant::now();
         let mut failures = 0_u32;
+
         loop {
             let requested = *requests.borrow_and_update();
             let now_ms = self.broker.clock.now_ms();
             let schemas_end = self.schemas_end();
+
             // After repeated failures, another cluster may have used the bucket.
             if self.is_check_due(&mut checked_at) || failures == 2 {
                 stored = None;
                 self.request_indexes(&mut logs, tails.keys());
             }
+
             let mut present = self
                 .map_logs(|_, partition, log| Some(position(partition, log)))
                 .await;
             present.sort_unstable_by_key(|position| (position.topic_id, position.partition));
+
             let load = async {
                 self.tiering.owns_bucket().await?;
                 self.load_tails().await
@@ -337,6 +344,7 @@ impl BackupLoop {
                     self.request_indexes(&mut logs, tails.count_upload());
                 }
             }
+
             failures = if stored.is_some() {
                 0
             } else {
@@ -416,6 +424,7 @@ impl BackupLoop {
         while let Some(Ok(done)) = logs.tasks.try_join_next() {
             logs.finish(done);
         }
+
         let led = self
             .map_logs(|this, partition, log| {
                 this.mark(partition, log)
@@ -434,6 +443,7 @@ impl BackupLoop {
             .get(&TopicPartition::new(SCHEMAS_TOPIC, 0))
             .map(|(_, mark)| (mark.topic_id, 0));
         let was_running = schemas.is_some_and(|key| logs.running.contains(&key));
+
         logs.stored.retain(|key, old| marks.get(key) == Some(&*old));
         self.backups
             .due()
@@ -444,6 +454,7 @@ impl BackupLoop {
         };
         self.backups
             .set_waiting_for_txn(led.iter().filter_map(unstable).collect());
+
         for (name, (partition, mark)) in led {
             let this = Arc::clone(self);
             let key = (mark.topic_id, name.partition);
@@ -459,6 +470,7 @@ impl BackupLoop {
                 }));
             }
         }
+
         for key in self.backups.tails.keys() {
             if !marks.contains_key(&key) && logs.running.insert(key) {
                 let this = Arc::clone(self);
@@ -472,10 +484,12 @@ impl BackupLoop {
                 }));
             }
         }
+
         let deadline = Instant::now() + MAX_CHECKPOINT_DELAY.min(self.backups.config.interval);
         while let Ok(Some(Ok(done))) = timeout_at(deadline, logs.tasks.join_next()).await {
             logs.finish(done);
         }
+
         *self.backups.stored_logs() = logs
             .stored
             .iter()
@@ -510,6 +524,7 @@ impl BackupLoop {
         let Ok(log) = partition.leader_log(mark.leader_epoch) else {
             return Ok(());
         };
+
         if tails
             .extend(
                 &log,
@@ -521,6 +536,7 @@ impl BackupLoop {
         {
             return Ok(());
         }
+
         drop(reader);
         let turns = if topic_name::is_internal(topic) {
             &self.of_coordinators
@@ -534,9 +550,11 @@ impl BackupLoop {
             Some(turns.acquire_many(weight).await)
         };
         self.tiering.owns_bucket().await?;
+
         let Ok(log) = partition.leader_log(mark.leader_epoch) else {
             return Ok(());
         };
+
         let is_leader = || partition.leader_log(mark.leader_epoch).is_ok();
         match tails
             .back_up(

@@ -82,6 +82,7 @@ impl Journal {
                 Event::Hindered(_) => {}
             }
         }
+
         dropped.into_iter().for_each(|(cause, moves)| {
             info!(
                 "the balancer has dropped {} from its plan, because {cause}",
@@ -105,11 +106,13 @@ impl Journal {
                 info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move")
             }
         }
+
         let copied = if problem.is_none() {
             one.bytes()
         } else {
             copied
         };
+
         self.node.balancer_status.shown().record_finished_move(
             StartedMove {
                 one,
@@ -137,6 +140,7 @@ impl Journal {
                 StartedMove { one: one.clone(), since_ms: now_ms, copied: 0, problem: None }
             });
             begun.one.reason = one.reason;
+
             let problem = begun.problem.filter(|_| balancer.is_stalled(&one.name));
             self.begun.insert(
                 one.name.clone(),
@@ -147,12 +151,14 @@ impl Journal {
                 },
             );
         }
+
         let planned = balancer.waiting();
         let reasons: BTreeSet<Reason> = planned
             .iter()
             .filter(|_| !rules.allows_moves())
             .map(|it| it.reason)
             .collect_set();
+
         if let Some(reason) = reasons.difference(&self.advised).next() {
             let advice = if rules.is_paused {
                 "'ottla cluster balancer resume' lets it go on"
@@ -164,18 +170,21 @@ impl Journal {
                  {advice}",
                 format_move_count(planned.len())
             );
+
             if *reason < Reason::Racks {
                 warn!("{text}")
             } else {
                 info!("{text}")
             }
         }
+
         notes
             .iter()
             .filter(|note| !self.notes.contains(note))
             .for_each(|note| info!("{note}"));
         self.advised = reasons;
         self.notes = notes.clone();
+
         self.node.balancer_status.shown().sight = Some(RoundSummary {
             moving: self.begun.values().cloned().collect(),
             planned: planned.iter().take(MAX_LISTED_MOVES).cloned().collect(),

@@ -77,6 +77,7 @@ async fn serve(
             broker_epoch: broker.controller.broker_epoch(),
             report: report.take(),
         };
+
         let answer = match &leader.address {
             _ if leader.id == broker.node_id() => {
                 broker.balancer_polls.answer(poll, &broker.image()).await.0
@@ -87,6 +88,7 @@ async fn serve(
             },
             None => Err(ErrorCode::UnsupportedVersion),
         };
+
         match answer {
             Ok(None) => {}
             Ok(Some(order)) => {
@@ -122,6 +124,7 @@ fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
         );
         broker.replica_moves.notify_one();
     }
+
     BrokerReport {
         number: order.number,
         error_codes,
@@ -147,6 +150,7 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
     if all.iter().any(hangs) {
         return Vec::new();
     }
+
     let logs = log_dirs.logs();
     let futures = log_dirs.future_replicas();
     let quarantine = broker.replicas.retained_quarantine(deletes_strays);
@@ -160,6 +164,7 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
                     .iter()
                     .map(|it| (&it.topic_partition, &it.log, true)),
             );
+
         for (name, log, is_future) in
             replicas.filter(|(_, log, _)| dir.online && log.dir().parent() == Some(&dir.path))
         {
@@ -168,6 +173,7 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
                 .or_default()
                 .push(replica(name.partition, log, is_future));
         }
+
         let (total_bytes, usable_bytes) = dir
             .online
             .then(|| fs::space(&dir.path).ok())
@@ -183,6 +189,7 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
             .filter(|it| it.path.parent() == Some(&dir.path))
             .map(|it| it.bytes)
             .sum();
+
         DirectoryReport {
             path,
             total_bytes,
@@ -193,6 +200,7 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
             topics,
         }
     };
+
     all.iter().map(describe).collect()
 }
 

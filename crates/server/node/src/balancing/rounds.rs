@@ -103,6 +103,7 @@ fn stray_notes(
     let directories = reports
         .iter()
         .flat_map(|(id, report)| report.directories.iter().map(move |it| (id, it)));
+
     directories
         .filter(|(_, it)| it.stray_bytes >= MIN_REPORTED_BYTES)
         .map(
@@ -169,6 +170,7 @@ impl BalancerLoop {
 
     async fn run(mut self) {
         self.publish_round_deadline(Duration::ZERO);
+
         // A no-op step completes once this node has published all records of earlier epochs.
         while self
             .node
@@ -179,10 +181,12 @@ impl BalancerLoop {
         {
             sleep(SHORT_PAUSE).await;
         }
+
         loop {
             let image = self.node.image();
             let seen = round_trigger(&image);
             self.configure(&seen.0);
+
             let has_work = self.balancer.running().next().is_some()
                 || throttles::has_leftover_throttles(&image);
             let pause =
@@ -200,6 +204,7 @@ impl BalancerLoop {
                     Duration::from_secs(3600)
                 };
             self.publish_round_deadline(pause);
+
             let _ = timeout(
                 pause,
                 self.node
@@ -250,6 +255,7 @@ impl BalancerLoop {
             .filter(|it| it.is_active())
             .map(|it| (it.id, Vec::new()))
             .collect();
+
         let reports = Arc::new(self.ask(running).await);
         let RoundOutput {
             cancel,
@@ -260,6 +266,7 @@ impl BalancerLoop {
             has_other_moves,
         } = self.decide(Arc::clone(&reports)).await?;
         self.journal.tell(events, self.config.rules);
+
         let changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
         let (mut notes, unthrottled) = match self.throttle(&reports, has_other_moves).await {
             Ok(both) => both,
@@ -272,6 +279,7 @@ impl BalancerLoop {
         };
         notes.extend(stray_notes(&reports, &self.config));
         self.revert_dir_moves(take_back).await;
+
         let has_begun = !begin.is_empty();
         let begin = self.prepare(begin, &unthrottled).await;
         let outcome = if changes {
@@ -281,6 +289,7 @@ impl BalancerLoop {
         };
         self.journal.show(&self.balancer, self.config.rules, notes);
         outcome?;
+
         let is_busy = self.balancer.running().next().is_some()
             || (self.config.rules.allows_moves() && !self.balancer.is_idle());
         let partitions = self
@@ -290,6 +299,7 @@ impl BalancerLoop {
             .iter()
             .map(|topic| topic.partition_count())
             .sum::<usize>() as u32;
+
         let pause = match (has_begun, is_busy) {
             (true, _) => SHORT_PAUSE.max(BUSY_PAUSE_PER_PARTITION * partitions),
             (_, true) => {
@@ -301,6 +311,7 @@ impl BalancerLoop {
                 .idle_interval()
                 .max(IDLE_PAUSE_PER_PARTITION * partitions),
         };
+
         Ok(self
             .balancer
             .next_timer(self.last_round_at)
@@ -373,6 +384,7 @@ impl BalancerLoop {
         if changes == Throttles::default() {
             return Ok((notes, BTreeMap::new()));
         }
+
         let refused = self
             .step(BalancerStep::Throttle(changes))
             .await?
@@ -413,6 +425,7 @@ impl BalancerLoop {
                 .for_each(|one| self.balancer.on_move_not_sent(&one.name));
             return Vec::new();
         }
+
         let mut refusals = BTreeMap::<PartitionName, String>::new();
         let mut orders = BTreeMap::<i32, Vec<(PartitionName, String)>>::new();
         for one in moves.iter().filter(|one| !one.copies.is_empty()) {
@@ -434,11 +447,13 @@ impl BalancerLoop {
                 }
             }
         }
+
         let reports = if orders.is_empty() {
             BTreeMap::new()
         } else {
             self.ask(orders.clone()).await
         };
+
         for (id, directories) in orders {
             for (at, (name, path)) in directories.into_iter().enumerate() {
                 // A broker without the replica returns an error, but remembers the directory. One
@@ -455,6 +470,7 @@ impl BalancerLoop {
                 }
             }
         }
+
         let (refused, ready): (Vec<Move>, Vec<Move>) = moves
             .into_iter()
             .partition(|one| refusals.contains_key(&one.name));
@@ -462,6 +478,7 @@ impl BalancerLoop {
             let why = refusals.remove(&one.name).unwrap_or_default();
             self.abandon(one, why);
         }
+
         ready
     }
 
@@ -487,6 +504,7 @@ impl BalancerLoop {
             elect,
             settings: Box::new(self.stored.clone().unwrap_or_default()),
         };
+
         let mut outcome = self.step(step).await?;
         for one in begin {
             if let Some(why) = outcome.refused.remove(&one.name) {
@@ -501,6 +519,7 @@ impl BalancerLoop {
                 self.balancer.on_move_not_sent(&one.name);
             }
         }
+
         Ok(())
     }
 }

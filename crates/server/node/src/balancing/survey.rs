@@ -38,12 +38,14 @@ pub(super) fn build_cluster_model(
             .filter(|it| it.is_future)
             .for_each(|it| shifts.entry((topic, it.partition)).or_default().push(id));
     }
+
     let min_isr = reports
         .values()
         .map(|it| it.min_isr)
         .fold(min_isr, i32::max)
         .unsigned_abs() as usize;
     let mut cluster = Cluster::new(partitions(image, config, min_isr, &shifts));
+
     for broker in image.cluster.brokers.values() {
         let report = reports
             .get(&broker.id)
@@ -54,6 +56,7 @@ pub(super) fn build_cluster_model(
                 .map(|it| directory(&cluster, broker.id, it, meter, now))
                 .collect()
         });
+
         cluster.add(
             broker.id,
             Broker {
@@ -64,6 +67,7 @@ pub(super) fn build_cluster_model(
             },
         );
     }
+
     cluster.is_current = true;
     meter.expire(now);
     cluster.set_rates(&|name| meter.rate(name));
@@ -83,6 +87,7 @@ fn partitions(
             .map(|topic| topic.partition_count())
             .sum(),
     );
+
     for topic in image.topics.iter() {
         let configs = image.configs.resource(&ConfigResource::topic(&topic.name));
         let value = |name: &str| {
@@ -99,6 +104,7 @@ fn partitions(
             .any(|list| throttle_markers::is_wildcard(value(list)))
             .then_some(Cause::ThrottlesAll);
         let name = Arc::<str>::from(topic.name.as_str());
+
         let is_excluded = config.excludes(&topic.name);
         let min_isr = value("min.insync.replicas")
             .parse()
@@ -110,6 +116,7 @@ fn partitions(
             } else {
                 shifts.get(&(topic.name.as_str(), index))
             };
+
             partitions.push(Partition {
                 name: PartitionName {
                     topic: Arc::clone(&name),
@@ -130,6 +137,7 @@ fn partitions(
             });
         }
     }
+
     partitions
 }
 
@@ -154,6 +162,7 @@ fn directory(
             size: replica.size,
             is_future: replica.is_future,
         });
+
         let partition = &cluster.partitions()[at];
         if partition.leader == Some(id) && !replica.is_future && replica.size > 0 {
             meter.observe(
@@ -164,6 +173,7 @@ fn directory(
             );
         }
     }
+
     let space = (it.total_bytes > 0).then_some((it.total_bytes, it.usable_bytes));
     Directory {
         path: it.path.clone(),

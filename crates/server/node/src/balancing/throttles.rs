@@ -114,6 +114,7 @@ pub(super) fn changes(
     let mut changes = Throttles::default();
     let mut rates = BTreeSet::new();
     let mut notes = Vec::new();
+
     for one in needs
         .moves
         .iter()
@@ -129,11 +130,13 @@ pub(super) fn changes(
                     ""
                 }
             );
+
             changes
                 .lists
                 .entry((one.name.topic.to_string(), side.replicas))
                 .or_default()
                 .insert(entry);
+
             // A restarting broker keeps its rate, because it fetches before it is active again.
             let has_rate = image
                 .configs
@@ -145,6 +148,7 @@ pub(super) fn changes(
             );
         }
     }
+
     for (topic, name, list) in throttled_replica_lists(image) {
         let own: BTreeSet<String> = throttle_markers::entries(list)
             .filter(|it| throttle_markers::has_marker(CONTROLLER_MARK, it))
@@ -152,6 +156,7 @@ pub(super) fn changes(
             .collect_set();
         let key = (topic.to_owned(), name);
         let wanted = changes.lists.entry(key.clone()).or_default();
+
         for (entry, id) in own
             .iter()
             .filter_map(|entry| Some((entry, unreported_dir_move(image, reports, topic, entry)?)))
@@ -159,16 +164,19 @@ pub(super) fn changes(
             wanted.insert(entry.clone());
             rates.insert((id, DIRECTORY.rate));
         }
+
         if *wanted == own {
             changes.lists.remove(&key);
         }
     }
+
     // Keep the throttle rates during manual reassignments, which may rely on them.
     changes.rates.extend(
         rates_set_by_balancer(image)
             .filter(|rate| !needs.has_other_moves && !rates.contains(rate))
             .map(|rate| (rate, None)),
     );
+
     let wanted = format!("{CONTROLLER_MARK}{}", needs.bytes_per_second);
     for (id, name) in rates {
         let present = image.configs.value(&ConfigResource::broker(id), name);
@@ -176,6 +184,7 @@ pub(super) fn changes(
         let foreign = present.filter(|it| throttle_markers::owner_marker(it) != CONTROLLER_MARK);
         let is_in_file =
             name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
+
         if is_in_file
             || foreign
                 .or(image.configs.value(&ConfigResource::broker_default(), name))
@@ -190,5 +199,6 @@ pub(super) fn changes(
             changes.rates.insert((id, name), Some(wanted.clone()));
         }
     }
+
     (changes, notes)
 }

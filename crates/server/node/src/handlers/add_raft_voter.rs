@@ -38,18 +38,21 @@ async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCod
         );
         return Err((ErrorCode::InconsistentClusterId, text));
     }
+
     if request.voter_id < 0 || request.voter_directory_id.is_zero() {
         return Err((
             ErrorCode::InvalidRequest,
             "Add voter request didn't include a valid voter".to_owned(),
         ));
     }
+
     let Some(quorum) = node.controller.describe_quorum().await else {
         return Err((
             ErrorCode::BrokerNotAvailable,
             ErrorCode::BrokerNotAvailable.message().to_owned(),
         ));
     };
+
     let default_listener = quorum
         .voters
         .iter()
@@ -57,6 +60,7 @@ async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCod
         .next()
         .map(|endpoint| endpoint.name.clone());
     let default_listener = default_listener.unwrap_or_default();
+
     let Some(listener) = request
         .listeners
         .iter()
@@ -68,6 +72,7 @@ async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCod
         );
         return Err((ErrorCode::InvalidRequest, text));
     };
+
     if quorum.kraft_version < 1 {
         let text = format!(
             "Cluster doesn't support adding voter because the kraft.version feature is {}",
@@ -75,6 +80,7 @@ async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCod
         );
         return Err((ErrorCode::UnsupportedVersion, text));
     }
+
     if quorum.voters.get(request.voter_id).is_some() {
         return Err((
             ErrorCode::DuplicateVoter,
@@ -84,6 +90,7 @@ async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCod
             ),
         ));
     }
+
     let Some(kraft_versions) = node
         .controller
         .supported_kraft_versions((&listener.host, listener.port))
@@ -95,6 +102,7 @@ async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCod
         );
         return Err((ErrorCode::RequestTimedOut, text));
     };
+
     if !(kraft_versions.0..=kraft_versions.1).contains(&quorum.kraft_version) {
         let text = format!(
             "Aborted add voter operation for {} since the kraft.version range (min: {}, max: {}) \
@@ -103,6 +111,7 @@ async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCod
         );
         return Err((ErrorCode::InvalidRequest, text));
     }
+
     let endpoints = request.listeners.iter().map(|it| VoterEndpoint {
         name: it.name.clone(),
         host: it.host.clone(),

@@ -30,6 +30,7 @@ pub(crate) async fn handle(
         .collect_set();
     let mut unresolvable = BTreeSet::new();
     let mut lookups = 0;
+
     for name in names {
         if name.parse::<IpAddr>().is_ok() {
             continue;
@@ -39,6 +40,7 @@ pub(crate) async fn handle(
             unresolvable.insert(name.clone());
         }
     }
+
     node.controller
         .on_behalf_of(ctx)
         .alter_client_quotas(request, unresolvable)

@@ -46,6 +46,7 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
+
     if let Some(prepare) = PrepareLogsRequest::from_fields(&request.unknown_tagged_fields)
         .filter(|_| request.dirs.is_empty())
     {
@@ -55,6 +56,7 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
+
     let broker = Arc::clone(broker);
     if let Some(Value::Array(paths)) =
         quarantine::field(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty())
@@ -66,6 +68,7 @@ pub(crate) async fn handle(
         quarantine::add_field(&mut response.unknown_tagged_fields, &errors);
         return response;
     }
+
     let results = tokio::task::spawn_blocking(move || {
         let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
         for dir in request.dirs {
@@ -86,9 +89,11 @@ pub(crate) async fn handle(
                 }
             }
         }
+
         broker.replica_moves.notify_one();
         results
     });
+
     let results = results.await.unwrap_or_default().into_iter();
     let results = results.map(|(topic_name, partitions)| AlterReplicaLogDirTopicResult {
         topic_name,
@@ -134,6 +139,7 @@ pub(crate) fn start_replica_move(
         .replicas
         .log_dirs()
         .begin_move(&topic_partition, path);
+
     match (begun, known) {
         (Ok(_), Ok(_)) => ErrorCode::None,
         (Ok(_) | Err(MoveError::NoReplica), Err(ErrorCode::NotLeaderOrFollower)) => {

@@ -29,18 +29,21 @@ pub(crate) async fn handle(
         error_message: Some(message),
         ..Default::default()
     };
+
     if !broker.share_groups_enabled() {
         return failed(
             ErrorCode::UnsupportedVersion,
             ErrorCode::UnsupportedVersion.message().to_owned(),
         );
     }
+
     if let Err(error) = broker
         .access(ctx)
         .check(Read, Resource::group(&request.group_id))
     {
         return failed(error, error.message().to_owned());
     }
+
     let image = broker.image();
     let mut refused = Vec::new();
     request.topics.retain(|topic| {
@@ -57,6 +60,7 @@ pub(crate) async fn handle(
             .inspect_err(|&error| refused.push(topic_error(topic, error)))
             .is_ok()
     });
+
     match groups::alter_offsets(broker, request).await {
         Ok(mut responses) => {
             responses.extend(refused);

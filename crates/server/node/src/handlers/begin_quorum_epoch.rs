@@ -29,6 +29,7 @@ pub(crate) async fn handle(
     let Some(partition) = metadata_partition!(request) else {
         return refused(ErrorCode::InvalidRequest);
     };
+
     if let Some(unknown_tagged_fields) = node
         .controller
         .reject_other_history(partition.leader_id, &request.unknown_tagged_fields)
@@ -41,6 +42,7 @@ pub(crate) async fn handle(
             .is_some_and(|quorum| {
                 quorum.voters.len() == 1 && quorum.voters.get(node.node_id()).is_some()
             });
+
         if !is_sole_voter {
             return BeginQuorumEpochResponse {
                 unknown_tagged_fields,
@@ -48,6 +50,7 @@ pub(crate) async fn handle(
             };
         }
     }
+
     let announcement = QuorumEpochRequest {
         leader_id: partition.leader_id,
         epoch: partition.leader_epoch,
@@ -60,6 +63,7 @@ pub(crate) async fn handle(
             directory_id: partition.voter_directory_id,
         }),
     };
+
     let answered = node
         .controller
         .handle_begin_quorum_epoch(announcement)
@@ -67,6 +71,7 @@ pub(crate) async fn handle(
     let Some(answered) = answered else {
         return refused(ErrorCode::BrokerNotAvailable);
     };
+
     let leader_id = answered.answer.leader_id.unwrap_or(-1);
     let partition = PartitionData {
         error_code: answered.answer.error.code(),
@@ -74,6 +79,7 @@ pub(crate) async fn handle(
         leader_epoch: answered.answer.epoch,
         ..Default::default()
     };
+
     BeginQuorumEpochResponse {
         topics: vec![TopicData {
             topic_name: CLUSTER_METADATA.to_owned(),

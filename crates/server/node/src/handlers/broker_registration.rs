@@ -20,6 +20,7 @@ pub(crate) async fn handle(
     if response.error_code != ErrorCode::DuplicateBrokerRegistration.code() {
         return response;
     }
+
     let image = node.image();
     let registered = image.cluster.broker(request.broker_id);
     let has_its_directories = registered.is_some_and(|broker| {
@@ -31,6 +32,7 @@ pub(crate) async fn handle(
     if !has_its_directories || node.heartbeat_connections.has(request.broker_id) {
         return response;
     }
+
     let quorum_epoch = node.controller.leader().borrow().epoch;
     let max_wait_ms =
         u64::try_from(node.config().broker_heartbeat_interval_ms).unwrap_or(0) * 3 / 2;
@@ -42,6 +44,7 @@ pub(crate) async fn handle(
     {
         return response;
     }
+
     let broker_epoch = registered.map(|broker| broker.epoch);
     controller
         .end_session(EndedBroker {

@@ -38,6 +38,7 @@ pub(crate) async fn handle(
             })
             .collect()
     };
+
     ConsumerGroupDescribeResponse {
         groups,
         ..Default::default()

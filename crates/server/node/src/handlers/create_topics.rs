@@ -43,12 +43,14 @@ pub(crate) async fn handle(
             ApiError::generic(ErrorCode::ClusterAuthorizationFailed),
         )
     }));
+
     let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
     let mut response = node
         .controller
         .on_behalf_of(ctx)
         .create_topics(request, quota)
         .await;
+
     for topic in response
         .topics
         .iter_mut()
@@ -64,6 +66,7 @@ pub(crate) async fn handle(
             topic.configs = Some(Vec::new());
         }
     }
+
     response.topics.extend(denied);
     response
 }
@@ -73,6 +76,7 @@ fn take_denied(access: Access<'_>, request: &mut CreateTopicsRequest) -> Vec<Cre
     if !access.is_restricted() {
         return Vec::new();
     }
+
     let repeated = find_duplicates(request.topics.iter().map(|topic| topic.name.clone()));
     let is_denied = |name: &str| {
         !repeated.contains(name)
@@ -82,6 +86,7 @@ fn take_denied(access: Access<'_>, request: &mut CreateTopicsRequest) -> Vec<Cre
     let denied = request
         .topics
         .extract_if(.., |topic| is_denied(&topic.name));
+
     denied
         .map(|topic| {
             failed(

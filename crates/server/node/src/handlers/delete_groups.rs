@@ -36,6 +36,7 @@ pub(crate) async fn handle(
     let prepare = |group_id: String| async move {
         (groups::prepare_deletion(broker, &group_id).await, group_id)
     };
+
     for (prepared, group_id) in run_concurrently(request.groups_names, prepare).await {
         match prepared {
             Ok(()) => groups.push(group_id),
@@ -46,6 +47,7 @@ pub(crate) async fn handle(
             }),
         }
     }
+
     results.extend(broker.groups.delete_groups(groups).await);
     let error_code = ErrorCode::GroupAuthorizationFailed.code();
     results.extend(denied.into_iter().map(|group_id| DeletableGroupResult {

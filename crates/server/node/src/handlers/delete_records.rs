@@ -49,6 +49,7 @@ pub(crate) async fn handle(
     let mut tiered = Vec::new();
     let mut concerns_backup = false;
     let disk_wait = DiskWait::new(request.timeout_ms);
+
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult {
             name: topic.name,
@@ -60,10 +61,12 @@ pub(crate) async fn handle(
         let is_protected = is_allowed
             && image.topics.topic(&result.name).is_some()
             && is_protected(broker, &result.name);
+
         for wanted in topic.partitions {
             disk_wait
                 .before(broker, &result.name, wanted.partition_index)
                 .await;
+
             let deleted = match image.topics.partition(&result.name, wanted.partition_index) {
                 _ if !is_allowed => Err(ErrorCode::TopicAuthorizationFailed),
                 None => Err(ErrorCode::UnknownTopicOrPartition),
@@ -84,23 +87,29 @@ pub(crate) async fn handle(
                             offset,
                         };
                         trimmed.push(deletion.clone());
+
                         if log.is_tiered() {
                             tiered.push(deletion.clone());
                         } else {
                             concerns_backup |= log.config().cleanup_policy.compact;
                         }
+
                         if low_watermark < offset {
                             pending.push(deletion);
                         }
+
                         Ok(low_watermark)
                     }),
             };
+
             result
                 .partitions
                 .push(to_partition_result(wanted.partition_index, deleted));
         }
+
         topics.push(result);
     }
+
     let unsynced = checkpoint_log_starts(broker, trimmed).await;
 
     let timeout_ms = request.timeout_ms;
@@ -113,6 +122,7 @@ pub(crate) async fn handle(
                 .await;
         }
     };
+
     let store = run_concurrently(tiered, |deletion: PendingDeletion| async move {
         let error = Box::pin(
             broker
@@ -124,6 +134,7 @@ pub(crate) async fn handle(
         .err()?;
         Some((deletion, error))
     });
+
     let (unconfirmed, (), ()) = tokio::join!(
         store,
         backup,
@@ -132,10 +143,12 @@ pub(crate) async fn handle(
     let unsynced = unsynced
         .into_iter()
         .map(|deletion| (deletion, ErrorCode::KafkaStorageError));
+
     for (deletion, error) in unconfirmed.into_iter().flatten().chain(unsynced) {
         let result = &mut topics[deletion.topic_at].partitions[deletion.partition_at];
         *result = to_partition_result(result.partition_index, Err(error));
     }
+
     DeleteRecordsResponse {
         topics,
         ..Default::default()
@@ -205,6 +218,7 @@ async fn wait_for_replicas(
         .iter()
         .map(|pending| pending.partition.register(&waiter))
         .collect();
+
     let deadline =
         tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     let mut is_over = false;
@@ -221,6 +235,7 @@ async fn wait_for_replicas(
             *result = to_partition_result(result.partition_index, low_watermark);
             false
         });
+
         if !pending.is_empty() {
             is_over = tokio::time::timeout_at(deadline, waiter.woken())
                 .await

@@ -24,23 +24,27 @@ pub(crate) async fn handle(
         error_message: Some(message),
         ..Default::default()
     };
+
     if !broker.share_groups_enabled() {
         return failed(
             ErrorCode::UnsupportedVersion,
             ErrorCode::UnsupportedVersion.message().to_owned(),
         );
     }
+
     if let Err(error) = broker
         .access(ctx)
         .check(Delete, Resource::group(&request.group_id))
     {
         return failed(error, error.message().to_owned());
     }
+
     let denied = broker
         .access(ctx)
         .take_denied(Read, &mut request.topics, |topic| {
             Resource::topic(&topic.topic_name)
         });
+
     let denied = denied
         .into_iter()
         .map(|topic| DeleteShareGroupOffsetsResponseTopic {
@@ -49,6 +53,7 @@ pub(crate) async fn handle(
             error_message: Some(ErrorCode::TopicAuthorizationFailed.message().to_owned()),
             ..Default::default()
         });
+
     match groups::delete_offsets(broker, request).await {
         Ok(responses) => DeleteShareGroupOffsetsResponse {
             responses: denied.chain(responses).collect(),

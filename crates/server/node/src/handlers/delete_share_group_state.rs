@@ -27,6 +27,7 @@ pub(crate) async fn handle(
     {
         return DeleteShareGroupStateResponse::default();
     }
+
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
@@ -37,6 +38,7 @@ pub(crate) async fn handle(
                 partition: it.partition,
             };
             let partition = it.partition;
+
             match broker.share_coordinator.delete(key).await {
                 Ok(()) => PartitionResult {
                     partition,
@@ -50,12 +52,14 @@ pub(crate) async fn handle(
                 },
             }
         });
+
         DeleteStateResult {
             topic_id,
             partitions: partitions.await,
             ..Default::default()
         }
     });
+
     DeleteShareGroupStateResponse {
         results: results.await,
         ..Default::default()

@@ -44,6 +44,7 @@ pub(super) async fn delete(
             ErrorCode::TopicDeletionDisabled
         });
     }
+
     let denied = take_denied(
         node.access(ctx).with_cluster_override(Delete),
         &node.image(),
@@ -52,6 +53,7 @@ pub(super) async fn delete(
     if let Some(broker) = broker {
         before_deletion::upload_topics(broker, &request).await;
     }
+
     let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
     let mut response = node
         .controller
@@ -71,6 +73,7 @@ fn take_denied(
     if !access.is_restricted() {
         return denied;
     }
+
     let by_name = request
         .topic_names
         .iter()
@@ -83,6 +86,7 @@ fn take_denied(
                 .map(|topic| (topic.name.clone(), topic.topic_id)),
         ),
     );
+
     let mut stays = |name: Option<String>, topic_id: Uuid| {
         let is_single = !repeated.contains(&(name.clone(), topic_id));
         let allowed = match name {
@@ -96,6 +100,7 @@ fn take_denied(
         let Err((name, error)) = allowed else {
             return true;
         };
+
         denied.push(DeletableTopicResult {
             name,
             topic_id,
@@ -103,8 +108,10 @@ fn take_denied(
             error_message: text(error),
             ..Default::default()
         });
+
         false
     };
+
     request
         .topic_names
         .retain(|name| stays(Some(name.clone()), Uuid::ZERO));

@@ -68,17 +68,20 @@ impl<'a> Filter<'a> {
             if entity_type.is_empty() {
                 return invalid("Invalid empty entity type.");
             }
+
             if filter.names(entity_type) {
                 return invalid(&format!(
                     "Entity type {entity_type} cannot appear more than once in the filter."
                 ));
             }
+
             if ![IP, USER, CLIENT_ID].contains(&entity_type) {
                 return Err((
                     ErrorCode::UnsupportedVersion,
                     format!("Unsupported entity type {entity_type}"),
                 ));
             }
+
             match (component.match_type, component.match_.as_deref()) {
                 (MATCH_EXACT, None) => {
                     return invalid(
@@ -102,12 +105,14 @@ impl<'a> Filter<'a> {
                 (unknown, _) => return invalid(&format!("Unknown match type {unknown}")),
             }
         }
+
         if filter.names(IP) && (filter.names(USER) || filter.names(CLIENT_ID)) {
             return invalid(
                 "Invalid entity filter component combination. IP filter component should not be \
                  used with user or clientId filter component.",
             );
         }
+
         Ok(filter)
     }
 
@@ -141,6 +146,7 @@ fn describe(
         .entities
         .iter()
         .filter(|(entity, _)| filter.matches(entity, request.strict));
+
     let place = |key: &str| VALUE_ORDER.iter().position(|known| *known == key);
     let in_order = |values: &BTreeMap<String, f64>| {
         let mut values: Vec<ValueData> = values
@@ -154,6 +160,7 @@ fn describe(
         values.shared_sort_by_key(|value| place(&value.key));
         values
     };
+
     let entry = |(entity, values): (&ClientQuotaEntity, &Arc<BTreeMap<String, f64>>)| EntryData {
         entity: entity
             .iter()
@@ -193,12 +200,14 @@ mod tests {
             entity(&[(CLIENT_ID, None)]),
             entity(&[(IP, Some("1.2.3.4"))]),
         ];
+
         for entity in entities {
             quotas.entities.insert(
                 entity,
                 Arc::new(BTreeMap::from([("producer_byte_rate".to_owned(), 1.0)])),
             );
         }
+
         let components = components
             .iter()
             .map(|(entity_type, match_type, name)| ComponentData {
@@ -207,6 +216,7 @@ mod tests {
                 match_: name.map(str::to_owned),
                 ..Default::default()
             });
+
         let request = DescribeClientQuotasRequest {
             components: components.collect(),
             strict,
@@ -220,6 +230,7 @@ mod tests {
                 part.entity_name.as_deref().unwrap_or("<default>")
             )
         };
+
         Ok(entries
             .iter()
             .map(|entry| entry.entity.iter().map(part).collect::<Vec<_>>().join(","))
@@ -274,6 +285,7 @@ mod tests {
             "Request specified MATCH_TYPE_EXACT, but set match string to null."
         );
         assert_eq!(refusal(&[(USER, 3, None)]), "Unknown match type 3");
+
         let twice = [(USER, MATCH_DEFAULT, None), (USER, MATCH_SPECIFIED, None)];
         assert_eq!(
             refusal(&twice),

@@ -23,6 +23,7 @@ pub(crate) async fn handle(
     request: DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     let access = node.access(ctx);
+
     // Controller listeners are only for administrators (KIP-919).
     if ctx.listener_kind == ListenerKind::Controller
         && let Err(error) = access.check(Alter, Resource::CLUSTER)
@@ -33,6 +34,7 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
+
     let refused = |code: ErrorCode, text: String| {
         let code = if ctx.api_version == 0 {
             ErrorCode::InvalidRequest
@@ -45,6 +47,7 @@ pub(crate) async fn handle(
             ..Default::default()
         }
     };
+
     let (own, name, other_name) = match ctx.listener_kind {
         ListenerKind::Broker => (BROKERS, "BROKER", "CONTROLLER"),
         ListenerKind::Controller => (CONTROLLERS, "CONTROLLER", "BROKER"),
@@ -67,6 +70,7 @@ pub(crate) async fn handle(
             );
         }
     }
+
     let image = node.image();
     let nodes = match ctx.listener_kind {
         ListenerKind::Broker => brokers(&image, &ctx.listener_name, request.include_fenced_brokers),
@@ -79,6 +83,7 @@ pub(crate) async fn handle(
             .map_or(-1, |it| it.broker_id),
         ListenerKind::Controller => node.controller.leader().borrow().id,
     };
+
     DescribeClusterResponse {
         cluster_id: node.cluster_id.clone(),
         controller_id,

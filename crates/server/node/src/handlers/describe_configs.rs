@@ -40,6 +40,7 @@ pub(crate) async fn handle(
             }),
         }
     }
+
     results.extend(denied);
     DescribeConfigsResponse {
         results,

@@ -57,6 +57,7 @@ fn list(
     };
     let client = ctx.principal.to_string();
     let access = node.access(ctx);
+
     let image = node.image();
     let is_visible = |token: &DelegationToken| {
         token_principals(token).any(|party| *party == client)
@@ -66,6 +67,7 @@ fn list(
             )
             || access.may(AclOperation::DescribeTokens, Resource::user(&token.owner))
     };
+
     let tokens = image
         .delegation_tokens
         .tokens
@@ -91,6 +93,7 @@ fn describe(token: &DelegationToken, key: &TokenKey, version: i16) -> DescribedD
         principal_name,
         ..Default::default()
     };
+
     DescribedDelegationToken {
         principal_type,
         principal_name,

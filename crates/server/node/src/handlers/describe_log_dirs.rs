@@ -45,6 +45,7 @@ pub(crate) async fn handle(
     {
         before_deletion::upload_if_requested(broker, &request).await;
     }
+
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         topics
             .iter()
@@ -56,6 +57,7 @@ pub(crate) async fn handle(
             })
             .collect()
     });
+
     let logs = broker.replicas.log_dirs().logs();
     let wanted_logs: Vec<&Arc<Log>> = logs
         .iter()
@@ -66,6 +68,7 @@ pub(crate) async fn handle(
                 .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
         })
         .collect();
+
     let futures = broker.replicas.log_dirs().future_replicas();
     let wanted_futures: Vec<&FutureReplica> = futures
         .iter()
@@ -76,6 +79,7 @@ pub(crate) async fn handle(
                 .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
         })
         .collect();
+
     let log_dirs = broker.replicas.log_dirs();
     let mut unwritable = Vec::new();
     if request
@@ -94,6 +98,7 @@ pub(crate) async fn handle(
             .collect();
         unwritable.extend(run_concurrently(paths, test).await.into_iter().flatten());
     }
+
     let stores_metadata = !unwritable.contains(&broker.config().metadata_log_dir);
     let answers = |dir: &LogDir| {
         stores_metadata
@@ -102,6 +107,7 @@ pub(crate) async fn handle(
                 .health(&dir.path)
                 .is_some_and(|health| !health.may_block())
     };
+
     let results = log_dirs
         .directories()
         .iter()
@@ -111,6 +117,7 @@ pub(crate) async fn handle(
         results,
         ..Default::default()
     };
+
     if report::is_requested(&request.unknown_tagged_fields) {
         response.unknown_tagged_fields = broker.damage_report().await.to_fields();
         service_report::add_to(&mut response.unknown_tagged_fields, &service_states::all());
@@ -127,6 +134,7 @@ pub(crate) async fn handle(
         found.extend(failed_copy_notice(broker));
         notices::add_to(&mut response.unknown_tagged_fields, &found);
     }
+
     if ottla_tiered_storage::report::is_requested(&request.unknown_tagged_fields) {
         let is_wanted = |name: &TopicPartition| {
             wanted
@@ -137,6 +145,7 @@ pub(crate) async fn handle(
             report.add_to(&mut response.unknown_tagged_fields);
         }
     }
+
     if quarantine::field(&request.unknown_tagged_fields).is_some() {
         let replicas = Arc::clone(&broker.replicas);
         let list = move || {
@@ -152,6 +161,7 @@ pub(crate) async fn handle(
             &tokio::task::spawn_blocking(list).await.unwrap_or_default(),
         );
     }
+
     response
 }
 
@@ -170,6 +180,7 @@ fn describe(
             ..Default::default()
         };
     }
+
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for log in logs
         .iter()
@@ -186,6 +197,7 @@ fn describe(
                 ..Default::default()
             });
     }
+
     for future in futures
         .iter()
         .filter(|future| future.log.dir().parent() == Some(&dir.path))
@@ -201,6 +213,7 @@ fn describe(
                 ..Default::default()
             });
     }
+
     let (total_bytes, usable_bytes) = answers
         .then(|| volume_capacity(&dir.path))
         .flatten()

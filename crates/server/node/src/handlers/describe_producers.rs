@@ -31,10 +31,12 @@ pub(crate) async fn handle(
             ..Default::default()
         };
         let found = check_topic(broker, ctx, &response.name);
+
         for partition_index in topic.partition_indexes {
             disk_wait
                 .before(broker, &response.name, partition_index)
                 .await;
+
             // As in Kafka, topic errors have a message and partition errors do not.
             let producers = found.clone().and_then(|()| {
                 producers(broker, &response.name, partition_index).map_err(|code| (code, None))
@@ -53,8 +55,10 @@ pub(crate) async fn handle(
                 },
             });
         }
+
         topics.push(response);
     }
+
     DescribeProducersResponse {
         topics,
         ..Default::default()

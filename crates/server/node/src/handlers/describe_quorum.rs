@@ -27,6 +27,7 @@ pub(crate) async fn handle(
         }
         _ => false,
     };
+
     if !asks_for_the_log {
         return error_response(
             &request,
@@ -34,12 +35,14 @@ pub(crate) async fn handle(
             ErrorCode::UnknownTopicOrPartition,
         );
     }
+
     let Some(quorum) = node.controller.describe_quorum().await else {
         return DescribeQuorumResponse {
             error_code: ErrorCode::BrokerNotAvailable.code(),
             ..Default::default()
         };
     };
+
     // Only the leader knows the replicas' progress. Without a leader, return the local view.
     if quorum.leader_id >= 0
         && ctx.listener_kind == ListenerKind::Broker
@@ -47,6 +50,7 @@ pub(crate) async fn handle(
     {
         return response;
     }
+
     if quorum.state != "leader" && ctx.listener_kind == ListenerKind::Controller {
         // A forwarding broker rediscovers the active controller only on NOT_CONTROLLER.
         let error = if ctx.forwarded.is_some() {
@@ -56,6 +60,7 @@ pub(crate) async fn handle(
         };
         return error_response(&request, ctx.api_version, error);
     }
+
     describe(&quorum, ctx.api_version)
 }
 
@@ -97,6 +102,7 @@ fn describe(quorum: &QuorumDescription, version: i16) -> DescribeQuorumResponse 
         last_caught_up_timestamp: replica.last_caught_up_ms,
         ..Default::default()
     };
+
     let partition = PartitionData {
         leader_id: quorum.leader_id,
         leader_epoch: quorum.leader_epoch,
@@ -106,6 +112,7 @@ fn describe(quorum: &QuorumDescription, version: i16) -> DescribeQuorumResponse 
         error_message: Some(String::new()),
         ..Default::default()
     };
+
     let nodes =
         quorum
             .voters
@@ -125,6 +132,7 @@ fn describe(quorum: &QuorumDescription, version: i16) -> DescribeQuorumResponse 
                     .collect(),
                 ..Default::default()
             });
+
     let topic = TopicData {
         topic_name: topic_name::CLUSTER_METADATA.to_owned(),
         partitions: vec![partition],

@@ -45,6 +45,7 @@ pub(crate) async fn handle(
             true => describe(broker, broker.access(ctx), group).await,
             false => Err(ErrorCode::UnsupportedVersion),
         };
+
         match described {
             Ok(topics) => DescribeShareGroupOffsetsResponseGroup {
                 group_id,
@@ -60,6 +61,7 @@ pub(crate) async fn handle(
             },
         }
     });
+
     DescribeShareGroupOffsetsResponse {
         groups: groups.await,
         ..Default::default()
@@ -76,6 +78,7 @@ async fn describe(
     let mut wanted: BTreeMap<Uuid, (String, Vec<i32>)> = BTreeMap::new();
     let mut unknown = Vec::new();
     let mut denied = Vec::new();
+
     match group.topics {
         None => {
             for (topic_id, partitions) in broker
@@ -99,6 +102,7 @@ async fn describe(
             denied = access.take_denied(Describe, &mut topics, |topic| {
                 Resource::topic(&topic.topic_name)
             });
+
             for topic in topics {
                 match image.topics.topic(&topic.topic_name) {
                     Some(known) => {
@@ -113,6 +117,7 @@ async fn describe(
             }
         }
     }
+
     let group_id = &group.group_id;
     let described = run_concurrently(
         Vec::from_iter(wanted),
@@ -131,6 +136,7 @@ async fn describe(
                     .await,
                 )
             });
+
             let partitions = describe_with_lag(broker, &topic_name, partitions.await).await;
             DescribeShareGroupOffsetsResponseTopic {
                 topic_name,
@@ -140,6 +146,7 @@ async fn describe(
             }
         },
     );
+
     let mut described = described.await;
     described.extend(unknown);
     described.extend(
@@ -205,6 +212,7 @@ async fn describe_with_lag(
         .map(|&(partition, _)| TopicPartition::new(topic, partition))
         .collect();
     let ends = end_offsets(&broker.inter_broker, &broker.replicas, read).await;
+
     let describe = |(partition_index, summary): (i32, Option<StateSummary>)| {
         let Some(summary) = summary else {
             return without_offset(partition_index);
@@ -223,6 +231,7 @@ async fn describe_with_lag(
                 };
             }
         };
+
         DescribeShareGroupOffsetsResponsePartition {
             partition_index,
             start_offset: summary.start_offset,
@@ -231,5 +240,6 @@ async fn describe_with_lag(
             ..Default::default()
         }
     };
+
     partitions.into_iter().map(describe).collect()
 }

@@ -66,6 +66,7 @@ fn describe(
         .collect_set();
     let cursor_is_wrong = cursor
         .is_some_and(|cursor| cursor.partition_index < 0 || !all && !named.contains(first_topic));
+
     if cursor_is_wrong {
         let topics = request
             .topics
@@ -76,6 +77,7 @@ fn describe(
             ..Default::default()
         };
     }
+
     let (named, denied): (Vec<&str>, Vec<&str>) =
         named.into_iter().partition(|name| may_describe(name));
     let names: Box<dyn Iterator<Item = &str>> = match all {
@@ -88,6 +90,7 @@ fn describe(
         ),
         false => Box::new(named.into_iter()),
     };
+
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut remaining = limit;
     let next = |topic: &str, partition_index: i32| {
@@ -97,11 +100,13 @@ fn describe(
             ..Default::default()
         })
     };
+
     for name in names {
         if remaining == 0 {
             response.next_cursor = next(name, 0);
             break;
         }
+
         let Some(topic) = image.topics.topic(name) else {
             let code = match topic_name::validate(name) {
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
@@ -114,6 +119,7 @@ fn describe(
             });
             continue;
         };
+
         let start = cursor
             .filter(|_| name == first_topic)
             .map_or(0, |cursor| cursor.partition_index);
@@ -122,6 +128,7 @@ fn describe(
             .unwrap_or(0)
             .saturating_add(remaining);
         remaining = remaining.saturating_sub(partitions.len());
+
         response.topics.push(DescribeTopicPartitionsResponseTopic {
             name: Some(name.to_owned()),
             topic_id: topic.id,
@@ -130,11 +137,13 @@ fn describe(
             topic_authorized_operations: operations(name),
             ..Default::default()
         });
+
         if end < topic.partition_count() {
             response.next_cursor = next(name, i32::try_from(end).unwrap_or(i32::MAX));
             break;
         }
     }
+
     response.topics.extend(
         denied
             .into_iter()
@@ -158,6 +167,7 @@ fn describe_partitions(
         let is_there = |broker: &BrokerRegistration| {
             !broker.fenced && broker.listener(listener_name).is_some()
         };
+
         DescribeTopicPartitionsResponsePartition {
             partition_index,
             leader_id: leader.map_or(-1, |leader| leader.id),
@@ -170,6 +180,7 @@ fn describe_partitions(
             ..Default::default()
         }
     };
+
     topic
         .partitions
         .range(start..)
@@ -209,6 +220,7 @@ mod tests {
             delta
                 .replay(&MetadataRecord::from(topic))
                 .expect("replayed");
+
             for partition_id in 0..partitions {
                 let partition = PartitionRecord {
                     topic_id,
@@ -224,6 +236,7 @@ mod tests {
                     .expect("replayed");
             }
         }
+
         delta.apply(Provenance::default())
     }
 

@@ -35,6 +35,7 @@ pub(crate) async fn handle(
         access.hide(&mut state.topics, |topic| Resource::topic(&topic.topic));
         state
     });
+
     DescribeTransactionsResponse {
         transaction_states: states.await,
         ..Default::default()

@@ -52,6 +52,7 @@ fn describe(
             .iter()
             .for_each(|user| *users.entry(&user.name).or_default() += 1),
     }
+
     let results = users.into_iter().map(|(user, count)| {
         let credentials = scram
             .credentials
@@ -64,12 +65,14 @@ fn describe(
                 ..Default::default()
             })
             .collect();
+
         let refused = |code: ErrorCode, text: &str| DescribeUserScramCredentialsResult {
             user: user.to_owned(),
             error_code: code.code(),
             error_message: Some(format!("{text}{user}")),
             ..Default::default()
         };
+
         if count > 1 {
             refused(
                 ErrorCode::DuplicateResource,
@@ -89,6 +92,7 @@ fn describe(
             }
         }
     });
+
     DescribeUserScramCredentialsResponse {
         results: results.collect(),
         error_message: Some(String::new()),

@@ -30,6 +30,7 @@ pub(crate) async fn handle(
     let Some(partition) = metadata_partition!(request) else {
         return refused(ErrorCode::InvalidRequest);
     };
+
     if let Some(unknown_tagged_fields) = node
         .controller
         .reject_other_history(partition.leader_id, &request.unknown_tagged_fields)
@@ -39,6 +40,7 @@ pub(crate) async fn handle(
             ..refused(ErrorCode::InconsistentClusterId)
         };
     }
+
     let announcement = QuorumEpochRequest {
         leader_id: partition.leader_id,
         epoch: partition.leader_epoch,
@@ -48,6 +50,7 @@ pub(crate) async fn handle(
             .map(|endpoint| (endpoint.host.clone(), endpoint.port)),
         voter: None,
     };
+
     // Version 0 lists the preferred successors without directory ids.
     let mut successors: Vec<ReplicaKey> = partition
         .preferred_candidates
@@ -57,6 +60,7 @@ pub(crate) async fn handle(
             directory_id: it.candidate_directory_id,
         })
         .collect();
+
     if ctx.api_version == 0 {
         successors = partition
             .preferred_successors
@@ -67,6 +71,7 @@ pub(crate) async fn handle(
             })
             .collect();
     }
+
     let answered = node
         .controller
         .leader_resigned(announcement, successors)
@@ -74,6 +79,7 @@ pub(crate) async fn handle(
     let Some(answered) = answered else {
         return refused(ErrorCode::BrokerNotAvailable);
     };
+
     let leader_id = answered.answer.leader_id.unwrap_or(-1);
     let partition = PartitionData {
         error_code: answered.answer.error.code(),
@@ -81,6 +87,7 @@ pub(crate) async fn handle(
         leader_epoch: answered.answer.epoch,
         ..Default::default()
     };
+
     EndQuorumEpochResponse {
         topics: vec![TopicData {
             topic_name: CLUSTER_METADATA.to_owned(),

@@ -42,6 +42,7 @@ pub(crate) async fn handle(
     let Some(partition) = partition(&request, ctx.api_version) else {
         return refused(ErrorCode::InvalidRequest);
     };
+
     let replica_id = if ctx.api_version >= 15 {
         request.replica_state.replica_id
     } else {
@@ -50,6 +51,7 @@ pub(crate) async fn handle(
     let Ok(max_wait_ms) = u64::try_from(request.max_wait_ms) else {
         return refused(ErrorCode::InvalidRequest);
     };
+
     if let Some(unknown_tagged_fields) = node
         .controller
         .reject_other_history(replica_id, &request.unknown_tagged_fields)
@@ -59,6 +61,7 @@ pub(crate) async fn handle(
             ..refused(ErrorCode::InconsistentClusterId)
         };
     }
+
     let asked = FetchAsked {
         from: ReplicaKey {
             id: replica_id,
@@ -71,6 +74,7 @@ pub(crate) async fn handle(
             .unwrap_or(0)
             .min(MAX_BYTES),
     };
+
     ctx.connection.set_fetches_as_follower(replica_id >= 0);
     let (waiting, began) = (node.metrics.requests.waits(ctx.api), Instant::now());
     let answered = node
@@ -79,12 +83,14 @@ pub(crate) async fn handle(
         .await;
     ctx.waited.add(began.elapsed());
     drop(waiting);
+
     let Some(answered) = answered else {
         return refused(ErrorCode::BrokerNotAvailable);
     };
 
     let answer = answered.answer;
     let leader_id = answer.leader_id.unwrap_or(-1);
+
     let mut partition = PartitionData {
         error_code: answer.error.code(),
         high_watermark: answer.high_watermark.unwrap_or(-1),
@@ -96,6 +102,7 @@ pub(crate) async fn handle(
         records: Some(Records::default()),
         ..Default::default()
     };
+
     match answer.content {
         FetchedContent::Records(records) => partition.records = Some(records.into()),
         FetchedContent::Diverging(end) => {
@@ -113,6 +120,7 @@ pub(crate) async fn handle(
             };
         }
     }
+
     let topic = FetchableTopicResponse {
         topic: CLUSTER_METADATA.to_owned(),
         topic_id: METADATA_TOPIC_ID,

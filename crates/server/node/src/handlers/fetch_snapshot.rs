@@ -32,6 +32,7 @@ pub(crate) async fn handle(
     if node.is_other_cluster(request.cluster_id.as_deref()) {
         return refused(ErrorCode::InconsistentClusterId);
     }
+
     let ([topic], Some(asked)) = (
         &request.topics[..],
         request
@@ -41,6 +42,7 @@ pub(crate) async fn handle(
     ) else {
         return refused(ErrorCode::InvalidRequest);
     };
+
     let from = ReplicaKey {
         id: request.replica_id,
         directory_id: asked.replica_directory_id,
@@ -52,11 +54,13 @@ pub(crate) async fn handle(
     else {
         return refused(ErrorCode::BrokerNotAvailable);
     };
+
     let is_metadata_log = topic.name == CLUSTER_METADATA && asked.partition == 0;
     let id = SnapshotId {
         end_offset: asked.snapshot_id.end_offset,
         epoch: asked.snapshot_id.epoch,
     };
+
     let part = match answered.answer.error {
         _ if !is_metadata_log => Err(ErrorCode::UnknownTopicOrPartition),
         // Differs: Kafka sends a corrupt snapshot, which the other node refetches for ever. This
@@ -69,6 +73,7 @@ pub(crate) async fn handle(
         ErrorCode::None => read_snapshot_chunk(node, id, asked, request.max_bytes).await,
         error => Err(error),
     };
+
     let mut partition = part.unwrap_or_else(|error| PartitionSnapshot {
         error_code: error.code(),
         ..Default::default()
@@ -80,6 +85,7 @@ pub(crate) async fn handle(
         leader_epoch: answered.answer.epoch,
         ..Default::default()
     };
+
     FetchSnapshotResponse {
         topics: vec![TopicSnapshot {
             name: topic.name.clone(),
@@ -106,6 +112,7 @@ async fn read_snapshot_chunk(
     } else {
         Ok(None)
     };
+
     let opened = opened.map_err(|error| {
         tracing::error!(%error, "a metadata snapshot cannot be read");
         ErrorCode::UnknownServerError
@@ -118,6 +125,7 @@ async fn read_snapshot_chunk(
     let len = usize::try_from(size_bytes - position)
         .unwrap_or(usize::MAX)
         .min(usize::try_from(max_bytes).unwrap_or(0));
+
     Ok(PartitionSnapshot {
         snapshot_id: SnapshotIdData {
             end_offset: id.end_offset,

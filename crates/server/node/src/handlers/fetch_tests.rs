@@ -56,11 +56,13 @@ impl Leader {
         ]
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .into();
+
         let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
         let mut server = Server::start(config, SystemClock::shared(), Arc::default())
             .await
             .expect("started");
         server.stop_housekeeping();
+
         let leader = Leader { server, _dir: dir };
         leader.publish(registration(FOLLOWER_EPOCH));
         leader.publish(TopicRecord {
@@ -68,6 +70,7 @@ impl Leader {
             topic_id: TOPIC,
             ..Default::default()
         });
+
         for partition_id in 0..PARTITIONS {
             leader.publish(PartitionRecord {
                 partition_id,
@@ -80,6 +83,7 @@ impl Leader {
                 ..Default::default()
             });
         }
+
         leader
     }
 
@@ -250,6 +254,7 @@ fn request(named: &[(i32, i64)]) -> FetchRequest {
         partition_max_bytes: 1000,
         ..Default::default()
     };
+
     let partitions = named.iter().map(partition).collect();
     let topic = FetchTopic {
         topic: "t".to_owned(),
@@ -306,11 +311,13 @@ impl Session<'_> {
             waited: Waited::default(),
             forwarded: None,
         };
+
         let replica_state = ReplicaState {
             replica_id: self.replica_id,
             replica_epoch: FOLLOWER_EPOCH,
             ..Default::default()
         };
+
         (
             ctx,
             FetchRequest {
@@ -385,6 +392,7 @@ async fn a_new_log_start_offset_is_reported() {
         } else {
             leader.partition(index).delete_records(1).expect("deleted");
         }
+
         for session in &mut sessions {
             let fetched = session.fetch(&[]).await;
             assert_eq!(
@@ -408,6 +416,7 @@ async fn an_error_is_repeated_until_the_reader_forgets_the_partition() {
         leader: FOLLOWER,
         ..change(1)
     });
+
     let replicas = Some(vec![FOLLOWER]);
     let isr = Some(vec![FOLLOWER]);
     let directories = Some(vec![Uuid::ZERO]);
@@ -418,6 +427,7 @@ async fn an_error_is_repeated_until_the_reader_forgets_the_partition() {
         directories,
         ..change(2)
     });
+
     leader.partition(3).set_offline();
     let errors = [
         ErrorCode::FencedLeaderEpoch,
@@ -425,6 +435,7 @@ async fn an_error_is_repeated_until_the_reader_forgets_the_partition() {
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::KafkaStorageError,
     ];
+
     for session in &mut sessions {
         for _ in 0..2 {
             let fetched = session.fetch(&[]).await;
@@ -435,10 +446,12 @@ async fn an_error_is_repeated_until_the_reader_forgets_the_partition() {
         }
         assert_eq!(session.forget(1).await.read, [0, 2, 3]);
     }
+
     leader.publish(RemoveTopicRecord {
         topic_id: TOPIC,
         ..Default::default()
     });
+
     for (session, error) in sessions.iter_mut().zip([
         ErrorCode::UnknownTopicId,
         ErrorCode::UnknownTopicOrPartition,
@@ -469,9 +482,11 @@ async fn a_follower_joins_the_isr_without_a_new_record() {
     for _ in 0..2 {
         assert_eq!(follower.fetch(&[]).await.read, [5]);
     }
+
     let partition = leader.partition(5);
     assert_eq!(partition.pending_isr_change(), None);
     leader.publish(fence(-1));
+
     for _ in 0..2 {
         follower.fetch(&[]).await;
         let wanted = partition
@@ -535,10 +550,12 @@ async fn a_consumer_of_a_follower_detects_log_truncation() {
         leader: FOLLOWER,
         ..change(3)
     });
+
     let mut in_new_epoch = request(&[(3, 1)]);
     in_new_epoch.topics[0].partitions[0].current_leader_epoch = 1;
     sessions[1].send(in_new_epoch).await;
     assert_eq!(sessions[1].fetch(&[]).await.read, NOTHING);
+
     leader
         .partition(3)
         .truncate_to_leader(
@@ -568,6 +585,7 @@ async fn a_follower_that_knows_a_leader_epoch_first_waits_a_moment_for_the_leade
         follower.send(early.clone()).await.errors(),
         [ErrorCode::UnknownLeaderEpoch]
     );
+
     let learns = async {
         leader.publish(PartitionChangeRecord {
             leader: 1,
@@ -598,12 +616,14 @@ async fn a_follower_can_end_its_long_poll_without_losing_its_session() {
             Some(ErrorCode::InvalidFetchSessionEpoch)
         );
     };
+
     let waiting = || FetchRequest {
         max_wait_ms: i32::MAX,
         ..request(&[])
     };
     let (fetched, ()) = tokio::join!(biased; follower.send(waiting()), async { hurry() });
     assert_eq!(fetched.read, NOTHING);
+
     // The request for an early response may arrive before the fetch itself.
     hurry();
     assert_eq!(follower.send(waiting()).await.read, NOTHING);

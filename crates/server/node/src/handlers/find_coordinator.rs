@@ -38,6 +38,7 @@ pub(crate) async fn handle(
             let found = find(broker, ctx, request.key_type, &key, &mut may_create).await;
             let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
             let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
+
             // Kafka sends a message only if it rejects the whole request.
             let is_of_key = [GROUP, TRANSACTION, SHARE].contains(&request.key_type)
                 && error != ErrorCode::ClusterAuthorizationFailed;
@@ -46,6 +47,7 @@ pub(crate) async fn handle(
             } else {
                 error.message().to_owned()
             });
+
             coordinators.push(Coordinator {
                 key,
                 node_id,
@@ -56,20 +58,24 @@ pub(crate) async fn handle(
                 ..Default::default()
             });
         }
+
         return FindCoordinatorResponse {
             coordinators,
             ..Default::default()
         };
     }
+
     let found = find(broker, ctx, request.key_type, &request.key, &mut may_create).await;
     let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
     let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
+
     // Kafka uses the error's name if it has no message, even for NONE.
     let message = if error == ErrorCode::None {
         "NONE"
     } else {
         error.message()
     };
+
     FindCoordinatorResponse {
         error_code: error.code(),
         error_message: Some(message.to_owned()),
@@ -109,12 +115,15 @@ async fn find(
         _ => return Err(ErrorCode::InvalidRequest),
     };
     allowed?;
+
     if key_type == SHARE && !is_share_partition(key) {
         return Err(ErrorCode::InvalidRequest);
     }
+
     if broker.image().topics.topic(topic).is_none() && std::mem::take(may_create) {
         auto_topic_creation::create_topics(broker, None, &[topic]).await;
     }
+
     let image = broker.image();
     let topic = image
         .topics

@@ -87,6 +87,7 @@ async fn init(
             producer_epoch,
         }),
     };
+
     let Some(transactional_id) = request.transactional_id else {
         broker.producer_ids.wait_for_block(&broker.controller).await;
         return Ok(ProducerIdAndEpoch {
@@ -94,6 +95,7 @@ async fn init(
             producer_epoch: 0,
         });
     };
+
     let request = InitProducerId {
         transactional_id,
         timeout_ms: request.transaction_timeout_ms,
@@ -101,6 +103,7 @@ async fn init(
         keep_prepared_transaction: request.keep_prepared_txn,
         expected,
     };
+
     if broker.producer_ids.is_empty() {
         // An existing transactional id keeps its producer id, so try without awaiting an id block.
         match broker.transactions.init_producer_id(request.clone()).await {
@@ -110,5 +113,6 @@ async fn init(
             answer => return answer,
         }
     }
+
     broker.transactions.init_producer_id(request).await
 }

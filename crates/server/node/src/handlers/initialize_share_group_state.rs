@@ -29,6 +29,7 @@ pub(crate) async fn handle(
     {
         return InitializeShareGroupStateResponse::default();
     }
+
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
@@ -39,6 +40,7 @@ pub(crate) async fn handle(
                 partition: it.partition,
             };
             let partition = it.partition;
+
             match broker
                 .share_coordinator
                 .initialize(key, it.state_epoch, it.start_offset)
@@ -56,12 +58,14 @@ pub(crate) async fn handle(
                 },
             }
         });
+
         InitializeStateResult {
             topic_id,
             partitions: partitions.await,
             ..Default::default()
         }
     });
+
     InitializeShareGroupStateResponse {
         results: results.await,
         ..Default::default()

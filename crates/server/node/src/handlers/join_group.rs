@@ -23,6 +23,7 @@ pub(crate) async fn handle(
     if ctx.api_version == 0 {
         request.rebalance_timeout_ms = request.session_timeout_ms;
     }
+
     let access = broker.access(ctx);
     let mut response = match access.check(Read, Resource::group(&request.group_id)) {
         Ok(()) => {
@@ -36,6 +37,7 @@ pub(crate) async fn handle(
             ..Default::default()
         },
     };
+
     let name = response
         .protocol_name
         .take()

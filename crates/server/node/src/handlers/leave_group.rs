@@ -27,14 +27,17 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
+
     if ctx.api_version >= 3 {
         return broker.groups.leave_group(request).await;
     }
+
     let member_id = std::mem::take(&mut request.member_id);
     request.members = vec![MemberIdentity {
         member_id,
         ..Default::default()
     }];
+
     let response = broker.groups.leave_group(request).await;
     let member_error = response
         .members

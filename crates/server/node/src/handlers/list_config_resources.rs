@@ -32,12 +32,14 @@ pub(crate) async fn handle(
         &TYPES[..]
     };
     let is_supported = |code: &i8| supported.iter().any(|type_| type_.code() == *code);
+
     if !request.resource_types.iter().all(is_supported) {
         return ListConfigResourcesResponse {
             error_code: ErrorCode::UnsupportedVersion.code(),
             ..Default::default()
         };
     }
+
     let wanted = |type_: &&ConfigResourceType| {
         request.resource_types.is_empty() || request.resource_types.contains(&type_.code())
     };
@@ -55,6 +57,7 @@ pub(crate) async fn handle(
                 })
         })
         .collect();
+
     ListConfigResourcesResponse {
         config_resources,
         ..Default::default()

@@ -20,6 +20,7 @@ pub(crate) async fn handle(
     if let Some(response) = node.controller.on_behalf_of(ctx).forward(&request).await {
         return response;
     }
+
     let image = node.image();
     let mut response = list_partition_reassignments(&image, &request);
     if request
@@ -38,5 +39,6 @@ pub(crate) async fn handle(
             data: status.to_string().into(),
         });
     }
+
     response
 }

@@ -50,6 +50,7 @@ pub(crate) async fn handle(
         Ok(pattern) => pattern,
         Err(_) => return failed(ErrorCode::InvalidRegularExpression),
     };
+
     let mut states = None;
     let mut unknown_state_filters = Vec::new();
     if !request.state_filters.is_empty() {
@@ -65,12 +66,14 @@ pub(crate) async fn handle(
             }
         }
     }
+
     let filter = TransactionFilter {
         producer_ids: request.producer_id_filters.into_iter().collect(),
         states,
         duration_ms: request.duration_filter,
         transactional_id_pattern: pattern,
     };
+
     match broker
         .transactions
         .list_transactions(filter, broker.clock.now_ms())

@@ -28,6 +28,7 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
+
     let image = broker.image();
     let mut results: IndexMap<String, Vec<OffsetDeleteResponsePartition>> = IndexMap::new();
     let mut known = Vec::with_capacity(request.topics.len());
@@ -38,6 +39,7 @@ pub(crate) async fn handle(
         let (exist, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
             .into_iter()
             .partition(|p| exists(p.partition_index));
+
         if !missing.is_empty() {
             let partition = |index: i32| OffsetDeleteResponsePartition {
                 partition_index: index,
@@ -52,23 +54,27 @@ pub(crate) async fn handle(
                 .or_default()
                 .extend(missing.iter().map(|p| partition(p.partition_index)));
         }
+
         if !exist.is_empty() {
             topic.partitions = exist;
             known.push(topic);
         }
     }
+
     request.topics = known;
     let mut response = broker.groups.delete_offsets(request).await;
     if response.error_code != 0 {
         // A response with a group-level error must not list partitions.
         return response;
     }
+
     for topic in response.topics.drain(..) {
         results
             .entry(topic.name)
             .or_default()
             .extend(topic.partitions);
     }
+
     response
         .topics
         .extend(
@@ -80,5 +86,6 @@ pub(crate) async fn handle(
                     ..Default::default()
                 }),
         );
+
     response
 }

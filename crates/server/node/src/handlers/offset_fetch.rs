@@ -42,6 +42,7 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
+
     let topics = request.topics.map(|topics| {
         let topic =
             |t: ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic| {
@@ -53,6 +54,7 @@ pub(crate) async fn handle(
             };
         topics.into_iter().map(topic).collect()
     });
+
     let group = OffsetFetchRequestGroup {
         group_id: request.group_id,
         topics,
@@ -93,9 +95,11 @@ async fn fetch_group(
     if let Err(error) = access.check(Describe, Resource::group(&group.group_id)) {
         return group_error(&group, error, ctx.api_version);
     }
+
     let by_id = ctx.api_version >= 10;
     let image = broker.image();
     let asked = group.clone();
+
     let mut refused = Vec::new();
     if by_id && let Some(topics) = group.topics.take() {
         let mut known = Vec::with_capacity(topics.len());
@@ -110,6 +114,7 @@ async fn fetch_group(
         }
         group.topics = Some(known);
     }
+
     if let Some(topics) = &mut group.topics {
         let denied = access.take_denied(Describe, topics, |topic| Resource::topic(&topic.name));
         refused.extend(
@@ -118,6 +123,7 @@ async fn fetch_group(
                 .map(|topic| topic_error(topic, ErrorCode::TopicAuthorizationFailed)),
         );
     }
+
     let all = group.topics.is_none();
     let mut response = match broker.groups.fetch_offsets(group, require_stable).await {
         Ok(response) => response,
@@ -126,6 +132,7 @@ async fn fetch_group(
     if all {
         access.hide(&mut response.topics, |topic| Resource::topic(&topic.name));
     }
+
     if by_id && all {
         // Offsets are stored by topic name. A deleted topic has no id, so it is omitted.
         response.topics.retain_mut(|topic| {
@@ -136,6 +143,7 @@ async fn fetch_group(
             !topic.topic_id.is_zero()
         });
     }
+
     response.topics.extend(refused);
     response
 }

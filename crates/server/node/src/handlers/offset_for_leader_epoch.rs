@@ -27,12 +27,14 @@ pub(crate) async fn handle(
             ..Default::default()
         };
         let allowed = access.check(Describe, Resource::topic(&result.topic));
+
         for wanted in topic.partitions {
             if request.replica_id < 0 {
                 disk_wait
                     .before(broker, &result.topic, wanted.partition)
                     .await;
             }
+
             let log = allowed
                 .and_then(|()| broker.replicas.partition(&result.topic, wanted.partition))
                 .and_then(|partition| {
@@ -40,12 +42,14 @@ pub(crate) async fn handle(
                         .check_disk()
                         .and_then(|()| partition.leader_log(wanted.current_leader_epoch))
                 });
+
             let unknown = EpochEndOffset {
                 partition: wanted.partition,
                 leader_epoch: -1,
                 end_offset: -1,
                 ..Default::default()
             };
+
             result.partitions.push(
                 match log.map(|log| log.end_offset_for_epoch(wanted.leader_epoch)) {
                     Ok(Some((leader_epoch, end_offset))) => EpochEndOffset {
@@ -61,8 +65,10 @@ pub(crate) async fn handle(
                 },
             );
         }
+
         topics.push(result);
     }
+
     OffsetForLeaderEpochResponse {
         topics,
         ..Default::default()

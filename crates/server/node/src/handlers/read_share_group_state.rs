@@ -28,6 +28,7 @@ pub(crate) async fn handle(
     {
         return ReadShareGroupStateResponse::default();
     }
+
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
@@ -39,6 +40,7 @@ pub(crate) async fn handle(
             };
             let partition = it.partition;
             let wants_log_epoch = log_epoch::from_fields(&it.unknown_tagged_fields).is_some();
+
             match broker.share_coordinator.read(key, it.leader_epoch).await {
                 Ok((read, log_epoch)) => PartitionResult {
                     partition,
@@ -58,12 +60,14 @@ pub(crate) async fn handle(
                 },
             }
         });
+
         ReadStateResult {
             topic_id,
             partitions: partitions.await,
             ..Default::default()
         }
     });
+
     ReadShareGroupStateResponse {
         results: results.await,
         ..Default::default()

@@ -30,6 +30,7 @@ pub(crate) async fn handle(
     {
         return ReadShareGroupStateSummaryResponse::default();
     }
+
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
@@ -40,6 +41,7 @@ pub(crate) async fn handle(
                 partition: it.partition,
             };
             let partition = it.partition;
+
             match broker.share_coordinator.read_summary(key).await {
                 Ok(summary) => PartitionResult {
                     partition,
@@ -57,12 +59,14 @@ pub(crate) async fn handle(
                 },
             }
         });
+
         ReadStateSummaryResult {
             topic_id,
             partitions: partitions.await,
             ..Default::default()
         }
     });
+
     ReadShareGroupStateSummaryResponse {
         results: results.await,
         ..Default::default()

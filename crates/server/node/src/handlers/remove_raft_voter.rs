@@ -40,18 +40,21 @@ async fn remove(node: &Node, request: &RemoveRaftVoterRequest) -> Result<(), (Er
         );
         return Err((ErrorCode::InconsistentClusterId, text));
     }
+
     if request.voter_id < 0 || request.voter_directory_id.is_zero() {
         return Err((
             ErrorCode::InvalidRequest,
             "Remove voter request didn't include a valid voter".to_owned(),
         ));
     }
+
     let Some(quorum) = node.controller.describe_quorum().await else {
         return Err((
             ErrorCode::BrokerNotAvailable,
             ErrorCode::BrokerNotAvailable.message().to_owned(),
         ));
     };
+
     if quorum.kraft_version < 1 {
         let text = format!(
             "Cluster doesn't support removing voter because the kraft.version feature is {}",
@@ -59,6 +62,7 @@ async fn remove(node: &Node, request: &RemoveRaftVoterRequest) -> Result<(), (Er
         );
         return Err((ErrorCode::UnsupportedVersion, text));
     }
+
     let key =
         |id: i32, directory_id: Uuid| format!("ReplicaKey(id={id}, directoryId={directory_id})");
     let voters: Vec<String> = quorum
@@ -67,6 +71,7 @@ async fn remove(node: &Node, request: &RemoveRaftVoterRequest) -> Result<(), (Er
         .map(|voter| key(voter.key.id, voter.key.directory_id))
         .collect();
     let wanted = key(request.voter_id, request.voter_directory_id);
+
     if !voters.contains(&wanted) {
         let text = format!(
             "Cannot remove voter {wanted} from the set of voters [{}]",
@@ -74,12 +79,14 @@ async fn remove(node: &Node, request: &RemoveRaftVoterRequest) -> Result<(), (Er
         );
         return Err((ErrorCode::VoterNotFound, text));
     }
+
     if quorum.voters.len() == 1 {
         return Err((
             ErrorCode::InvalidRequest,
             "The only voter of a quorum cannot be removed".to_owned(),
         ));
     }
+
     let key = ReplicaKey {
         id: request.voter_id,
         directory_id: request.voter_directory_id,

@@ -30,6 +30,7 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
+
     let describe = |ids| broker.groups.describe_share_groups(ids);
     let groups = describe_authorized(
         broker.access(ctx),
@@ -38,6 +39,7 @@ pub(crate) async fn handle(
         describe,
     )
     .await;
+
     ShareGroupDescribeResponse {
         groups,
         ..Default::default()

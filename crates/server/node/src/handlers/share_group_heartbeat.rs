@@ -24,24 +24,29 @@ pub(crate) async fn handle(
     if !broker.share_groups_enabled() {
         return failed(ErrorCode::UnsupportedVersion);
     }
+
     if let Err(error) = broker
         .access(ctx)
         .check(Read, Resource::group(&request.group_id))
     {
         return failed(error);
     }
+
     if !is_member_id_valid(&request.member_id) {
         return failed(ErrorCode::InvalidRequest);
     }
+
     if let Err(error) = broker
         .access(ctx)
         .check_topics(Describe, request.subscribed_topic_names.iter().flatten())
     {
         return failed(error);
     }
+
     let (response, initialization) = broker.groups.share_group_heartbeat(ctx, request).await;
     if let Some(initialization) = initialization {
         groups::initialize_in_background(broker, initialization);
     }
+
     response
 }

@@ -41,6 +41,7 @@ pub(crate) async fn handle(
             })
             .collect()
     };
+
     StreamsGroupDescribeResponse {
         groups,
         ..Default::default()

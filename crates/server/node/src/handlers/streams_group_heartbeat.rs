@@ -32,12 +32,14 @@ pub(crate) async fn handle(
         error_message: Some(message),
         ..Default::default()
     };
+
     if !broker.groups.is_streams_protocol_enabled() {
         return failed(
             ErrorCode::UnsupportedVersion,
             ErrorCode::UnsupportedVersion.message().to_owned(),
         );
     }
+
     let access = broker.access(ctx);
     let denied = |error: ErrorCode| StreamsGroupHeartbeatResponse {
         error_code: error.code(),
@@ -46,14 +48,17 @@ pub(crate) async fn handle(
     if let Err(error) = access.check(Read, Resource::group(&request.group_id)) {
         return denied(error);
     }
+
     if let Some(topology) = &request.topology
         && let Err(message) = check_names(topology)
     {
         return failed(ErrorCode::StreamsInvalidTopology, message);
     }
+
     if let Err(error) = access.check_topics(Describe, request.topology.iter().flat_map(topics_of)) {
         return denied(error);
     }
+
     let group_id = request.group_id.clone();
     let answer = broker.groups.streams_group_heartbeat(ctx, request).await;
     let mut response = answer.response;
@@ -66,6 +71,7 @@ pub(crate) async fn handle(
             &mut response,
         );
     }
+
     response
 }
 
@@ -88,11 +94,13 @@ fn create_topics(
         .access(ctx)
         .with_cluster_override(Create)
         .take_denied(Create, &mut names, |name| Resource::topic(name));
+
     // Members supply the topic configs, which could request a topic restore, so check them.
     let restores = topics
         .iter()
         .filter(|topic| super::create_topics::is_restore(topic) && names.contains(&topic.name));
     denied.extend(restores.map(|topic| topic.name.clone()));
+
     if !denied.is_empty() {
         let status_detail = format!("Unauthorized to CREATE on topics {}.", denied.join(", "));
         match missing {
@@ -105,6 +113,7 @@ fn create_topics(
         }
         return;
     }
+
     // Cache errors for two heartbeats: enough to reach every member, yet retry soon.
     let keep_ms =
         u64::try_from(broker.groups.streams_heartbeat_interval_ms(group_id)).unwrap_or(0) * 2;
@@ -116,6 +125,7 @@ fn create_topics(
     broker
         .streams_topics
         .create(ctx, broker.quotas.topic_creation(ctx), topics, keep_ms);
+
     let errors = broker.streams_topics.errors(&names);
     if let Some(status) = missing
         && !errors.is_empty()
@@ -157,6 +167,7 @@ fn topics_of(topology: &Topology) -> Vec<&str> {
                 .map(|topic| topic.name.as_str()),
         );
     }
+
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(*name));
     names
@@ -172,6 +183,7 @@ fn check_names(topology: &Topology) -> Result<(), String> {
             .filter(|name| choose(name))
             .collect::<Vec<_>>()
     };
+
     let internal = chosen(&topic_name::is_internal);
     if !internal.is_empty() {
         return Err(format!(
@@ -179,6 +191,7 @@ fn check_names(topology: &Topology) -> Result<(), String> {
             internal.join(",")
         ));
     }
+
     let invalid = chosen(&|name| topic_name::validate(name).is_err());
     if !invalid.is_empty() {
         return Err(format!(
@@ -186,6 +199,7 @@ fn check_names(topology: &Topology) -> Result<(), String> {
             invalid.join(",")
         ));
     }
+
     Ok(())
 }
 
@@ -204,6 +218,7 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(check_names(&topology(&["a", "b"])), Ok(()));
+
         let text = "Use of Kafka internal topics __consumer_offsets in a Kafka Streams topology is \
                     prohibited.";
         assert_eq!(

@@ -22,6 +22,7 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
+
     let error = update(node, &request)
         .await
         .err()
@@ -35,6 +36,7 @@ pub(crate) async fn handle(
         port: port.into(),
         ..Default::default()
     };
+
     UpdateRaftVoterResponse {
         error_code: error.code(),
         current_leader,
@@ -48,6 +50,7 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
         .describe_quorum()
         .await
         .ok_or(ErrorCode::BrokerNotAvailable)?;
+
     if request.current_leader_epoch != quorum.leader_epoch {
         let is_old = request.current_leader_epoch < quorum.leader_epoch;
         return Err(if is_old {
@@ -56,6 +59,7 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
             ErrorCode::UnknownLeaderEpoch
         });
     }
+
     let min = request.kraft_version_feature.min_supported_version;
     let max = request.kraft_version_feature.max_supported_version;
     let is_valid = request.voter_id >= 0
@@ -65,12 +69,14 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
     if !is_valid || !(min..=max).contains(&quorum.kraft_version) {
         return Err(ErrorCode::InvalidRequest);
     }
+
     let endpoints = request.listeners.iter().map(|it| VoterEndpoint {
         name: it.name.clone(),
         host: it.host.clone(),
         port: it.port,
     });
     let mut endpoints: Vec<VoterEndpoint> = endpoints.collect();
+
     // Nodes connect to a voter's first endpoint, so the quorum's listener must come first.
     if let Some(default) = quorum
         .voters
@@ -82,6 +88,7 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
             .position(|endpoint| endpoint.name.eq_ignore_ascii_case(&default.name));
         endpoints.swap(0, at.ok_or(ErrorCode::InvalidRequest)?);
     }
+
     let key = ReplicaKey {
         id: request.voter_id,
         directory_id: request.voter_directory_id,

@@ -28,6 +28,7 @@ pub(crate) async fn handle(
     let Some(partition) = metadata_partition!(request) else {
         return refused(ErrorCode::InvalidRequest);
     };
+
     if let Some(unknown_tagged_fields) = node
         .controller
         .reject_other_history(partition.replica_id, &request.unknown_tagged_fields)
@@ -37,6 +38,7 @@ pub(crate) async fn handle(
             ..refused(ErrorCode::InconsistentClusterId)
         };
     }
+
     let asked = VoteAsked {
         epoch: partition.replica_epoch,
         candidate: ReplicaKey {
@@ -56,6 +58,7 @@ pub(crate) async fn handle(
     let Some(answered) = node.controller.vote(asked).await else {
         return refused(ErrorCode::BrokerNotAvailable);
     };
+
     let leader_id = answered.answer.leader_id.unwrap_or(-1);
     let partition = PartitionData {
         error_code: answered.answer.error.code(),
@@ -64,6 +67,7 @@ pub(crate) async fn handle(
         vote_granted: answered.answer.granted,
         ..Default::default()
     };
+
     VoteResponse {
         topics: vec![TopicData {
             topic_name: CLUSTER_METADATA.to_owned(),

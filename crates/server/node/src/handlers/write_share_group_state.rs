@@ -28,6 +28,7 @@ pub(crate) async fn handle(
     {
         return WriteShareGroupStateResponse::default();
     }
+
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
@@ -45,6 +46,7 @@ pub(crate) async fn handle(
                 delivery_complete_count: it.delivery_complete_count,
                 state_batches: it.state_batches.iter().map(Into::into).collect(),
             };
+
             let log_epoch = log_epoch::from_fields(&it.unknown_tagged_fields);
             match broker
                 .share_coordinator
@@ -63,12 +65,14 @@ pub(crate) async fn handle(
                 },
             }
         });
+
         WriteStateResult {
             topic_id,
             partitions: partitions.await,
             ..Default::default()
         }
     });
+
     WriteShareGroupStateResponse {
         results: results.await,
         ..Default::default()

@@ -50,12 +50,14 @@ impl MetricsSources {
         tls.iter()
             .flat_map(ServerTls::warnings)
             .for_each(|warning| warn!("{METRICS_LISTENER}: {warning}"));
+
         if tls.is_none() && config.login.is_some() {
             warn!(
                 "the password for /metrics travels unencrypted; set \
                  {METRICS_LISTENER}=https://HOST:PORT"
             );
         }
+
         let guard = MetricsSecurity {
             tls: tls.map(Arc::new),
             login: config.login.clone(),
@@ -148,9 +150,11 @@ impl endpoint::MonitoredServer for MetricsSources {
             let leader = node.controller.leader().borrow().id;
             return (leader < 0).then_some("no active controller is known");
         }
+
         if self.broker.get().is_none() {
             return Some("starting: waiting for the active controller");
         }
+
         match node.image().cluster.broker(node.node_id()) {
             Some(own) if own.is_active() => None,
             Some(own) if own.in_controlled_shutdown => {

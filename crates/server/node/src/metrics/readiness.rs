@@ -45,6 +45,7 @@ fn replica_unready_reason(image: &MetadataImage, broker_id: i32) -> Option<Strin
             behind += 1
         }
     }
+
     match (behind, offline) {
         (0, 0) => None,
         (_, 0) => Some(format!(
@@ -86,6 +87,7 @@ mod tests {
             topic_id,
             ..Default::default()
         };
+
         let isr = isr.to_vec();
         let adding_replicas = adding.to_vec();
         let partition = PartitionRecord {
@@ -96,6 +98,7 @@ mod tests {
             leader,
             ..Default::default()
         };
+
         let records: [MetadataRecord; 2] = [topic.into(), partition.into()];
         let mut delta = MetadataDelta::new(Arc::new(MetadataImage::default()));
         records

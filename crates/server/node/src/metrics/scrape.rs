@@ -91,10 +91,12 @@ async fn write_node_metrics(
     if node.config().is_broker() {
         cluster::broker_state(out, node, &image, serves);
     }
+
     cluster::write_error_counts(out, node);
     if let Some(quorum) = &quorum {
         cluster::write_quorum(out, quorum, now, earlier);
     }
+
     // The image is empty until the quorum has a leader, so its counts would be misleading.
     if image.features.metadata_version.is_some() {
         cluster::write_cluster(out, node, &image);
@@ -107,6 +109,7 @@ async fn write_node_metrics(
             node.clock.monotonic_ms(),
         );
     }
+
     node::write_version(out);
     node::connections(out, node);
     node::write_memory_pool(out, node);

@@ -49,6 +49,7 @@ pub(crate) async fn run(
     for bound in bound {
         acceptors.accept(bound);
     }
+
     loop {
         tokio::select! {
             biased;
@@ -59,6 +60,7 @@ pub(crate) async fn run(
             }
         }
     }
+
     for mut accepting in acceptors.open.into_values() {
         while accepting.join_next().await.is_some() {}
     }
@@ -108,6 +110,7 @@ impl Acceptors {
                 .iter()
                 .all(|it| it.listener != endpoint.listener)
         };
+
         let ports = self.ports.clone();
         let kind = self.role.listener_kind();
         let is_own = |endpoint: &&Endpoint| endpoints::kind(endpoint, new) == kind;
@@ -118,6 +121,7 @@ impl Acceptors {
                 .find(|endpoint| endpoint.listener == name)
                 .cloned()
         };
+
         for Endpoint { listener, .. } in old
             .listeners
             .iter()
@@ -131,6 +135,7 @@ impl Acceptors {
             }
             self.ports.remove(listener.as_str());
         }
+
         for endpoint in new.listeners.iter().filter(is_own) {
             let stayed_closed =
                 is_added(endpoint) && !self.open.contains_key(endpoint.listener.as_str());
@@ -150,6 +155,7 @@ impl Acceptors {
                 ),
             }
         }
+
         if let Role::Broker(broker) = &self.role
             && self.ports != ports
         {
@@ -163,6 +169,7 @@ impl Acceptors {
         let Some(registered) = image.cluster.broker(broker.node_id()) else {
             return;
         };
+
         let advertised = endpoints::advertised(config, &self.ports).await.brokers;
         for name in self
             .ports
@@ -174,6 +181,7 @@ impl Acceptors {
                  advertised.listeners"
             );
         }
+
         let listeners = advertised
             .into_iter()
             .filter(|endpoint| self.ports.contains_key(endpoint.name.as_str()));
@@ -185,6 +193,7 @@ impl Acceptors {
             previous_broker_epoch: registered.epoch,
             incarnation_id: registered.incarnation_id,
         };
+
         let request = registration.registration_request(registered.id);
         let code =
             ErrorCode::from_code(broker.controller.register_broker(request).await.error_code);

@@ -103,11 +103,13 @@ pub(crate) async fn open(
                 )));
             }
         };
+
         if let Some(opened) = open_one(endpoint, security, config, &ports).await? {
             ports.insert(Arc::clone(&opened.name), opened.port);
             bound.push(opened);
         }
     }
+
     Ok((bound, ports))
 }
 
@@ -140,12 +142,14 @@ pub(crate) async fn open_one(
         }
         listening => listening?,
     };
+
     if security.is_some() {
         info!(
             "listener {} speaks {} on port {port}",
             endpoint.listener, endpoint.security_protocol
         );
     }
+
     Ok(Some(BoundListener {
         name: endpoint.listener.as_str().into(),
         kind,
@@ -175,6 +179,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
     else {
         return Ok(Vec::new());
     };
+
     let invalid =
         || StartError::Config(format!("{METRICS_LISTENER}={address}: expected HOST:PORT"));
     let (scheme, rest) = split_scheme(address);
@@ -182,6 +187,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
         .filter(|(host, _)| !host.contains('/'))
         .ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;
+
     // The metrics port is bound first, so check that it does not conflict with a Kafka listener.
     let address_of = |host: &str| {
         host.parse::<IpAddr>()
@@ -193,6 +199,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
             .zip(other.host.as_deref().and_then(address_of))
             .is_some_and(|(a, b)| a != b)
     };
+
     if let Some(other) = config
         .listeners
         .iter()
@@ -210,6 +217,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
             source,
         });
     }
+
     let (sockets, port) = reserve(host, port, config, &Ports::new()).await?;
     let listeners = listen(sockets)?;
     info!(
@@ -238,11 +246,13 @@ async fn reserve(
             ),
             None => source,
         };
+
         StartError::Listen {
             address: host_and_port(if host.is_empty() { "0.0.0.0" } else { host }, port),
             source,
         }
     };
+
     let listeners = ports::open(host, port, SocketOptions::from_config(config))
         .await
         .map_err(failed)?;
@@ -266,6 +276,7 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
         .find(|endpoint| Some(&endpoint.listener) == first);
     let controller = controller.map(|endpoint| advertised_controller(config, endpoint));
     let named = |endpoint: &Endpoint| endpoint.host.clone().filter(|host| !is_wildcard(host));
+
     let machine = match config
         .advertised_listeners
         .iter()
@@ -275,11 +286,13 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
         true => String::new(),
         false => host_name::fully_qualified_name().await,
     };
+
     let host = |endpoint: &Endpoint| named(endpoint).unwrap_or_else(|| machine.clone());
     let port = |endpoint: &Endpoint| match endpoint.port {
         0 => ports.get(endpoint.listener.as_str()).copied().unwrap_or(0),
         port => port,
     };
+
     let brokers = config
         .advertised_listeners
         .iter()
@@ -289,6 +302,7 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
             port: port(endpoint),
             security_protocol: endpoint.security_protocol.code(),
         });
+
     AdvertisedAddresses {
         brokers: brokers.collect(),
         controller: controller.map(|endpoint| VoterEndpoint {

@@ -24,8 +24,10 @@ pub(crate) async fn fully_qualified_name() -> String {
     let host_name = local_host_name();
     let (sender, receiver) = oneshot::channel();
     let name = host_name.clone();
+
     // A dedicated thread, as the lookup cannot be cancelled and would block runtime shutdown.
     std::thread::spawn(move || sender.send(canonical_name(&name, addresses_of, reverse_lookup)));
+
     match tokio::time::timeout(DNS_TIMEOUT, receiver).await {
         Ok(Ok(Some(canonical))) => canonical,
         Ok(_) => {

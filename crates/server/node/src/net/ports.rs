@@ -118,11 +118,13 @@ impl ChildPorts {
         };
         let mut ports = Vec::new();
         let mut sockets = Vec::new();
+
         for _ in 0..count {
             let opened = open(host.trim_matches(['[', ']']), 0, options).await?;
             ports.push(opened[0].local_addr()?.port());
             sockets.extend(opened);
         }
+
         if cfg!(target_os = "linux") {
             sockets
                 .iter()
@@ -130,6 +132,7 @@ impl ChildPorts {
         } else {
             sockets.clear();
         }
+
         Ok(ChildPorts {
             ports,
             _sockets: sockets,
@@ -144,6 +147,7 @@ async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
             SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)),
         ]);
     }
+
     let unresolved = |error: io::Error| {
         let text = error.to_string();
         let reason = text
@@ -151,6 +155,7 @@ async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
             .unwrap_or(&text);
         io::Error::new(error.kind(), format!("cannot resolve '{host}': {reason}"))
     };
+
     let mut addresses: Vec<SocketAddr> = Vec::new();
     for address in tokio::net::lookup_host((host, port))
         .await
@@ -161,6 +166,7 @@ async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
             addresses.push(address);
         }
     }
+
     Ok(addresses)
 }
 
@@ -171,6 +177,7 @@ fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<
         if let Some(first) = listeners.first() {
             address.set_port(first.local_addr()?.port());
         }
+
         match reserve(address, options) {
             Ok(listener) => listeners.push(listener),
             Err(error) if error.kind() == ErrorKind::AddrInUse => {
@@ -183,6 +190,7 @@ fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<
             }
         }
     }
+
     match failure {
         Some(failure) if listeners.is_empty() => Err(failure),
         None if listeners.is_empty() => Err(io::Error::new(
@@ -227,6 +235,7 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSo
         }
         bound => bound?,
     };
+
     Ok(ReservedSocket {
         socket,
         backlog: options.backlog,
@@ -261,6 +270,7 @@ fn bind(
         }
     };
     socket.set_reuseaddr(reuses_address)?;
+
     if let Some(size) = options.send_buffer_bytes {
         socket.set_send_buffer_size(size)?;
     } else {
@@ -268,9 +278,11 @@ fn bind(
         #[cfg(target_os = "linux")]
         let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
     }
+
     if let Some(size) = options.receive_buffer_bytes {
         socket.set_recv_buffer_size(size)?;
     }
+
     socket.bind(address)?;
     Ok(socket)
 }
@@ -367,12 +379,14 @@ mod tests {
             .await
             .expect("free ports");
         assert_eq!(reserved.ports.len(), 2);
+
         for &port in &reserved.ports {
             let address = SocketAddr::from(([127, 0, 0, 1], port));
             assert_eq!(
                 bind(address, OPTIONS, false).expect_err("reserved").kind(),
                 ErrorKind::AddrInUse
             );
+
             let _node = bind(address, OPTIONS, true)
                 .and_then(|socket| socket.listen(1))
                 .expect("listens");

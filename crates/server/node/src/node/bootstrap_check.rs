@@ -44,6 +44,7 @@ pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), Oth
     let Some((found, options)) = find_multi_node_setting(config) else {
         return Ok(());
     };
+
     if !is_formatted {
         let dir = config.metadata_log_dir.display().to_string();
         return Err(OtherNodes::NotFormatted {
@@ -52,6 +53,7 @@ pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), Oth
             options,
         });
     }
+
     // A single entry may be this node under an old host name. Several voters or bootstrap servers
     // imply a multi-node cluster, which requires `process.roles`.
     let is_list = |name: &str| {
@@ -63,6 +65,7 @@ pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), Oth
     if is_list("controller.quorum.voters") || is_list("controller.quorum.bootstrap.servers") {
         return Err(OtherNodes::NoRoles(found));
     }
+
     Ok(())
 }
 
@@ -131,6 +134,7 @@ fn other_bootstrap_server(config: &BrokerConfig) -> Option<String> {
         .as_list()
         .unwrap_or_default();
     let ports = controller_ports(config);
+
     let is_own = |server: &&String| {
         if config
             .quorum_voters()
@@ -146,6 +150,7 @@ fn other_bootstrap_server(config: &BrokerConfig) -> Option<String> {
             && is_this_machine(&host, config)
             && !is_of_neighbour
     };
+
     let other = servers.iter().find(|server| !is_own(server))?;
     Some(format!(
         "controller.quorum.bootstrap.servers names {other}, which is not this node's controller"
@@ -251,6 +256,7 @@ mod tests {
             "advertised.listeners",
             "PLAINTEXT://kafka.example.org:9092,CONTROLLER://kafka.example.org:19093",
         );
+
         for (name, value) in [
             ("controller.quorum.voters", "1@localhost:9093"),
             ("controller.quorum.voters", "1@127.0.0.1:9093"),
@@ -308,6 +314,7 @@ mod tests {
                 "{said}"
             );
         }
+
         let neighbours = [
             ("listeners", "PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"),
             (
@@ -320,6 +327,7 @@ mod tests {
                 .expect_err("refused")
                 .contains("names 127.0.0.2:9093")
         );
+
         let broker = [
             ("process.roles", "broker"),
             ("listeners", "PLAINTEXT://:9092"),

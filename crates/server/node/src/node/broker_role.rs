@@ -106,7 +106,9 @@ impl BrokerParts {
                 dynamic_config.current().tier_config(image, topic)
             })
         };
+
         let credentials = node.authentication().outgoing.broker_credentials();
+
         // A dynamic `num.replica.fetchers` takes effect only at startup.
         let replicas = replication::replicas(
             &dynamic_config.current(),
@@ -117,6 +119,7 @@ impl BrokerParts {
             tier_configs,
             credentials.clone(),
         );
+
         replicas
             .host()
             .await_registration(registration.incarnation_id);
@@ -124,6 +127,7 @@ impl BrokerParts {
         if let Some(tier) = &tier {
             replicas.tier_with(Arc::clone(tier) as _);
         }
+
         let groups = Arc::new(GroupCoordinator::new(
             Arc::clone(dynamic_config),
             Arc::clone(clock),
@@ -132,6 +136,7 @@ impl BrokerParts {
         let producer_ids = Arc::new(ProducerIds::new(config.node_id));
         let inter_broker =
             InterBrokerClient::new(&config, Arc::clone(node.metadata()), credentials);
+
         let transactions = Arc::new(TransactionCoordinator::new(
             &config,
             Arc::clone(clock),
@@ -140,6 +145,7 @@ impl BrokerParts {
             Arc::clone(&producer_ids),
             Arc::clone(&inter_broker),
         ));
+
         let max_bytes = config.long("telemetry.max.bytes");
         let has_subscriptions = Arc::clone(&node.has_telemetry_subscriptions);
         let telemetry = Arc::new(Telemetry::new(
@@ -155,6 +161,7 @@ impl BrokerParts {
             Arc::clone(&groups),
             Arc::clone(&inter_broker),
         );
+
         let remote_reads = tier
             .clone()
             .map(|tier| RemoteReads::new(tier, Arc::clone(dynamic_config), Arc::clone(clock)));
@@ -165,6 +172,7 @@ impl BrokerParts {
             Arc::clone(&share_persister),
             remote_reads.clone(),
         );
+
         BrokerParts {
             lifecycle: LifecycleOptions::new(
                 &config,
@@ -224,6 +232,7 @@ impl BrokerParts {
             &node.runtimes,
             self.lifecycle,
         );
+
         tokio::select! {
             biased;
             // Abort startup if the metadata log fails, because the broker could never catch up.
@@ -232,6 +241,7 @@ impl BrokerParts {
             }
             wait_until_unfenced = lifecycle.wait_until_unfenced() => wait_until_unfenced.map_err(|code| QuorumError::RegistrationRefused { code })?,
         }
+
         let backups = BackupState::new(&config).map(Arc::new);
         if let Some(tier) = self.tier.as_ref().filter(|_| backups.is_some()) {
             boxed(last::clear_shutdown_record(
@@ -241,12 +251,14 @@ impl BrokerParts {
             ))
             .await;
         }
+
         Box::pin(topics.create_before_listening(&node)).await;
         let bound = reserved
             .into_iter()
             .map(BoundListener::listen)
             .collect::<Result<_, _>>()?;
         let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
+
         let tiering = self.tier.map(|tier| {
             let parts = TieringParts {
                 cluster_id: node.cluster_id.clone(),
@@ -258,6 +270,7 @@ impl BrokerParts {
             };
             Tiering::new(tier, parts)
         });
+
         let broker = Arc::new(Broker {
             streams_topics: Arc::new(StreamsTopics::new(
                 node.controller.clone(),
@@ -287,6 +300,7 @@ impl BrokerParts {
             schema_validation: self.schema_validation,
             tiering,
         });
+
         let accepting = tokio::spawn(boxed(acceptors::run(
             Role::Broker(Arc::clone(&broker)),
             Arc::clone(&config),
@@ -324,6 +338,7 @@ impl BrokerRole {
             .await_unless_hung(None, Box::pin(ShutdownBackup::prepare(&self.broker)))
             .await
             .flatten();
+
         // Keep connections open during the handover, so that followers can fetch and clients are
         // redirected. If no broker can take over, close client connections first.
         let has_failover_brokers = self.broker.has_failover_brokers();
@@ -331,10 +346,12 @@ impl BrokerRole {
             hand_over().await;
             tokio::time::sleep(REDIRECT_GRACE).await;
         }
+
         self.broker.begin_shutdown();
         if let Some(Err(failure)) = disks.await_unless_hung(None, &mut self.accepting).await {
             error!("accepting connections failed: {failure}");
         }
+
         let ended = async { while self.housekeeping.join_next().await.is_some() {} };
         if tokio::time::timeout(HOUSEKEEPING_TIMEOUT, disks.await_unless_hung(None, ended))
             .await
@@ -342,13 +359,16 @@ impl BrokerRole {
         {
             warn!("closing the logs while a compaction or deletion is still running");
         }
+
         if !has_failover_brokers {
             hand_over().await;
         }
+
         disks
             .await_unless_hung(None, self.broker.replicas.stop_fetching())
             .await;
         self.broker.replicas.save_replicated_time();
+
         if let Some(last_backup) = last_backup {
             disks
                 .await_unless_hung(None, Box::pin(last_backup.make()))

@@ -65,6 +65,7 @@ pub(super) fn previous_broker_epoch(
                 };
                 let is_eligible =
                     || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
+
                 // A replica that the last process recreated keeps its old directory while it has no
                 // leader.
                 let was_recreated = |id| {
@@ -81,6 +82,7 @@ pub(super) fn previous_broker_epoch(
                     })
             })
     });
+
     match assigned.find(|&id| {
         id == directory::LOST
             || (!directory::is_reserved(id) && present.iter().all(|dir| dir.id != id))
@@ -112,10 +114,12 @@ fn has_eligible_replica_with_gap(
             {
                 continue;
             }
+
             let topic_partition = TopicPartition::new(topic.name.clone(), index);
             let Some(log) = log_dirs.log(&topic_partition) else {
                 continue;
             };
+
             // Treat an I/O error like a gap, because it takes the log directory offline.
             if !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
                 warn!(
@@ -126,6 +130,7 @@ fn has_eligible_replica_with_gap(
             }
         }
     }
+
     false
 }
 
@@ -145,6 +150,7 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
         if failed.is_empty() {
             continue;
         }
+
         // Stop fetching first, or leaders would try to add these replicas back to the ISR.
         let replicas = Arc::clone(&broker.replicas);
         let _ = timeout(
@@ -159,6 +165,7 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
                 .await
                 .error_code,
         );
+
         if code != ErrorCode::None {
             warn!(
                 "could not report the failed log directory to the controller, retrying: {}",
@@ -268,6 +275,7 @@ fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
     {
         return (Vec::new(), true);
     }
+
     let mut is_final = broker.replicas.log_dirs().future_replicas().is_empty();
     let partitions = broker.replicas.partitions().into_iter();
     let replicas = partitions.filter_map(|partition| {
@@ -279,6 +287,7 @@ fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
             directory?,
         ))
     });
+
     let (mut due, others): (Vec<_>, Vec<_>) =
         replicas.partition(|&(topic_id, index, directory)| {
             let partition = image
@@ -288,6 +297,7 @@ fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
             !directory::is_reserved(directory)
                 && partition.is_some_and(|it| !it.has_leader() && it.replicas.len() > 1)
         });
+
     due.extend(unreported_directories(
         broker.node_id(),
         &image,
@@ -312,8 +322,10 @@ fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
                 }
             }
         }
+
         request
     };
+
     (due.chunks(MAX_PER_REQUEST).map(request).collect(), is_final)
 }
 
@@ -384,6 +396,7 @@ mod tests {
             online: id == sound,
             cordoned: false,
         });
+
         let untold = |registered: &[Uuid]| {
             let mut image = MetadataImage::default();
             let own = BrokerRegistration {
@@ -412,6 +425,7 @@ mod tests {
                 ..Default::default()
             }))
         };
+
         let first = after(
             &Arc::default(),
             TopicRecord {
@@ -425,6 +439,7 @@ mod tests {
             &first,
             &after(&first, NoOpRecord::default().into())
         ));
+
         let replicas = vec![1];
         let directories = vec![directory::UNASSIGNED];
         let partition = PartitionRecord {
@@ -447,6 +462,7 @@ mod tests {
             directory_id: Some(present),
         };
         meta.write(dir.path(), "now").expect("written");
+
         let start = || {
             let options = LogDirsOptions {
                 dirs: vec![dir.path().to_owned()],
@@ -461,16 +477,19 @@ mod tests {
             log_dirs.load_before_metadata(&|_| Arc::default());
             log_dirs
         };
+
         let log_dirs = start();
         let mut batch = BatchBuilder::new(Compression::None);
         batch
             .append(1, None, Some(b"value"), &[])
             .expect("a small record");
+
         let batch = batch.finish().expect("a batch");
         let config = LogConfig {
             segment_bytes: 100,
             ..Default::default()
         };
+
         let log = log_dirs
             .create(
                 &TopicPartition::new("t", 0),
@@ -479,10 +498,12 @@ mod tests {
                 Arc::new(config),
             )
             .expect("created");
+
         for _ in 0..3 {
             log.append_as_leader(&batch, 0, AppendOrigin::Client)
                 .expect("appended");
         }
+
         log_dirs.shutdown(42);
         let image_with = |directory, eligible: &[i32]| {
             let mut delta = MetadataDelta::new(Arc::default());
@@ -496,6 +517,7 @@ mod tests {
                     .into(),
                 )
                 .expect("a topic");
+
             let partition = PartitionRecord {
                 topic_id,
                 partition_id: 0,
@@ -507,6 +529,7 @@ mod tests {
             delta.replay(&partition.into()).expect("a partition");
             delta.apply(Provenance::default())
         };
+
         for (registered, eligible, expected) in
             [(present, 2, 42), (present, 1, -1), (removed, 2, -1)]
         {
@@ -524,6 +547,7 @@ mod tests {
                 "a replaced disk counts only once"
             );
         }
+
         let epoch_with = |directory, eligible: &[i32]| {
             previous_broker_epoch(&start(), &image_with(directory, eligible), 1)
         };
@@ -533,12 +557,14 @@ mod tests {
             [42, 42, 42, -1]
         );
         assert_eq!(epoch_with(present, &[1]), 42);
+
         std::fs::remove_file(dir.path().join("t-0/00000000000000000001.log")).expect("removed");
         assert_eq!(
             epoch_with(present, &[1]),
             42,
             "its index makes it damage, which is repaired"
         );
+
         for suffix in ["log", "index", "timeindex"] {
             std::fs::remove_file(
                 dir.path()
@@ -546,10 +572,12 @@ mod tests {
             )
             .expect("removed");
         }
+
         assert_eq!(
             (epoch_with(present, &[2]), epoch_with(present, &[1])),
             (42, -1)
         );
+
         std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
         assert_eq!(epoch(present), EMPTY_BROKER_EPOCH);
     }

@@ -40,12 +40,14 @@ pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>)
     let mut others: Vec<i32> = quorum.voters.iter().map(|voter| voter.key.id).collect();
     let voters = others.len();
     others.retain(|&id| id != node.node_id());
+
     let Some(broker) = broker else {
         return others.len() == voters || 2 * others.len() > voters;
     };
     if node.controller.leader().borrow().id != node.node_id() {
         return false;
     }
+
     let since_ms = quorum.now_ms - QUORUM_TIMEOUT.as_millis() as i64;
     others.retain(|&id| {
         quorum
@@ -53,6 +55,7 @@ pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>)
             .iter()
             .any(|state| state.key.id == id && state.last_fetch_ms >= since_ms)
     });
+
     let successors = Successors::ask(broker, others.iter().copied().collect()).await;
     2 * others
         .iter()

@@ -67,6 +67,7 @@ impl Successors {
                 tag: WRITE_TEST_TAG,
                 data: Bytes::new(),
             });
+
             let response = timeout(
                 REQUEST_TIMEOUT,
                 broker.inter_broker.call_even_if_fenced(id, &request),
@@ -78,6 +79,7 @@ impl Successors {
                 (!response.results.is_empty()).then(|| WritableDisks::of(response.results)),
             ))
         };
+
         Successors(
             run_concurrently(Vec::from_iter(ids), ask)
                 .await

@@ -69,6 +69,7 @@ pub(super) fn start(
         Arc::clone(broker),
         given_up.clone(),
     )));
+
     tasks.spawn(boxed(run_until_shutdown(
         broker,
         backup::rounds::run(Arc::clone(broker)),
@@ -84,6 +85,7 @@ pub(super) fn start(
         broker,
         repairs::holes::run(Arc::clone(broker)),
     )));
+
     tasks.spawn(boxed(run_until_shutdown(
         broker,
         dead_letters::writer::run(Arc::clone(broker)),
@@ -95,6 +97,7 @@ pub(super) fn start(
     if let Some(tiering) = &broker.tiering {
         tasks.spawn(boxed(run_until_shutdown(broker, Arc::clone(tiering).run())));
     }
+
     let initial_delay =
         Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
     for dir in 0..broker.replicas.log_dirs().directories().len() {
@@ -105,16 +108,19 @@ pub(super) fn start(
             initial_delay,
         )));
     }
+
     tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
     let producer_ids =
         Arc::clone(&broker.producer_ids).run_prefetch_loop(broker.controller.clone());
     tasks.spawn(boxed(run_until_shutdown(broker, producer_ids)));
+
     if config.is_remote_storage_enabled() {
         tasks.spawn(boxed(run_until_shutdown(
             broker,
             recover_epoch_histories(Arc::clone(broker)),
         )));
     }
+
     let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
         // Treat huge intervals as disabled, which is how Kafka's configs express "never".
         if let Some(interval) = u64::try_from(interval_ms)
@@ -131,13 +137,16 @@ pub(super) fn start(
             )));
         }
     };
+
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
         broker.append_queue.release_decoders();
         return_freed_memory();
         broker.replicas.log_dirs().fail_missing_dirs();
         broker.replicas.log_dirs().remove_deleted();
     });
+
     let initial = config.log_initial_task_delay_ms;
+
     // The calls in this task never block on a hung disk.
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
         broker.replicas.take_failed_logs_offline();
@@ -145,6 +154,7 @@ pub(super) fn start(
         broker.replicas.open_missing_logs();
         broker.replicas.wake_after_retention();
     });
+
     if config.is_remote_storage_enabled() {
         every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
             broker.replicas.roll_for_uploads()
@@ -154,6 +164,7 @@ pub(super) fn start(
         });
         every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, repairs::backfill::run);
     }
+
     every(initial, config.log_retention_check_interval_ms, |broker| {
         broker.replicas.log_dirs().delete_old_segments();
     });
@@ -163,12 +174,14 @@ pub(super) fn start(
     every(initial, config.log_flush_scheduler_interval_ms, |broker| {
         broker.replicas.log_dirs().flush_dirty_logs()
     });
+
     let checkpoint_ms = config
         .log_flush_offset_checkpoint_interval_ms
         .min(config.log_flush_start_offset_checkpoint_interval_ms);
     every(initial, i64::from(checkpoint_ms), |broker| {
         broker.replicas.log_dirs().checkpoint_offsets()
     });
+
     let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
     every(high_watermark_ms, high_watermark_ms, |broker| {
         broker.replicas.log_dirs().checkpoint_high_watermarks()
@@ -176,6 +189,7 @@ pub(super) fn start(
     every(high_watermark_ms, high_watermark_ms, |broker| {
         broker.replicas.log_dirs().remove_idle_padding()
     });
+
     every(SKIP_VERIFICATION_MS, SKIP_VERIFICATION_MS, |broker| {
         broker
             .replicas
@@ -185,6 +199,7 @@ pub(super) fn start(
             .for_each(|log| log.age());
         ottla_log::internal::damage::tick_verification_window();
     });
+
     let producer_check_ms = i64::from(config.producer_id_expiration_check_interval_ms);
     every(producer_check_ms, producer_check_ms, |broker| {
         let log_dirs = broker.replicas.log_dirs();
@@ -200,9 +215,11 @@ pub(super) fn start(
         .replicas
         .log_dirs()
         .configure_cleaner(cleaner_config(config));
+
     if config.log_cleaner_enable {
         tasks.spawn(boxed(run_cleaners(Arc::clone(broker), given_up.clone())));
     }
+
     tasks
 }
 
@@ -315,22 +332,26 @@ async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
             .replicas
             .log_dirs()
             .configure_cleaner(cleaner_config(&config));
+
         if given_up.has_changed().unwrap_or(false) {
             // Cleaners may be stuck for ever on the abandoned disk.
             given_up.mark_unchanged();
             running.detach_all();
         }
+
         while running.try_join_next().is_some() {}
         while running.len() < usize::try_from(config.log_cleaner_threads).unwrap_or(0) {
             let broker = Arc::clone(&broker);
             running.spawn_blocking(move || while broker.replicas.log_dirs().clean() {});
         }
+
         pause = Duration::from_millis(
             u64::try_from(config.log_cleaner_backoff_ms)
                 .unwrap_or(0)
                 .max(1),
         );
     }
+
     broker.replicas.log_dirs().stop_cleaning();
     while let Some(ended) = running.join_next().await {
         if let Err(failure) = ended {

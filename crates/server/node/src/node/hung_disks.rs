@@ -57,6 +57,7 @@ impl DiskWatchdog {
             is_stopping: Arc::clone(&is_stopping),
             giving_up,
         };
+
         std::thread::Builder::new()
             .name("disk-watch".to_owned())
             .spawn(move || watcher.run(&ended))?;
@@ -90,6 +91,7 @@ impl DiskWatchdog {
             .filter(|(path, _)| dir.is_none_or(|dir| dir == path));
         let health_by_dir: Vec<Arc<DirHealth>> = health_by_dir.map(|(_, health)| health).collect();
         let mut given_up = self.given_up();
+
         let hung = async {
             // Waiting cannot fail, because the sender lives as long as `self`.
             let _ = given_up
@@ -101,6 +103,7 @@ impl DiskWatchdog {
                 .await;
             tokio::time::sleep(SHUTDOWN_STEP_TIMEOUT).await;
         };
+
         tokio::select! {
             biased;
             done = work => Some(done),
@@ -123,6 +126,7 @@ impl Watcher {
     fn run(mut self, ended: &mpsc::Receiver<()>) {
         let mut interval_ms = IDLE_INTERVAL_MS;
         let mut alarm_left_ms = 0_u64;
+
         // Count only the planned interval: any excess is a process pause, not a disk stall.
         while ended.recv_timeout(Duration::from_millis(interval_ms))
             == Err(mpsc::RecvTimeoutError::Timeout)
@@ -137,27 +141,33 @@ impl Watcher {
                     limits.bulk_call_ms = STOPPING_BULK_LIMIT_MS;
                 }
             }
+
             let sight = self.watch.look(interval_ms, limits);
             if let Some(workers) = self.workers {
                 workers.replace_blocked(sight.blocked_threads);
             }
+
             let was_alarmed = alarm_left_ms > 0;
             alarm_left_ms = if sight.is_held_up || (was_alarmed && sight.has_overdue_call) {
                 ALARM_CLEAR_MS
             } else {
                 alarm_left_ms.saturating_sub(interval_ms)
             };
+
             match (self.workers, was_alarmed, alarm_left_ms > 0) {
                 (Some(workers), false, true) => workers.alarm(),
                 (Some(workers), true, false) => workers.calm(),
                 _ => {}
             }
+
             if sight.has_new_stall {
                 self.followers.close_all();
             }
+
             if sight.has_given_up {
                 self.giving_up.send_replace(());
             }
+
             interval_ms = if sight.has_call {
                 BUSY_INTERVAL_MS
             } else {

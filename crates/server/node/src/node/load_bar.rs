@@ -69,6 +69,7 @@ impl LoadBar {
     ) -> LoadBar {
         let (stop, stopped) = mpsc::channel();
         progress.is_shown.store(true, Ordering::Relaxed);
+
         let show = move || {
             if stopped.recv_timeout(max_wait) != Err(RecvTimeoutError::Timeout) {
                 return;
@@ -84,6 +85,7 @@ impl LoadBar {
             *VISIBLE_BAR.lock() = None;
             bar.finish_and_clear();
         };
+
         let thread = std::thread::Builder::new()
             .name("load-bar".to_owned())
             .spawn(show)
@@ -143,6 +145,7 @@ mod tests {
         let bar = bar(target);
         draw(&bar, Loaded::default());
         assert_eq!(terminal.contents(), "");
+
         draw(
             &bar,
             Loaded {
@@ -155,6 +158,7 @@ mod tests {
             terminal.contents().trim_end(),
             format!("Loading logs {}{} 20/40", "█".repeat(20), "░".repeat(20))
         );
+
         draw(
             &bar,
             Loaded {
@@ -171,6 +175,7 @@ mod tests {
             "{}",
             terminal.contents()
         );
+
         bar.finish_and_clear();
         assert_eq!(terminal.contents(), "");
     }

@@ -97,6 +97,7 @@ impl NodeParts {
             link::connection_options(config.node_id),
             authentication.outgoing.controller_credentials(),
         );
+
         QuorumOptions {
             node_id: config.node_id,
             metadata_log_dir: config.metadata_log_dir.clone(),
@@ -146,6 +147,7 @@ impl NodeParts {
             metadata,
             has_telemetry_subscriptions,
         } = self;
+
         // Publish to the configs first, because other components read them. Publish to the metadata
         // cache late, so that a topic is writable by the time clients see it. Only the connections
         // of removed users are closed after that, when those users can no longer log in.
@@ -156,15 +158,18 @@ impl NodeParts {
             .map(|authorizer| Arc::new(AccessControl::new(authorizer, Arc::clone(&clock))));
         all.extend(access_control.clone().map(|control| control as _));
         all.extend(publishers);
+
         let user_connections = Arc::new(UserConnections::default());
         all.extend([
             Arc::clone(&elections) as Arc<dyn Publisher>,
             Arc::clone(&metadata) as _,
             Arc::clone(&user_connections) as _,
         ]);
+
         let cluster_id = quorum.cluster_id().to_owned();
         let registration = quorum.controller_registration();
         quorum.set_cluster_runtime(runtimes.cluster.clone());
+
         let controller = quorum.start(broker, all)?;
         let node = Arc::new(Node {
             shutdown: watch::Sender::new(false),
@@ -192,6 +197,7 @@ impl NodeParts {
             quotas,
             runtimes,
         });
+
         if node.config().is_controller() {
             tokio::spawn(boxed(controller_registration::run(
                 Arc::clone(&node),
@@ -200,6 +206,7 @@ impl NodeParts {
             spawn_on(&node.runtimes.cluster, death_watch::run(Arc::clone(&node)));
             tokio::spawn(boxed(balancing::rounds::run(Arc::clone(&node))));
         }
+
         Ok(node)
     }
 }
@@ -250,12 +257,14 @@ fn static_voters(config: &BrokerConfig) -> VoterSet {
         .first()
         .cloned()
         .unwrap_or_default();
+
     VoterSet::new(config.quorum_voters().filter_map(|(id, server)| {
         let (host, port) = server_address(server)?;
         let key = ReplicaKey {
             id,
             directory_id: Uuid::ZERO,
         };
+
         Some(Voter {
             key,
             endpoints: vec![VoterEndpoint {
@@ -376,6 +385,7 @@ mod tests {
             token_authenticated: false,
             connection: Arc::default(),
         };
+
         let frame = encode_request(1, None, request, version)
             .expect("encodes")
             .to_bytes();
@@ -384,6 +394,7 @@ mod tests {
         let Reply::Frame(frame) = reply else {
             panic!("no response: {reply:?}")
         };
+
         let mut reader = Reader::new(frame.to_bytes().slice(4..));
         decode_response_header(&mut reader, Q::KEY, version).expect("a header");
         Ok(R::decode(&mut reader, version).expect("a response"))
@@ -425,6 +436,7 @@ mod tests {
             port,
             security_protocol: 0,
         };
+
         let options = BrokerOptions {
             cluster_id: node.cluster_id.clone(),
             listeners: vec![endpoint],
@@ -433,6 +445,7 @@ mod tests {
             previous_broker_epoch: -1,
             incarnation_id: Uuid::from_u128(incarnation << 100),
         };
+
         let response: BrokerRegistrationResponse =
             send_request(node, &options.registration_request(2), 4)
                 .await
@@ -446,6 +459,7 @@ mod tests {
             ..Default::default()
         };
         let _: BrokerHeartbeatResponse = send_request(node, &heartbeat, 1).await.expect("served");
+
         node.metadata
             .wait_for(|image| {
                 image
@@ -454,6 +468,7 @@ mod tests {
                     .is_some_and(|it| it.epoch >= broker_epoch && !it.fenced)
             })
             .await;
+
         ErrorCode::from_code(response.error_code)
     }
 
@@ -468,6 +483,7 @@ mod tests {
             register(&node, 1, 1, listener.local_addr().expect("bound").port()).await,
             ErrorCode::None
         );
+
         let connection = Arc::default();
         node.heartbeat_connections.record_heartbeat(2, &connection);
         assert!(node.image().cluster.is_active(2));
@@ -497,6 +513,7 @@ mod tests {
             ErrorCode::DuplicateBrokerRegistration,
             "the first one is connected"
         );
+
         let connection = Arc::default();
         node.heartbeat_connections.record_heartbeat(2, &connection);
         node.heartbeat_connections.closed(&connection);
@@ -510,6 +527,7 @@ mod tests {
             ErrorCode::DuplicateBrokerRegistration,
             "the first one may connect again"
         );
+
         tokio::time::sleep(std::time::Duration::from_millis(40)).await;
         assert_eq!(register(&node, 2, 1, port).await, ErrorCode::None);
         node.controller.close().await;
@@ -527,6 +545,7 @@ mod tests {
         };
         let versions: ApiVersionsResponse = send_request(&node, &client, 4).await.expect("served");
         assert!(!versions.api_keys.is_empty() && !versions.supported_features.is_empty());
+
         let controllers = DescribeClusterRequest {
             endpoint_type: 2,
             ..Default::default()
@@ -542,12 +561,14 @@ mod tests {
                 .collect::<Vec<_>>(),
             [node.node_id()]
         );
+
         let topic = CreatableTopic {
             name: "a".to_owned(),
             num_partitions: 1,
             replication_factor: 1,
             ..Default::default()
         };
+
         let create = encode_request(
             5,
             None,
@@ -558,6 +579,7 @@ mod tests {
             7,
         )
         .expect("encodes");
+
         let envelope = EnvelopeRequest {
             request_data: create.to_bytes().slice(4..),
             request_principal: Some(vec![0, 0, 5, b'U', b's', b'e', b'r', 2, b'a', 0, 0].into()),
@@ -572,12 +594,14 @@ mod tests {
                 .correlation_id,
             5
         );
+
         let created = CreateTopicsResponse::decode(&mut reader, 7).expect("a response");
         assert_eq!(
             ErrorCode::from_code(created.topics[0].error_code),
             ErrorCode::InvalidReplicationFactor,
             "there is no broker"
         );
+
         let refused =
             send_request::<_, ApiVersionsResponse>(&node, &MetadataRequest::default(), 0).await;
         assert!(

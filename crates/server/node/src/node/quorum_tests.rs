@@ -48,6 +48,7 @@ impl ForwardingPort {
     async fn open() -> ForwardingPort {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
         let number = listener.local_addr().expect("bound").port();
+
         let node = Arc::<Mutex<Option<Arc<Node>>>>::default();
         let behind = Arc::clone(&node);
         let accepting = tokio::spawn(async move {
@@ -56,6 +57,7 @@ impl ForwardingPort {
                 let Some(node) = behind.lock().clone() else {
                     continue;
                 };
+
                 let peer = Peer {
                     address,
                     listener_name: "CONTROLLER".into(),
@@ -66,10 +68,12 @@ impl ForwardingPort {
                     token_authenticated: false,
                     connection: Arc::default(),
                 };
+
                 let dispatcher = crate::dispatch::dispatcher(Role::Controller(node));
                 tokio::spawn(connection::serve(dispatcher, stream, peer, ()));
             }
         });
+
         ForwardingPort {
             number,
             node,
@@ -187,6 +191,7 @@ impl Cluster {
             .iter()
             .map(|port| format!("127.0.0.1:{}", port.number))
             .collect();
+
         let mut properties = vec![
             (
                 "process.roles",
@@ -206,6 +211,7 @@ impl Cluster {
             ("controller.quorum.fetch.timeout.ms", "500".to_owned()),
             ("log.dirs", self.path(index).display().to_string()),
         ];
+
         if self.properties.contains(&STATIC) {
             let voters: Vec<String> = servers
                 .iter()
@@ -216,12 +222,14 @@ impl Cluster {
         } else {
             properties.push(("controller.quorum.bootstrap.servers", servers.join(",")));
         }
+
         properties.extend(
             self.properties
                 .iter()
                 .filter(|&property| *property != STATIC)
                 .map(|&(name, value)| (name, value.to_owned())),
         );
+
         let properties = properties
             .into_iter()
             .map(|(name, value)| (name.to_owned(), value))
@@ -417,6 +425,7 @@ async fn assert_nodes_agree(cluster: Cluster) {
         image.features.metadata_version.is_some(),
         "the first leader has written the first records"
     );
+
     let leader = cluster.leader().await;
     for index in (0..3).filter(|&index| index != leader) {
         assert_eq!(
@@ -479,8 +488,10 @@ async fn a_long_absent_node_catches_up_from_a_snapshot() {
     ];
     let mut cluster = Cluster::start(3, 1, &policy).await;
     cluster.write("before").await;
+
     let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
+
     // One node will rejoin with an outdated log, and the other with an empty disk.
     cluster.close(away).await;
     cluster.close(3).await;
@@ -488,6 +499,7 @@ async fn a_long_absent_node_catches_up_from_a_snapshot() {
     for index in 0..100 {
         cluster.write(&format!("user-{index:03}")).await;
     }
+
     let files =
         || std::fs::read_dir(cluster.path(leader).join("__cluster_metadata-0")).expect("listed");
     let has_snapshot = files().any(|file| {
@@ -497,6 +509,7 @@ async fn a_long_absent_node_catches_up_from_a_snapshot() {
             .ends_with(".checkpoint")
     });
     assert!(has_snapshot);
+
     cluster.start_node(away);
     cluster.start_node(3);
     let image = cluster.settled().await;
@@ -512,6 +525,7 @@ async fn uncommitted_records_of_a_former_leader_are_discarded() {
     for other in others {
         cluster.drop_node(other).await;
     }
+
     // No majority is left to commit the write, so the leader eventually resigns.
     assert_eq!(
         set_quota(&cluster.ports[leader], "void").await,
@@ -521,6 +535,7 @@ async fn uncommitted_records_of_a_former_leader_are_discarded() {
         users(&cluster.nodes[leader].as_ref().expect("it runs").image()),
         ["committed"]
     );
+
     cluster.drop_node(leader).await;
     others.iter().for_each(|&other| cluster.start_node(other));
     cluster.write("later").await;
@@ -538,6 +553,7 @@ async fn a_voter_with_a_new_disk_joins_by_itself() {
     let directory_id = Uuid::from_u128(2000);
     format_node(cluster.dir.path(), 1, directory_id, None);
     cluster.start_node(1);
+
     let voter = ReplicaKey {
         id: 2,
         directory_id,
@@ -558,9 +574,11 @@ async fn a_voter_with_a_new_disk_joins_by_itself() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
+
     tokio::time::timeout(TIMEOUT, joined)
         .await
         .expect("node 2 votes again");
+
     // Prove that the new voter counts: without it there is no majority.
     let leader = cluster.leader().await;
     cluster
@@ -570,6 +588,7 @@ async fn a_voter_with_a_new_disk_joins_by_itself() {
                 .unwrap_or(0),
         )
         .await;
+
     cluster.write("after").await;
     let image = cluster.settled().await;
     assert_eq!(users(&image), ["after", "before"]);

@@ -97,9 +97,11 @@ async fn repair_with_retries(
     let mut failures = 0;
     let mut failing_since = None;
     let mut hand_over_at = Instant::now() + LEADER_HANDOVER_DELAY;
+
     loop {
         let may_mix =
             failing_since.is_some_and(|since: Instant| since.elapsed() >= MERGE_DAMAGED_LOGS_DELAY);
+
         // Back off re-reads exponentially, because a bad sector can block the disk for seconds.
         let retries_reads = failures == 0 || u32::is_power_of_two(failures);
         let mut attempt = std::pin::pin!(async {
@@ -109,6 +111,7 @@ async fn repair_with_retries(
             let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
             spawn_blocking(move || repair(&broker, &topic_partition, may_mix, retries_reads)).await
         });
+
         let outcome = match timeout(LEADER_HANDOVER_DELAY, &mut attempt).await {
             Ok(outcome) => outcome,
             Err(_) => {
@@ -116,6 +119,7 @@ async fn repair_with_retries(
                 attempt.await
             }
         };
+
         let failure = match outcome {
             Ok(Ok(false)) => return,
             Ok(Ok(true)) => {
@@ -129,6 +133,7 @@ async fn repair_with_retries(
                 has_no_source: false,
             },
         };
+
         if failing_since.is_none() {
             let broker = Arc::clone(broker);
             let topic_partition = topic_partition.clone();
@@ -139,10 +144,12 @@ async fn repair_with_retries(
                     .checkpoint_damage(&topic_partition)
             });
         }
+
         let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
         if broker.is_stopping() {
             return;
         }
+
         if failing >= FAILURE_REPORT_DELAY
             && repairs.advise(
                 topic_partition,
@@ -152,6 +159,7 @@ async fn repair_with_retries(
         {
             error!("{topic_partition} is still damaged: {}", failure.advice);
         }
+
         transfer_leadership(broker, topic_partition, &mut hand_over_at).await;
         if failing >= ABANDON_HOLES_DELAY {
             let broker = Arc::clone(broker);
@@ -160,6 +168,7 @@ async fn repair_with_retries(
             let _ =
                 spawn_blocking(move || holes::abandon_repair(&broker, &name, has_no_source)).await;
         }
+
         if timeout(
             RETRY_BACKOFF.exact(failures),
             shutdown.wait_for(is_stopping),
@@ -185,6 +194,7 @@ async fn transfer_leadership(
     else {
         return;
     };
+
     let asking = Arc::clone(broker);
     let asked = Arc::clone(&partition);
     if Instant::now() >= *not_before
@@ -233,6 +243,7 @@ fn repair(
     if let Some(log) = log.as_ref().filter(|_| retries_reads) {
         log.retry_bad_blocks();
     }
+
     let damage = log.as_ref().map(|log| log.damage()).unwrap_or_default();
     if let Some(log) = log.as_ref().filter(|_| damage.is_empty() || retries_reads) {
         match log.rebuild_txn_indexes() {
@@ -257,14 +268,17 @@ fn repair(
             Err(_) => {}
         }
     }
+
     broker
         .replicas
         .host()
         .repairs
         .note(topic_partition, !damage.is_empty());
+
     let (Some(log), Some(last)) = (log, damage.last()) else {
         return Ok(false);
     };
+
     let Ok(partition) = broker
         .replicas
         .partition(&topic_partition.topic, topic_partition.partition)
@@ -274,12 +288,14 @@ fn repair(
             has_no_source: false,
         });
     };
+
     if log.is_frozen() {
         return Err(Failure {
             advice: "the repair waits until this broker has remote storage".to_owned(),
             has_no_source: false,
         });
     }
+
     let peers = Peer::all(broker, &partition);
     if peers.is_empty() {
         if log.delete_damaged_if_uploaded() {
@@ -294,6 +310,7 @@ fn repair(
             has_no_source: true,
         });
     }
+
     let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
     let mut failed = None;
     for damage in &damage {
@@ -310,12 +327,14 @@ fn repair(
             Err(_) => {}
         }
     }
+
     if matches!(failed, Some(RepairError::NeedsRebuild)) {
         let rebuild = |mixes| {
             try_each_source_first(&sources, |sources| {
                 rebuild(broker, &partition, &log, sources, mixes)
             })
         };
+
         failed = rebuild(false)
             .or_else(|error| {
                 if may_mix && peers.iter().any(Peer::is_damaged) {
@@ -326,6 +345,7 @@ fn repair(
             })
             .err();
     }
+
     match failed {
         None => Ok(true),
         Some(_) if log.delete_damaged_if_uploaded() => Err(uploaded_segment_failure()),

@@ -36,6 +36,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     loop {
         let mut futures = broker.replicas.log_dirs().future_replicas();
+
         // Skip future logs whose source log is offline.
         if futures
             .extract_if(.., |future| {
@@ -51,6 +52,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
             let broker = Arc::clone(&broker);
             let _ = spawn_blocking(move || quarantine_abandoned(&broker)).await;
         }
+
         if futures.is_empty() {
             tokio::select! {
                 biased;
@@ -58,6 +60,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 () = broker.replica_moves.notified() => {}
             }
         }
+
         for future in futures {
             let pause = copy_next_chunk(&broker, &future).await.unwrap_or_else(|failure| {
                 warn!(topic_partition = %future.topic_partition, "moving the replica failed, trying again: {failure}");
@@ -104,6 +107,7 @@ async fn copy_next_chunk(broker: &Arc<Broker>, future: &FutureReplica) -> Result
         broker.replicas.log_dirs().copy_to_future(it, step_bytes)
     })
     .await?;
+
     // Check the remaining bytes too: the final copy is unthrottled, and a few records can be large.
     let rest = broker
         .replicas
@@ -112,6 +116,7 @@ async fn copy_next_chunk(broker: &Arc<Broker>, future: &FutureReplica) -> Result
         .map_or(0, |log| {
             log.size_bytes().saturating_sub(future.log.size_bytes())
         });
+
     let is_near = future.offset_lag <= MAX_FINAL_COPY_RECORDS
         && rest <= bytes_per_second.max(step_bytes as u64);
     let is_moved = (is_near || bytes == 0) && finish(broker, topic_partition).await?;
@@ -162,6 +167,7 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
         // There is no image yet, or the partition was deleted, which ends the move.
         return Ok(false);
     };
+
     let announced = run_blocking(broker, topic_partition, |broker, topic_partition| {
         // Requests wait during the swap, so this fsync must leave it as little as possible to sync.
         catch_up(broker, topic_partition)?;
@@ -173,16 +179,20 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
     let Some(directory) = announced.await? else {
         return Ok(false);
     };
+
     let mut shutdown = broker.shutdown_signal();
     tokio::select! {
         biased;
         _ = shutdown.wait_for(is_stopping) => return Ok(false),
         assigned = assign(broker, (partition.topic_id(), topic_partition.partition, directory)) => assigned?,
     }
+
     run_blocking(broker, topic_partition, move |broker, topic_partition| {
         let log_dirs = broker.replicas.log_dirs();
+
         // Copy the records that arrived during the fsync before blocking appends.
         catch_up(broker, topic_partition)?;
+
         let is_moved = partition.replace_log(|| {
             // The move may have been cancelled meanwhile, and another one begun.
             if log_dirs.announced_directory_of(topic_partition) != Some(directory) {
@@ -191,9 +201,11 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
             while log_dirs.copy_to_future(topic_partition, STEP_BYTES)? > 0 {}
             log_dirs.promote_future(topic_partition)
         })?;
+
         if is_moved {
             broker.replicas.register_group_commit(&partition);
         }
+
         Ok(is_moved)
     })
     .await
@@ -224,12 +236,14 @@ async fn assign(broker: &Broker, replica: (Uuid, i32, Uuid)) -> Result<(), Strin
     {
         return Ok(());
     }
+
     let response = broker.controller.assign_directories(&[replica]).await;
     let partitions = response
         .directories
         .iter()
         .flat_map(|directory| &directory.topics)
         .flat_map(|topic| &topic.partitions);
+
     match partitions
         .map(|partition| partition.error_code)
         .chain([response.error_code])

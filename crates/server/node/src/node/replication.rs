@@ -30,6 +30,7 @@ pub(super) fn replicas(
 ) -> Arc<Replicas> {
     let max_lag_ms = u64::try_from(config.replica_lag_time_max_ms).unwrap_or(0);
     let host = Arc::new(Host::new(config.node_id, Arc::clone(clock), max_lag_ms));
+
     // The fetchers start before the task that fills holes.
     host.repairs.fills_holes.store(true, Ordering::Relaxed);
     let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs)
@@ -37,6 +38,7 @@ pub(super) fn replicas(
         .with_tier_configs(tier_configs);
     let fetcher_config = fetcher_config(config);
     let socket_timeout = Duration::from_millis(fetcher_config.replica_socket_timeout_ms);
+
     // A single batch can exceed the fetch response size limit.
     let largest_batch = usize::try_from(config.socket_request_max_bytes).unwrap_or(0);
     let response_bytes =

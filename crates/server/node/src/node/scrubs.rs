@@ -28,6 +28,7 @@ pub(super) async fn run(
 ) {
     let log_dirs = Arc::clone(broker.replicas.log_dirs());
     let repairs = &broker.replicas.host().repairs;
+
     let Some(path) = log_dirs
         .directories()
         .get(dir)
@@ -35,12 +36,14 @@ pub(super) async fn run(
     else {
         return;
     };
+
     let mut shutdown = broker.shutdown_signal();
     let mut requests = repairs.scrubs_requested.subscribe();
     let mut answers = *requests.borrow();
     if answers > 0 {
         requests.mark_changed();
     }
+
     let mut is_requested = tokio::select! {
         _ = shutdown.wait_for(is_stopping) => return,
         _ = requests.changed() => true,
@@ -49,6 +52,7 @@ pub(super) async fn run(
     let Ok(mut scrub) = spawn_blocking(move || Scrub::resume(log_dirs, dir)).await else {
         return;
     };
+
     let step_bytes = (config.bytes_per_second / 10).clamp(STEP_BYTES.0, STEP_BYTES.1);
     let mut checkpointed = Instant::now();
     let mut goes_on = scrub.is_running() && config.interval_ms.is_some();
@@ -61,6 +65,7 @@ pub(super) async fn run(
             scrub.begin();
             goes_on = true;
         }
+
         let mut next = Instant::now()
             + Duration::from_millis(until_due_ms.unwrap_or(u64::MAX).min(LONGEST_SLEEP_MS));
         if goes_on {
@@ -76,6 +81,7 @@ pub(super) async fn run(
             let Ok((stepped, bytes)) = stepped.await else {
                 return;
             };
+
             scrub = stepped;
             checkpointed = if is_checkpoint_due {
                 began
@@ -88,6 +94,7 @@ pub(super) async fn run(
                     bytes.max(MIN_COST_BYTES) as f64 / config.bytes_per_second as f64,
                 );
             goes_on = scrub.is_running();
+
             if !goes_on {
                 if dir == 0 {
                     broker.node.controller.is_snapshot_damaged(None).await;
@@ -96,6 +103,7 @@ pub(super) async fn run(
                 log_completion(&path, scrub.age_ms(), &config);
             }
         }
+
         is_requested = tokio::select! {
             biased;
             _ = shutdown.wait_for(is_stopping) => break,
@@ -103,6 +111,7 @@ pub(super) async fn run(
             () = sleep_until(next) => false,
         };
     }
+
     if goes_on {
         let _ = spawn_blocking(move || scrub.checkpoint()).await;
     }

@@ -92,6 +92,7 @@ pub(crate) fn main_with(
             return ExitCode::FAILURE;
         }
     };
+
     let logging = loggers::start(
         if options.json_log {
             LogFormat::Json
@@ -100,6 +101,7 @@ pub(crate) fn main_with(
         },
         || StderrLogWriter,
     );
+
     match logging
         .map_err(anyhow::Error::msg)
         .and_then(|()| run(options, colocated_services, open_validator, read_topics))
@@ -133,6 +135,7 @@ fn run(
             temporary.as_ref().map(tempfile::TempDir::path),
         );
     }
+
     let mut file = options.properties(temporary.as_ref().map(tempfile::TempDir::path))?;
     options.take_services(colocated_services, &mut file)?;
     services::report_starting(&options.services);
@@ -142,6 +145,7 @@ fn run(
         .transpose()?;
     let config = parse_config(&file.properties)?;
     check_properties(&options, &file, &config)?;
+
     let brokers = (!config.roles_are_given()).then_some(1);
     let topics = StartupTopics::read(
         read_topics,
@@ -152,8 +156,10 @@ fn run(
     if !options.expects_no_data() {
         missing_disk::check_node(&config)?;
     }
+
     private_data::protect(&config);
     self_format::format_from_properties(&config)?;
+
     let start = remote_start(&options, &config);
     if start.check()? && config.is_broker() {
         // With a properties file, an empty node may be joining an existing cluster.
@@ -170,12 +176,14 @@ fn run(
             )
             .context("--remote")?;
     }
+
     let has_registry = services::has_registry(&options.services)
         || std::env::var_os(own_registry::READ_STDIN_ENV).is_some();
     registry::init_validator(open_validator, config.originals(), has_registry);
     open_files::raise_limit();
     let runtime = Workers::start().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options, &topics));
+
     // Let blocking tasks finish before the temporary data directory is deleted.
     Workers::stop(runtime, RUNTIME_STOP_TIMEOUT);
     drop(temporary);
@@ -248,6 +256,7 @@ async fn serve(
         .join(",");
     let progress = Arc::new(LoadProgress::default());
     let bar = (!options.json_log).then(|| LoadBar::on_terminal(&progress));
+
     let certificates = secured.map(SecureSetup::path);
     let before_ports = |config: &BrokerConfig, image: &MetadataImage| {
         if !options.ephemeral {
@@ -259,6 +268,7 @@ async fn serve(
         stays_secure::check_and_mark_node(options, config, image, certificates.as_deref())
             .map_err(|error| one_line(&error))
     };
+
     let started = Server::start_until(
         Arc::clone(&config),
         SystemClock::shared(),
@@ -273,7 +283,9 @@ async fn serve(
         info!("stopped before the node was ready");
         return Ok(());
     };
+
     drop(bar);
+
     // Start the services first, because scripts treat the node's ready line as "all ready".
     let current = server.config();
     let mut colocated_services = RunningServices::default();
@@ -284,6 +296,7 @@ async fn serve(
         config: &current,
         json_log: options.json_log,
     };
+
     let starting = async {
         server.wait_for_topics(topics).await?;
         colocated_services.start(&options.services, host).await
@@ -293,11 +306,13 @@ async fn serve(
         started = starting => started.err(),
         () = stop.received() => Some(anyhow!("stopped before the topics and services were ready")),
     };
+
     if let Some(failure) = failure {
         colocated_services.stop().await;
         server.shutdown().await;
         return Err(failure);
     }
+
     let is_admin_password_changed = server.outdated_logins.iter().any(|user| user == ADMIN);
     {
         let mut out = std::io::stdout().lock();
@@ -314,10 +329,13 @@ async fn serve(
         );
         let _ = out.flush();
     }
+
     if let Some(secured) = secured {
         secured.print_how_to_connect(server.address(), is_admin_password_changed);
     }
+
     colocated_services.print_ready();
+
     // Container tooling waits for one of these log lines from Apache Kafka.
     let id = server.node_id();
     info!(
@@ -327,11 +345,13 @@ async fn serve(
     info!("ottla version: {}", env!("CARGO_PKG_VERSION"));
     info!("[KafkaRaftServer nodeId={id}] Kafka Server started (kafka.server.KafkaRaftServer)");
     info!("[KafkaServer id={id}] started (kafka.server.KafkaServer)");
+
     let failure = tokio::select! {
         reason = server.failed() => Some(reason),
         () = stop.received() => None,
     };
     info!("[BrokerServer id={id}] shutting down");
+
     let shutdown = async {
         colocated_services.stop().await;
         server.shutdown().await;
@@ -340,6 +360,7 @@ async fn serve(
         () = shutdown => info!("[BrokerServer id={id}] shut down completed"),
         () = stop.interrupted() => bail!("interrupted again: stopped without a clean shutdown"),
     }
+
     match failure {
         Some(reason) => bail!(reason),
         None => Ok(()),

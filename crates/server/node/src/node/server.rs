@@ -141,6 +141,7 @@ impl Server {
         let format = format_options(&config, &clock);
         let bootstrap = serve_bootstrap_records(is_ephemeral, &mut random);
         let is_new = format_if_new_with(&format, bootstrap, &mut random)?;
+
         if is_new {
             info!(
                 "formatted {}",
@@ -152,6 +153,7 @@ impl Server {
                     .join(", ")
             );
         }
+
         let log_dirs = log_dirs_options(&config, &clock, progress);
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
         let parts = NodeParts::new(Arc::clone(&dynamic_config), Arc::clone(&clock));
@@ -160,11 +162,13 @@ impl Server {
             // Check first: a rejected directory must not change, not even by a lock file.
             Quorum::check_with_log_dirs(&quorum, &config.log_dirs)?;
         }
+
         let log_dirs = Arc::new(LogDirs::open(log_dirs)?);
         let mut quorum = Quorum::open_with_log_dirs(quorum, &config.log_dirs)?;
         quorum.set_topic_policy(Arc::clone(&config.topic_policy));
         quorum.set_user_store(user_store.clone());
         quorum.set_bootstrap_timeout_ms(bootstrap_check::bootstrap_timeout_ms(&config));
+
         let image = quorum.image();
         config.topic_policy.warn_of_unmatched_patterns(image);
         before_ports(&config, image).map_err(StartError::Config)?;
@@ -173,6 +177,7 @@ impl Server {
             dynamic_config.current().producer_id_expiration_ms,
         ));
         log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
+
         let previous_broker_epoch =
             directories::previous_broker_epoch(&log_dirs, image, config.node_id);
         let current = dynamic_config.current();
@@ -187,6 +192,7 @@ impl Server {
             .authentication()
             .save_crl_issuers(&config)
             .map_err(|error| StartError::Config(error.0))?;
+
         let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound
             .into_iter()
             .partition(|bound| bound.kind == ListenerKind::Controller);
@@ -209,6 +215,7 @@ impl Server {
                 .as_ref()
                 .map(|endpoint| host_and_port(&endpoint.host, endpoint.port))
         });
+
         if let Some(controller) = controller {
             let protocol = config.security_protocol(&controller.name);
             quorum.advertise_controller(controller);
@@ -233,6 +240,7 @@ impl Server {
                 incarnation_id
             },
         });
+
         let broker = registration.clone().map(|registration| {
             BrokerParts::new(
                 Arc::clone(&config),
@@ -243,6 +251,7 @@ impl Server {
                 random,
             )
         });
+
         let publishers = broker
             .as_ref()
             .map(BrokerParts::publishers)
@@ -250,6 +259,7 @@ impl Server {
         let metadata_without_space = quorum.writes_without_space();
         let node = parts.start(quorum, registration, publishers, Arc::clone(&runtimes))?;
         observed.node.get_or_init(|| Arc::clone(&node));
+
         let hung_disks = DiskWatchdog::watch(
             &log_dirs,
             Arc::clone(&node.follower_connections),
@@ -274,6 +284,7 @@ impl Server {
         )));
         tasks.spawn_on(pauses::report(Arc::clone(&runtimes)), cluster);
         tasks.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
+
         let role = Role::Controller(Arc::clone(&node));
         let controllers = spawn_on(
             cluster,
@@ -284,6 +295,7 @@ impl Server {
                 Arc::clone(&admissions),
             ),
         );
+
         let mut server = Server {
             node,
             broker: None,
@@ -297,6 +309,7 @@ impl Server {
             _background_tasks: tasks,
             _cluster_runtime: cluster_runtime,
         };
+
         if let Some(broker) = broker {
             let replicas = Arc::clone(broker.replicas());
             let started = tokio::select! {
@@ -309,6 +322,7 @@ impl Server {
                 },
                 stopped = stop => Err(Ok(stopped)),
             };
+
             match started {
                 Ok(mut role) => {
                     let watch = troubled_disks::run(
@@ -331,10 +345,12 @@ impl Server {
                 }
             }
         }
+
         server
             .node
             .authentication
             .advise(&config, &server.node.image());
+
         if let Some(store) = user_store.as_ref().filter(|store| store.has_file) {
             server.outdated_logins = server
                 .node
@@ -355,6 +371,7 @@ impl Server {
                  revoke those users and delete their SCRAM credentials"
             );
         }
+
         Ok(Ok(server))
     }
 
@@ -424,6 +441,7 @@ impl Server {
             if let Some(reason) = self.log_dirs.fatal_failure(&config.metadata_log_dir) {
                 return reason;
             }
+
             let before = std::mem::replace(
                 &mut refused,
                 self.metadata_without_space.load(Ordering::Relaxed),
@@ -437,6 +455,7 @@ impl Server {
                 let now_ms = self.node.clock.monotonic_ms();
                 due_at_ms = due_at_ms
                     .filter(|due_at_ms| is_due && now_ms - due_at_ms < DISK_FULL_WINDOW_MS);
+
                 if due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms >= DISK_FULL_GRACE_MS) {
                     let dir = config.metadata_log_dir.display();
                     return format!(
@@ -444,10 +463,12 @@ impl Server {
                          free some, and start the node again"
                     );
                 }
+
                 // Space may have been freed meanwhile, so only a later failure counts.
                 due_at_ms = due_at_ms.or(is_due.then_some(now_ms));
                 refused = self.metadata_without_space.load(Ordering::Relaxed);
             }
+
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
         }
     }
@@ -461,6 +482,7 @@ impl Server {
         if let Some(broker) = &mut self.broker {
             broker.shutdown(disks).await;
         }
+
         self.node.begin_shutdown();
         disks
             .await_unless_hung(Some(&config.metadata_log_dir), self.node.controller.close())
@@ -469,8 +491,10 @@ impl Server {
         if let Some(Err(failure)) = disks.await_unless_hung(None, self.controllers).await {
             error!("accepting connections of other nodes failed: {failure}");
         }
+
         let log_dirs = self.log_dirs;
         let broker_epoch = self.node.controller.broker_epoch();
+
         // A broker that never registered keeps the epoch of its previous clean shutdown.
         let broker_epoch = if broker_epoch < 0 {
             log_dirs.previous_broker_epoch()
@@ -478,6 +502,7 @@ impl Server {
             broker_epoch
         };
         log_dirs.stop_cleaning();
+
         let close = |(dir, _): (PathBuf, _)| {
             let log_dirs = Arc::clone(&log_dirs);
             (
@@ -485,6 +510,7 @@ impl Server {
                 spawn_blocking(move || log_dirs.shutdown_dir_at_path(&dir, broker_epoch)),
             )
         };
+
         for (dir, closing) in log_dirs
             .health_by_dir()
             .into_iter()
@@ -540,6 +566,7 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
             .get(name)
             .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
+
     let refuse = |text: String| Err(StartError::Config(text));
     if let Some(dir) = config
         .log_dirs
@@ -552,12 +579,14 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
             dir.display()
         ));
     }
+
     if is_true("zookeeper.metadata.migration.enable") {
         return refuse(
             "zookeeper.metadata.migration.enable=true: migrate to KRaft with Kafka 3.9 first"
                 .to_owned(),
         );
     }
+
     // If `process.roles` is set too, `zookeeper.connect` is a leftover, which Kafka 4 ignores too.
     if is_set("zookeeper.connect") && !config.roles_are_given() {
         return refuse(
@@ -566,15 +595,18 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
                 .to_owned(),
         );
     }
+
     for warning in directory_names::check(config.originals())
         .map_err(|error| StartError::Config(error.to_string()))?
     {
         warn!("{warning}");
     }
+
     bootstrap_check::check(
         config,
         config.metadata_log_dir.join(META_PROPERTIES).exists(),
     )?;
+
     let misplaced = config
         .log_dirs
         .iter()

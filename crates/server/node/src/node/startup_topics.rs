@@ -175,11 +175,13 @@ impl StartupTopics {
             if topics.is_empty() {
                 continue;
             }
+
             let request = CreateTopicsRequest {
                 topics,
                 timeout_ms: node.config().request_timeout_ms,
                 ..Default::default()
             };
+
             for result in node.controller.create_topics(request, None).await.topics {
                 let code = ErrorCode::from_code(result.error_code);
                 let error = || {
@@ -189,6 +191,7 @@ impl StartupTopics {
                         result.error_message.as_deref().unwrap_or(code.message())
                     )
                 };
+
                 match code {
                     ErrorCode::None => info!("--topics: created topic {}", result.name),
                     // Another broker created the topic from the same topics file.
@@ -200,6 +203,7 @@ impl StartupTopics {
                 }
             }
         }
+
         Ok(obstacle)
     }
 }

@@ -86,6 +86,7 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
         is_troubled: false,
         metadata_full_checks: 0,
     };
+
     let mut disks: Vec<Disk> = log_dirs.health_by_dir().into_iter().map(disk).collect();
     let mut held_space = None;
     let mut rejected = 0;
@@ -93,6 +94,7 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
     loop {
         sleep(INTERVAL).await;
         let was_troubled = disks.iter().any(|disk| disk.is_troubled);
+
         for disk in &mut disks {
             if disk.has_metadata
                 && std::mem::replace(
@@ -108,6 +110,7 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
                 held_space = None;
                 disk.metadata_full_checks = disk.metadata_full_checks.saturating_add(1);
             }
+
             disk.is_troubled |= disk.is_unusable_for(HAND_OVER_MS);
             if disk.is_troubled
                 && (!disk.health.is_online() || log_dirs.is_writable(&disk.path).await)
@@ -117,9 +120,11 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
                 disk.metadata_full_checks = 0;
             }
         }
+
         if was_troubled {
             rejoin(&broker, &disks);
         }
+
         if disks.iter().any(|disk| disk.is_troubled) {
             if Instant::now() >= next_attempt {
                 next_attempt = Instant::now() + RETRY_INTERVAL;
@@ -142,6 +147,7 @@ fn rejoin(broker: &Broker, disks: &[Disk]) {
     {
         return;
     }
+
     has_stale_metadata.store(false, Ordering::Relaxed);
     for partition in broker
         .replicas
@@ -180,15 +186,19 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
             .inspect(|it| peers.extend(it.isr.iter().copied().filter(|&id| id != own_id)))
             .is_some()
     });
+
     let successors = Successors::ask(broker, peers).await;
     let is_stale = disks.iter().any(Disk::blocks_metadata);
+
     // Without new metadata, a broker can neither find a new controller nor see that it is fenced.
     let is_fenced = is_stale && successors.have_fenced(broker).await;
     if is_stale && !is_fenced && broker.controller.leader().borrow().id == own_id {
         return;
     }
+
     // The test writes may have succeeded because a pause of shared storage has just ended.
     sleep(WATCHDOG_DELAY).await;
+
     partitions.retain(|partition| {
         let name = partition.topic_partition();
         let Some((registration, log)) = partition
@@ -197,6 +207,7 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
         else {
             return false;
         };
+
         let healthy = registration
             .isr
             .iter()
@@ -205,6 +216,7 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
         let min_isr = usize::try_from(log.config().min_insync_replicas)
             .unwrap_or(1)
             .min(registration.replicas.len());
+
         match healthy {
             0 => false,
             _ if !is_fenced && partition.would_lose_records(&log, &registration) => {
@@ -216,28 +228,34 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
             }
         }
     });
+
     for some in partitions.chunks(MAX_PER_REQUEST) {
         let set_withdrawn = |is_withdrawn| {
             some.iter()
                 .for_each(|it| it.is_withdrawn.store(is_withdrawn, Ordering::Release))
         };
         set_withdrawn(true);
+
         let code = if is_fenced {
             ErrorCode::None
         } else {
             leave_isrs(broker, some).await
         };
+
         if code == ErrorCode::UnsupportedVersion {
             // Before metadata.version 3.7, only the end of the process moves leadership.
             broker.replicas.log_dirs().give_up_full_directories();
         }
+
         if code != ErrorCode::None {
             return set_withdrawn(false);
         }
+
         warn!(
             partitions = some.len(),
             "a disk is full or unresponsive, so other replicas take over until it recovers"
         );
+
         if is_stale {
             broker
                 .replicas

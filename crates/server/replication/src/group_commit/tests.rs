@@ -52,6 +52,7 @@ impl Fixture {
             .max_blocking_threads(1)
             .build()
             .expect("a runtime");
+
         let mut delta = MetadataDelta::new(Arc::default());
         delta
             .replay(
@@ -63,6 +64,7 @@ impl Fixture {
                 .into(),
             )
             .expect("valid");
+
         let (replicas, isr) = (replicas.to_vec(), replicas.to_vec());
         let record = PartitionRecord {
             partition_id: 0,
@@ -74,6 +76,7 @@ impl Fixture {
             ..Default::default()
         };
         delta.replay(&record.into()).expect("valid");
+
         let registration = Arc::clone(
             delta
                 .apply(Provenance::default())
@@ -82,6 +85,7 @@ impl Fixture {
                 .and_then(|it| it.partition(0))
                 .expect("there"),
         );
+
         let dir = tempfile::tempdir().expect("a directory");
         let name = TopicPartition::new("t", 0);
         let clock = SystemClock::shared();
@@ -92,6 +96,7 @@ impl Fixture {
             Arc::clone(&clock),
         );
         options.topic_id = topic_id;
+
         let log = Arc::new(Log::open(options).expect("opened"));
         let host = Arc::new(Host::new(BROKER, Arc::clone(&clock), 30_000));
         let partition = Arc::new(Partition::new(
@@ -215,6 +220,7 @@ fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_recor
             min_one_message: true,
             isolation,
         };
+
         let follower = FollowerFetch {
             replica_id: 2,
             broker_epoch: -1,
@@ -224,16 +230,19 @@ fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_recor
             .fetch_as_follower(&params, &follower, true)
             .expect("fetched");
     };
+
     let held = it.hold_syncs();
     it.append(0);
     it.append(1);
     fetch(1);
     assert_eq!(it.acknowledged(0), Ok((false, false)));
+
     it.release(held);
     assert_eq!(
         (it.acknowledged(0), it.acknowledged(1)),
         (Ok((true, true)), Ok((true, false)))
     );
+
     fetch(2);
     assert_eq!(it.acknowledged(1), Ok((true, true)));
 }
@@ -271,6 +280,7 @@ fn a_follower_reports_an_offset_only_after_its_sync() {
             it.release(held);
             it.runtime.block_on(synced);
         }
+
         assert_eq!(
             copies
                 .session
@@ -303,6 +313,7 @@ fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
         BROKER,
         &[BROKER],
     );
+
     for sequence in 0..3 {
         it.append(sequence);
         assert_eq!(it.acknowledged(sequence.into()), Ok((true, true)));

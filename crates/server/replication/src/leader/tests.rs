@@ -33,9 +33,11 @@ impl Fixture {
             leader_epoch: 5,
             partition_epoch: 7,
         };
+
         let mut followers = Followers::default();
         followers.register(LEADER, &registration, true);
         followers.begin_epoch(isr, 0, true, 1000);
+
         let mut it = Fixture {
             followers,
             registration,
@@ -117,11 +119,13 @@ fn the_leader_knows_for_which_followers_the_high_watermark_waits() {
     it.log_end_offset = 10;
     it.fetch(3, 4).expect("noted");
     assert_eq!(waits(&mut it), [true, false]);
+
     it.fetch(3, 10).expect("noted");
     it.log_end_offset = 20;
     assert_eq!(waits(&mut it), [true, true], "3 has just been caught up");
     it.now_ms += MAX_LAG_MS + 1;
     assert_eq!(waits(&mut it), [true, false]);
+
     it.fetch(3, 20).expect("noted");
     assert!(it.expand(3));
     it.log_end_offset = 30;
@@ -169,15 +173,18 @@ fn a_pending_isr_change_uses_the_maximal_isr() {
         [(1, 1), (2, 2), (3, 3)]
     );
     assert_eq!(it.followers.maximal_isr_len(&it.registration), 3);
+
     it.log_end_offset = 12;
     it.now_ms += MAX_LAG_MS + 1;
     it.fetch(2, 12).expect("noted");
     assert_eq!(it.high_watermark(), Some(10), "broker 3 may be in the ISR");
+
     it.followers.end_change();
     assert!(
         !it.act(|followers, moment| followers.maybe_shrink(LEADER, moment)),
         "broker 2 is caught up"
     );
+
     it.log_end_offset = 13;
     it.now_ms += MAX_LAG_MS + 1;
     assert!(it.act(|followers, moment| followers.maybe_shrink(LEADER, moment)));
@@ -257,6 +264,7 @@ fn a_reader_is_sent_to_the_fullest_in_sync_replica_in_its_rack() {
     it.log_end_offset = 10;
     it.fetch(2, 8).expect("noted");
     it.fetch(3, 9).expect("noted");
+
     let preferred = |it: &mut Fixture, fetch_offset| {
         let reader = Reader {
             rack: "a",
@@ -266,6 +274,7 @@ fn a_reader_is_sent_to_the_fullest_in_sync_replica_in_its_rack() {
         it.act(|followers, moment| followers.preferred_replica(&reader, moment))
     };
     assert_eq!(preferred(&mut it, 5), None);
+
     it.change_broker(2, |broker| broker.rack = Some("a".to_owned()));
     assert_eq!(preferred(&mut it, 5), Some(2));
     it.change_broker(3, |broker| broker.rack = Some("a".to_owned()));
@@ -273,6 +282,7 @@ fn a_reader_is_sent_to_the_fullest_in_sync_replica_in_its_rack() {
         (preferred(&mut it, 5), preferred(&mut it, 10)),
         (Some(3), None)
     );
+
     it.registration.isr = vec![1, 2];
     assert_eq!(preferred(&mut it, 5), Some(2));
     it.change_broker(1, |broker| broker.rack = Some("a".to_owned()));

@@ -54,6 +54,7 @@ impl<L: ReplicaLog> Partition<L> {
                 // only checked a gap.
                 return Ok(());
             }
+
             self.agreement.agree(leader_epoch);
             if self.detect_outdated(log, fetched) {
                 return Ok(());
@@ -79,23 +80,28 @@ impl<L: ReplicaLog> Partition<L> {
                 ([], None) => Ok(()),
                 (whole, _) => log.append_as_follower(whole).map(drop),
             };
+
             // A full disk needs the new log start offset to free space.
             if appended.as_ref().is_err_and(
                 |error| !matches!(error, AppendError::Storage(error) if error.is_full()),
             ) {
                 return appended;
             }
+
             if log.log_end_offset() >= fetched.high_watermark {
                 self.gaps().set_caught_up(Some(config));
                 self.absence.lock().note_caught_up();
             }
+
             advanced = log.maybe_increment_high_watermark(fetched.high_watermark);
             advanced |= log.maybe_increment_log_start_offset(fetched.log_start_offset)?;
             appended
         });
+
         if advanced {
             self.waiters.wake_all();
         }
+
         self.prepare_fetch()?;
         position
     }
@@ -112,11 +118,13 @@ impl<L: ReplicaLog> Partition<L> {
         if self.gaps().first_gap_end().is_none() {
             return Ok(false);
         }
+
         // The lock keeps a repair from replacing the log during the decision.
         let state = self.state();
         let Some(hole) = self.gaps().hole(fetch_offset, records) else {
             return Ok(false);
         };
+
         let problem = format!(
             "this replica lacks offsets {} to {}, which the leader has",
             hole.start,
@@ -125,6 +133,7 @@ impl<L: ReplicaLog> Partition<L> {
         if state.registration.isr.contains(&self.host.broker_id) || self.awaits_hole_repair() {
             return Err(AppendError::UnexpectedAppendOffset(problem).into());
         }
+
         tracing::error!(
             "{}: {problem}; copying the log again from there",
             self.topic_partition
@@ -209,9 +218,11 @@ impl<L: ReplicaLog> Partition<L> {
         if leader_start < 0 || leader_end < 0 {
             return Err(PartitionAppendError::Refused(ErrorCode::OffsetOutOfRange));
         }
+
         self.follow(leader_epoch, |log| {
             self.gaps().forget_below(leader_start);
             self.gaps().set_caught_up(None);
+
             match restart(log.log_end_offset(), leader_start, leader_end) {
                 Restart::TruncateTo(offset) => {
                     tracing::warn!(
@@ -229,6 +240,7 @@ impl<L: ReplicaLog> Partition<L> {
                 }
                 Restart::Continue => {}
             }
+
             if log.log_end_offset() > leader_start && has_no_records(log) {
                 tracing::info!(
                     "{topic_partition}: this log has no records; copying the leader's from its \
@@ -236,6 +248,7 @@ impl<L: ReplicaLog> Partition<L> {
                 );
                 log.truncate_fully_and_start_at(leader_start)?;
             }
+
             Ok(())
         })
         .inspect(|_| self.waiters.wake_all())
@@ -258,16 +271,19 @@ impl<L: ReplicaLog> Partition<L> {
                     ErrorCode::NotLeaderOrFollower,
                 ));
             }
+
             let log = state
                 .log
                 .as_ref()
                 .ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
             let changed = change(log);
+
             if changed.is_ok() && !log.is_online() {
                 // The disk may have failed during the write, so do not report the new offset to the
                 // leader.
                 return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
             }
+
             changed.map(|()| Position {
                 fetch_offset: self
                     .gaps()
@@ -276,9 +292,11 @@ impl<L: ReplicaLog> Partition<L> {
                 log_start_offset: log.log_start_offset(),
             })
         };
+
         if let Err(AppendError::Storage(error)) = &changed {
             self.log_failed(error);
         }
+
         Ok(changed?)
     }
 }

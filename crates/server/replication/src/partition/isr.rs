@@ -38,20 +38,25 @@ impl<L: ReplicaLog> Partition<L> {
             let Some(mut followers) = state.followers() else {
                 return;
             };
+
             followers.record_idle_fetches(&state.registration.isr);
             let moment = state.moment(&self.host, log, &image.cluster);
             let wants_change = followers.maybe_shrink(self.host.broker_id, &moment);
+
             if moment.high_watermark < moment.log_end_offset
                 || !followers.all_end_at(moment.log_end_offset)
             {
                 self.mark_for_isr_check();
             }
+
             drop(followers);
             (wants_change, state.advance_high_watermark(&self.host))
         };
+
         if wants_change {
             self.host.request_isr_change(&self.topic_partition);
         }
+
         if advanced {
             self.waiters.wake_all();
         }
@@ -94,6 +99,7 @@ impl<L: ReplicaLog> Partition<L> {
                 // Newer metadata has superseded the change.
                 return false;
             }
+
             match response {
                 Ok(accepted) => {
                     if accepted.leader_epoch != known.leader_epoch
@@ -124,8 +130,10 @@ impl<L: ReplicaLog> Partition<L> {
                 ) => return false,
                 Err(_) => return true,
             }
+
             state.advance_high_watermark(&self.host);
         }
+
         self.waiters.wake_all();
         false
     }

@@ -64,10 +64,12 @@ impl<L: ReplicaLog> Partition<L> {
         {
             return false;
         }
+
         let left_ms = budget.period(begun_ms).left_ms;
         if left_ms == 0 {
             return self.state().leading_since.is_some();
         }
+
         let waiter = Waiter::new();
         let _registration = self.register(&waiter);
         let leads = async {

@@ -477,6 +477,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let name = TopicPartition::new("t", 0);
         let topic_id = Uuid::from_u128(1000);
+
         let open = |disk: &str| {
             Arc::new(
                 Log::open(LogOptions::new(
@@ -488,6 +489,7 @@ mod tests {
                 .expect("opened"),
             )
         };
+
         let mut batch = BatchBuilder::new(Compression::None);
         batch
             .append(1, None, Some(b"value"), &[])
@@ -495,6 +497,7 @@ mod tests {
         open("old")
             .append_as_leader(&batch.finish().expect("a batch"), 0, AppendOrigin::Client)
             .expect("appended");
+
         let mut delta = MetadataDelta::new(Arc::default());
         delta
             .replay(
@@ -506,6 +509,7 @@ mod tests {
                 .into(),
             )
             .expect("valid");
+
         let record = PartitionRecord {
             partition_id: 0,
             topic_id,
@@ -516,6 +520,7 @@ mod tests {
             ..Default::default()
         };
         delta.replay(&record.into()).expect("valid");
+
         let registration = Arc::clone(
             delta
                 .apply(Provenance::default())
@@ -524,6 +529,7 @@ mod tests {
                 .and_then(|it| it.partition(0))
                 .expect("there"),
         );
+
         // A log that was just opened has no open files.
         let old = open("old");
         let host = Arc::new(Host::new(1, SystemClock::shared(), 30_000));
@@ -539,6 +545,7 @@ mod tests {
             partition.replace_log(|| Ok::<_, ()>(Some(open("new")))),
             Ok(true)
         );
+
         std::fs::remove_dir_all(old.dir()).expect("removed");
         let params = FetchParams {
             fetch_offset: 0,

@@ -152,6 +152,7 @@ impl<L: ReplicaLog> Partition<L> {
         if !is_failed(&self.state.disk()) {
             return false;
         }
+
         let was_online = if let Some(mut state) = self.state.try_write() {
             // Recheck the disk, because the replica may just have moved to a healthy directory.
             if self
@@ -179,10 +180,12 @@ impl<L: ReplicaLog> Partition<L> {
                 // The next call tries the lock again.
                 return false;
             }
+
             *self.state.disk() = None;
             self.host.note_missing_log();
             true
         };
+
         self.wake_all();
         was_online
     }

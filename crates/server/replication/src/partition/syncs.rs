@@ -112,9 +112,11 @@ impl Partition {
                     // The replica has moved to another directory meanwhile.
                     return true;
                 }
+
                 self.sync_state.set(FAILED);
                 let lost = state.drop_offline_log(&self.host);
                 drop(state);
+
                 // If the log is still online, the error only means that deletion or shutdown closed
                 // it.
                 if let (Some(Err(error)), Some(_)) = (failed, lost.filter(|log| !log.is_online())) {
@@ -123,6 +125,7 @@ impl Partition {
                         self.topic_partition
                     );
                 }
+
                 self.wake_all();
                 false
             }

@@ -55,10 +55,12 @@ impl RemoteLogState {
             log.maybe_increment_high_watermark(start);
             return log.maybe_increment_log_start_offset(start).map(drop);
         };
+
         log.continue_after(start, &end)?;
         if markers.is_empty() {
             return Ok(());
         }
+
         match log.append_as_follower(&markers) {
             Ok(_) => log.flush(),
             Err(AppendError::Storage(error)) => Err(error),
@@ -80,6 +82,7 @@ impl<L: ReplicaLog> State<L> {
         else {
             return TierStatus::Unknown;
         };
+
         if registration.leader != host.broker_id {
             return if registration.has_leader() && registration.isr.contains(&host.broker_id) {
                 TierStatus::InSync
@@ -87,8 +90,10 @@ impl<L: ReplicaLog> State<L> {
                 TierStatus::Unknown
             };
         }
+
         let is_clean = self.tier_status == TierStatus::InSync
             && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
+
         // A paused leader may see both its replacement and its re-election in one delta.
         let has_stayed = self.leading_since.is_some()
             && !(self.is_unclean() && log.latest_epoch() < Some(registration.leader_epoch));
@@ -102,11 +107,13 @@ impl<L: ReplicaLog> State<L> {
                 .any(|name| host.image().topics.topic(name).is_some())
                 || is_restored(&host.image())
         };
+
         // With one replica, nothing else would reveal that the disk was rolled back.
         let is_alone = registration.replicas.len() == 1;
         let must_ask = !is_trusted
             && (is_alone || self.may_lack_log_tail(log) || self.replaces_lost_disk(host))
             && has_tiered();
+
         match must_ask {
             true => TierStatus::AwaitsStore,
             false if is_clean || self.tier_status == TierStatus::ElectedFromIsr => {
@@ -193,6 +200,7 @@ impl Partition {
             if state.gone || state.tier_status != TierStatus::AwaitsStore {
                 return Ok(());
             }
+
             let log = state.log.clone().ok_or(ErrorCode::KafkaStorageError)?;
             let inherited = if log.is_tiered() {
                 inheritance.apply(&log)
@@ -204,6 +212,7 @@ impl Partition {
                 state.take_role(&self.host, true)
             })
         };
+
         self.wake_all();
         begun
             .inspect_err(|error| self.log_failed(error))
@@ -316,12 +325,14 @@ impl Partition {
             .chain(&registration.elr)
             .any(|&id| id == self.host.broker_id);
         let refusal = |reason: &str| Err(AppendError::UnexpectedAppendOffset(reason.to_owned()));
+
         self.follow(leader_epoch, |log| {
             if !log.is_tiered() || start < 0 {
                 return refusal(
                     "this broker and the leader do not agree yet that the topic is tiered",
                 );
             }
+
             // The local log extends past the remote segment only if the fetch was checking an
             // offset gap.
             if end.next_offset < log.log_end_offset() {
@@ -334,6 +345,7 @@ impl Partition {
                     self.gaps().forget_below(gap_end);
                     return Ok(());
                 }
+
                 if can_lead {
                     return refusal(
                         "cannot reset this replica's log while it may have a gap and is eligible \
@@ -341,6 +353,7 @@ impl Partition {
                     );
                 }
             }
+
             log.continue_after(start, end)?;
             *self.gaps() = Gaps::default();
             Ok(())

@@ -71,11 +71,13 @@ impl Replicas {
         let Some(_changing) = self.changing.try_lock() else {
             return;
         };
+
         let image = self.image();
         let mut due = self.host.behind().clone();
         due.retain(|name| !self.must_wait(name, &image));
         self.backlog().due.clone_from(&due);
         self.host.behind().retain(|name| !due.contains(name));
+
         let all = |change| due.iter().map(move |name| (change, name.clone()));
         self.change_all(
             &image,
@@ -89,7 +91,9 @@ impl Replicas {
             .flat_map(all)
             .collect(),
         );
+
         self.backlog().due.clear();
+
         // An ISR change request or its response may have been deferred too.
         due.iter()
             .for_each(|name| self.host.request_isr_change(name));
@@ -137,6 +141,7 @@ impl Replicas {
             self.defer(name);
             return None;
         }
+
         let topic = image.topics.topic(&name.topic);
         let hosted = || self.partition(&name.topic, name.partition).ok();
         match change {
@@ -196,15 +201,18 @@ impl Replicas {
                     .iter()
                     .any(|(_, health)| health.is_offline_after_hang());
         }
+
         if !is_any_stalled() {
             return false;
         }
+
         let assigned = || {
             image
                 .topics
                 .partition(&name.topic, name.partition)
                 .and_then(|it| assigned_directory(it, self.host.broker_id))
         };
+
         // A partition in a directory that just failed is deferred until it is offline.
         self.partition(&name.topic, name.partition)
             .is_ok_and(|partition| partition.is_stalled())

@@ -29,6 +29,7 @@ impl Replicas {
         if short.is_empty() && !self.tiers.reserves_disk.load(Ordering::Relaxed) {
             return;
         }
+
         let partitions = self.partitions();
         let logs: Vec<Option<Arc<Log>>> = partitions
             .iter()
@@ -39,6 +40,7 @@ impl Replicas {
                 .flatten()
                 .any(|log| Arc::ptr_eq(log.dir_health(), disk) && has_backlog(log))
         });
+
         for (partition, log) in partitions.iter().zip(logs) {
             let reserves_disk = log.is_some_and(|log| {
                 short
@@ -49,6 +51,7 @@ impl Replicas {
                 .reserves_disk
                 .store(reserves_disk, Ordering::Relaxed);
         }
+
         match (
             self.tiers
                 .reserves_disk

@@ -51,6 +51,7 @@ impl Replicas {
             partition_max_bytes: max_bytes,
             ..Default::default()
         };
+
         // The epoch identifies a broker to ottla, so that CLUSTER_ACTION is sufficient.
         let replica_epoch = self.host.broker_epoch();
         FetchRequest {
@@ -88,6 +89,7 @@ impl Replicas {
                 .await
                 .map_err(|error| format!("does not answer: {error}"))?;
             let ask = |timestamp| list_offset(&connection, name, DEBUGGING_REPLICA, -1, timestamp);
+
             // Query the local log start first, so that concurrent retention is not mistaken for
             // tiering.
             let (_, local_log_start_offset) = ask(EARLIEST_LOCAL_TIMESTAMP).await?;
@@ -99,6 +101,7 @@ impl Replicas {
                 relies_on_store: log_start_offset < local_log_start_offset,
             })
         };
+
         let found = tokio::time::timeout(REQUEST_TIMEOUT, asked)
             .await
             .unwrap_or_else(|_| Err("does not answer".to_owned()));

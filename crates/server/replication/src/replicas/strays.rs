@@ -53,12 +53,14 @@ impl UncleanElections {
                     .insert(index, partition.leader_epoch);
             }
         }
+
         for (&(topic_id, index), &leader_epoch) in maybe_unclean_elections(delta) {
             self.0
                 .entry(topic_id)
                 .or_default()
                 .insert(index, leader_epoch);
         }
+
         for topic in delta.deleted_topics() {
             self.0.remove(&topic.id);
         }
@@ -108,6 +110,7 @@ impl Replicas {
         let Some((_, partition)) = self.find_partition(&marker, index) else {
             return;
         };
+
         let has_records = log.log_end_offset() > log.local_log_start_offset();
         if has_records
             && !log
@@ -119,6 +122,7 @@ impl Replicas {
                 path.display()
             );
         }
+
         let committed_epoch = log
             .epoch_of(high_watermark - 1)
             .unwrap_or(partition.leader_epoch);
@@ -177,6 +181,7 @@ impl Replicas {
         if entry.kind == QuarantineEntry::TRUNCATED {
             return Err(LAST_COPY_NOTE);
         }
+
         let marker = entry.marker.ok_or("unknown age")?;
         let image = self.host.image();
         let topic = image
@@ -186,6 +191,7 @@ impl Replicas {
         topic
             .partition(entry.name.partition)
             .ok_or("unknown partition")?;
+
         let config = (self.log_configs)(&image, &topic.name);
         if !config.cleanup_policy.delete || config.retention_ms < 0 {
             return Err(if config.cleanup_policy.compact {
@@ -194,6 +200,7 @@ impl Replicas {
                 "unlimited retention"
             });
         }
+
         Ok(config
             .retention_ms
             .saturating_sub(self.log_dirs.quarantine_age_ms(entry)))
@@ -214,6 +221,7 @@ impl Replicas {
             .into_iter()
             .chain(is_unverified.then_some(LAST_COPY_NOTE))
             .collect();
+
         ReportedEntry {
             path: std::path::absolute(&entry.path)
                 .unwrap_or_else(|_| entry.path.clone())
@@ -267,6 +275,7 @@ impl Replicas {
         if !is_allowed() || !self.is_loaded_and_registered() {
             return;
         }
+
         let log_dirs = Arc::clone(&self.log_dirs);
         for entry in spawn_blocking(move || log_dirs.quarantine_entries())
             .await
@@ -277,9 +286,11 @@ impl Replicas {
             else {
                 continue;
             };
+
             if !is_allowed() {
                 return;
             }
+
             let replicas = Arc::clone(self);
             let finish = move || {
                 if is_replicated {
@@ -302,6 +313,7 @@ impl Replicas {
                     );
                 }
             };
+
             let _ = spawn_blocking(finish).await;
         }
     }

@@ -62,9 +62,11 @@ impl Replicas {
         let is_off = config.is_none()
             && (log.was_tiered()
                 || (has_followers && may_be_switched_off(&self.host.image(), &name.topic)));
+
         // Even a fully local follower may be about to be rebuilt from remote storage.
         let may_follow = has_followers && led_in_epoch.is_none();
         let may_drain = is_off && (log.relies_on_store() || (may_follow && log.is_tiered()));
+
         // Apache Kafka's logs have no tiering marker. The only hint is a log start below the local
         // start, which a stale checkpoint can also cause.
         let was_tiered = is_off || (config.is_none() && has_followers && log.relies_on_store());
@@ -81,11 +83,14 @@ impl Replicas {
             if drains {
                 state.draining.insert(name.clone(), drain);
             }
+
             if drains || is_shortened {
                 state.switched_off.insert(name.clone(), (0, 0));
             }
+
             drains != has_drained
         };
+
         self.set_tier_config(log, config);
         if has_changed {
             remote.wake(name);
@@ -98,6 +103,7 @@ impl Replicas {
         if !self.loaded.load(Ordering::SeqCst) {
             return;
         }
+
         let now_ms = self.host.clock.monotonic_ms();
         let due: Vec<_> = self
             .tiers
@@ -105,11 +111,13 @@ impl Replicas {
             .switched_off
             .extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms)
             .collect();
+
         for (name, (_, tries)) in due {
             let Ok(partition) = self.partition(&name.topic, name.partition) else {
                 self.tiers.state().draining.remove(&name);
                 continue;
             };
+
             let outcome = backfill(&partition);
             let drains = self.is_draining(&name);
             let Err(problem) = outcome else {
@@ -125,6 +133,7 @@ impl Replicas {
                 }
                 continue;
             };
+
             match tries % 4 {
                 3 if drains => {
                     let problem = format!(
@@ -144,6 +153,7 @@ impl Replicas {
                 ),
                 _ => {}
             }
+
             // Deleting remote objects waits for a draining replica, so keep its backoff short.
             let due_ms = self.host.clock.monotonic_ms()
                 + (1000 << (tries / 4).min(if drains { 4 } else { 10 }));

@@ -55,6 +55,7 @@ fn open_with_clock(dirs: &[&Path], clock: Arc<dyn Clock>) -> Fixture {
         };
         meta.write(dir, "now").expect("written");
     }
+
     let options = LogDirsOptions {
         dirs: dirs.iter().map(|dir| dir.to_path_buf()).collect(),
         metadata_only_dir: None,
@@ -64,6 +65,7 @@ fn open_with_clock(dirs: &[&Path], clock: Arc<dyn Clock>) -> Fixture {
         producer_id_expiration_ms: 1000,
         progress: Arc::default(),
     };
+
     let log_dirs = Arc::new(LogDirs::open(options).expect("opened"));
     log_dirs.load_before_metadata(&|_| Arc::default());
     let configs: LogConfigs = Box::new(|_, _| Arc::default());
@@ -160,6 +162,7 @@ async fn a_client_that_knows_the_new_leader_first_waits_for_it() {
     it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
     let held = it.replicas.partition("t", 0).expect("the partition");
     assert!(!held.is_about_to_lead().await, "another broker leads");
+
     let change = |leader| {
         PartitionChangeRecord {
             partition_id: 0,
@@ -169,10 +172,12 @@ async fn a_client_that_knows_the_new_leader_first_waits_for_it() {
         }
         .into()
     };
+
     let (leads, ()) = tokio::join!(held.is_about_to_lead(), async {
         it.publish(&[change(BROKER)])
     });
     assert!(leads);
+
     it.publish(&[change(2)]);
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     let answer = std::pin::pin!(held.is_about_to_lead()).poll(&mut context);
@@ -202,6 +207,7 @@ async fn a_connection_waits_for_a_wrong_leader_only_once_in_a_second() {
         registration,
         None,
     );
+
     let budget = LeaderWaitBudget::default();
     let waits = || {
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
@@ -212,6 +218,7 @@ async fn a_connection_waits_for_a_wrong_leader_only_once_in_a_second() {
     assert!(waits());
     assert!(!followed.await_leadership(&budget).await);
     assert!(!waits());
+
     clock.advance(1000);
     assert!(waits());
 }
@@ -222,6 +229,7 @@ fn a_topic_deleted_and_created_again_starts_empty() {
     let mut it = open(dir.path());
     it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
     it.append().expect("appended");
+
     let again = Uuid::from_u128(2000);
     it.publish(&[
         RemoveTopicRecord {
@@ -251,6 +259,7 @@ fn only_the_leader_appends_and_only_in_its_epoch() {
         it.append().map_err(|error| error.error_code()),
         Err(ErrorCode::NotLeaderOrFollower)
     );
+
     it.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
@@ -260,6 +269,7 @@ fn only_the_leader_appends_and_only_in_its_epoch() {
     }
     .into()]);
     assert_eq!(it.append().expect("appended"), 0);
+
     let partition = it.replicas.partition("t", 0).expect("the partition");
     assert_eq!(
         partition.leader_log(3).err(),
@@ -282,6 +292,7 @@ fn a_coordinator_appends_as_long_as_no_other_broker_has_led() {
     batch
         .append(1, Some(b"key"), None, &[])
         .expect("a small record");
+
     let batch = batch.finish().expect("a batch");
     let append = || {
         let appended = partition.append_as_coordinator(&batch, AppendOrigin::Coordinator, 3);
@@ -289,6 +300,7 @@ fn a_coordinator_appends_as_long_as_no_other_broker_has_led() {
             .map(|info| info.last_leader_epoch)
             .map_err(|error| error.error_code())
     };
+
     let mut lead = |leader| {
         it.publish(&[PartitionChangeRecord {
             partition_id: 0,
@@ -299,11 +311,13 @@ fn a_coordinator_appends_as_long_as_no_other_broker_has_led() {
         .into()]);
     };
     assert_eq!(append(), Ok(3));
+
     lead(BROKER);
     assert_eq!(append(), Ok(4));
     assert_eq!(partition.is_committed(2, 3), Ok(true));
     lead(2);
     assert_eq!(append(), Err(ErrorCode::NotLeaderOrFollower));
+
     lead(BROKER);
     assert_eq!(append(), Err(ErrorCode::NotLeaderOrFollower));
     assert_eq!(
@@ -353,6 +367,7 @@ async fn partition_waiters_are_woken() {
         ..Default::default()
     }
     .into()]);
+
     waiter.woken().await;
     it.publish(&[RemoveTopicRecord {
         topic_id: TOPIC,
@@ -375,6 +390,7 @@ fn a_diverged_reader_gets_the_diverging_epoch() {
         ..Default::default()
     }
     .into()]);
+
     it.append().expect("appended in epoch 4");
     let partition = it.replicas.partition("t", 0).expect("the partition");
     let fetch = |fetch_offset, last_fetched_epoch| {
@@ -396,6 +412,7 @@ fn a_diverged_reader_gets_the_diverging_epoch() {
             ..
         })
     ));
+
     // For an epoch older than all known epochs, the end offset is the first known epoch's start
     // offset.
     assert!(matches!(
@@ -417,9 +434,11 @@ fn unassigned_logs_become_strays_at_the_first_image() {
         it.append().expect("appended");
         it.replicas.log_dirs().shutdown(1);
     }
+
     let mut it = open(dir.path());
     it.publish(&[]);
     assert!(!dir.path().join("t-0").exists());
+
     let names: Vec<String> = std::fs::read_dir(dir.path())
         .expect("a directory")
         .map(|entry| {
@@ -547,6 +566,7 @@ fn a_process_acts_only_under_its_own_registration() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
     it.replicas.host().await_registration(Uuid::from_u128(5));
+
     let register = |incarnation, broker_epoch| {
         RegisterBrokerRecord {
             broker_id: BROKER,
@@ -556,12 +576,14 @@ fn a_process_acts_only_under_its_own_registration() {
         }
         .into()
     };
+
     let followed = |it: &Fixture| {
         it.replicas
             .partition("t", 0)
             .ok()
             .and_then(|partition| partition.leader_to_follow())
     };
+
     // Another process is registered with this broker id, so this one is rejected.
     it.publish(&[
         register(4, 40),
@@ -572,17 +594,20 @@ fn a_process_acts_only_under_its_own_registration() {
         (followed(&it), dir.path().join("t-0").exists()),
         (None, false)
     );
+
     it.publish(&[register(5, 50)]);
     assert_eq!(
         (followed(&it), it.replicas.host().broker_epoch()),
         (Some((2, 3)), 50)
     );
+
     // A new process replaces this one, and is elected.
     it.publish(&[register(6, 60)]);
     assert_eq!(
         (followed(&it), it.replicas.host().broker_epoch()),
         (None, 50)
     );
+
     it.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
@@ -620,10 +645,12 @@ fn a_loaded_log_gets_the_config_of_the_first_image() {
 fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_it_lagged() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
+
     // As in a broker, a topic without overrides always gets the same config.
     let defaults = Arc::<LogConfig>::default();
     it.replicas.log_configs = Box::new(move |_, _| Arc::clone(&defaults));
     it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[2])]);
+
     let follower = it.replicas.partition("t", 0).expect("the partition");
     let offer = |fetch_offset, base_offset: i64| {
         let mut batch = BatchBuilder::new(Compression::None);
@@ -633,6 +660,7 @@ fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_i
         let mut batch = batch.finish_vec().expect("a batch");
         batch[..8].copy_from_slice(&base_offset.to_be_bytes());
         batch[12..16].copy_from_slice(&0_i32.to_be_bytes());
+
         let fetched = FetchedRecords {
             fetch_offset,
             records: &batch,
@@ -644,6 +672,7 @@ fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_i
             .map(|position| position.fetch_offset)
             .ok()
     };
+
     assert_eq!((offer(0, 0), offer(1, 5)), (Some(1), None));
     for value in [Some("compact".to_owned()), None] {
         let resource_name = "t".to_owned();
@@ -666,6 +695,7 @@ fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut it = open(dir.path());
     it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[2])]);
+
     let follower = it.replicas.partition("t", 0).expect("the partition");
     let offer = |offset: i64, epoch: i32| {
         let mut batch = BatchBuilder::new(Compression::None);
@@ -675,6 +705,7 @@ fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
         let mut batch = batch.finish_vec().expect("a batch");
         batch[..8].copy_from_slice(&offset.to_be_bytes());
         batch[12..16].copy_from_slice(&epoch.to_be_bytes());
+
         let fetched = FetchedRecords {
             fetch_offset: offset,
             records: &batch,
@@ -683,6 +714,7 @@ fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
         };
         follower.append_as_follower(3, &fetched).is_ok()
     };
+
     assert!(offer(0, 0));
     std::os::unix::fs::symlink(
         "/dev/full",
@@ -690,6 +722,7 @@ fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
     )
     .expect("linked");
     assert!(!offer(1, 1));
+
     let log = follower.log().expect("its log");
     assert_eq!(
         (

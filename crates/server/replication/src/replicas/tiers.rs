@@ -121,6 +121,7 @@ impl Replicas {
 
     pub(super) fn set_tier_config(&self, log: &Log, config: Option<TierConfig>) {
         let config = config.or_else(|| self.is_draining(log.topic_partition()).then_some(DRAINING));
+
         // Ignore errors, which take the log directory offline by themselves.
         let (Ok(()), Some(config)) = (log.set_tier_config(config), config) else {
             return;
@@ -128,6 +129,7 @@ impl Replicas {
         if self.tiers.remote.get().is_none() {
             return log.freeze();
         }
+
         if let Ok(interval_ms) = u64::try_from(config.upload_interval_ms) {
             let due_ms = self.host.clock.monotonic_ms().saturating_add(interval_ms);
             self.tiers
@@ -137,6 +139,7 @@ impl Replicas {
                 .and_modify(|known| *known = due_ms.min(*known))
                 .or_insert(due_ms);
         }
+
         if !log.history().is_complete() {
             self.tiers
                 .state()
@@ -179,9 +182,11 @@ impl Replicas {
                 .is_some_and(|it| it.replicas.len() > 1);
             self.switch_tiering(&log, config, has_followers, led_in_epoch);
         }
+
         if config.is_none() || self.tiers.remote.get().is_some() {
             return false;
         }
+
         let is_first = self
             .tiers
             .state()
@@ -189,6 +194,7 @@ impl Replicas {
             .range((topic.id, 0)..=(topic.id, i32::MAX))
             .next()
             .is_none();
+
         if self.tiers.set_refused((topic.id, name.partition), true) && is_first {
             error!(
                 "topic '{}' has remote.storage.enable=true and this broker has no remote storage, \
@@ -197,6 +203,7 @@ impl Replicas {
                 topic.name
             );
         }
+
         true
     }
 
@@ -206,20 +213,24 @@ impl Replicas {
         let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else {
             return false;
         };
+
         let name = partition.topic_partition();
         let config = self.tier_config(image, &topic.name);
         let leader_epoch = topic.partition(name.partition).map(|it| it.leader_epoch);
         let led_in_epoch = leader_epoch
             .filter(|&epoch| partition.is_leader() && epoch == partition.leader_epoch());
+
         if partition
             .with_same_log(|| self.apply_tier_config_or_reject(topic, name, config, led_in_epoch))
         {
             partition.set_offline();
             return true;
         }
+
         if config.is_none() && partition.awaits_remote_state() {
             partition.update(&partition.registration());
         }
+
         let was_refused = self.tiers.set_refused(partition_key(partition), false);
         if was_refused {
             match self.open_log(name, topic, &partition.registration(), image) {
@@ -227,6 +238,7 @@ impl Replicas {
                 None => self.host.note_missing_log(),
             }
         }
+
         was_refused
     }
 
@@ -262,6 +274,7 @@ impl Replicas {
             .rolls
             .extract_if(.., |_, due_ms| *due_ms <= now_ms)
             .collect();
+
         for (name, _) in due {
             let config = self.log_dirs.log(&name).and_then(|log| log.tier_config());
             let Some(interval_ms) =
@@ -269,6 +282,7 @@ impl Replicas {
             else {
                 continue;
             };
+
             let is_done = self
                 .partition(&name.topic, name.partition)
                 .is_ok_and(|partition| partition.roll_for_upload());
@@ -278,20 +292,24 @@ impl Replicas {
                 now_ms
             });
         }
+
         self.tiers
             .state()
             .rolled_for_followers
             .retain(|_, until_ms| *until_ms > now_ms);
+
         for name in self.host.take_upload_requests() {
             let Ok(partition) = self.partition(&name.topic, name.partition) else {
                 continue;
             };
+
             let skips = self
                 .log_dirs
                 .log(&name)
                 .and_then(|log| log.tier_config())
                 .is_some_and(|config| config.skips_uploaded);
             let is_wanted = skips && !self.tiers.state().rolled_for_followers.contains_key(&name);
+
             if is_wanted && partition.roll_for_upload() {
                 self.tiers
                     .state()
@@ -308,18 +326,21 @@ impl Replicas {
         else {
             return;
         };
+
         let due: Vec<_> = self
             .tiers
             .state()
             .incomplete
             .extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms)
             .collect();
+
         for (name, (_, tries)) in due {
             let Ok(partition) = self.partition(&name.topic, name.partition) else {
                 continue;
             };
             let completed =
                 timeout(EPOCHS_TIMEOUT, recover_epoch_history(&**remote, &partition)).await;
+
             if let Err(problem) =
                 completed.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
             {
@@ -348,12 +369,14 @@ async fn recover_epoch_history(
     let Ok(log) = partition.log() else {
         return Ok(());
     };
+
     let mut tried = None;
     loop {
         let history = log.history();
         if history.is_complete() {
             return Ok(());
         }
+
         let first = history
             .epochs
             .first()
@@ -390,6 +413,7 @@ async fn epochs_before(
             .rev()
             .map(|epoch| (epoch, offset - 1)),
     );
+
     for (epoch, at) in places {
         let Some(end) = remote.segment_end(partition, epoch, at).await? else {
             continue;
@@ -399,6 +423,7 @@ async fn epochs_before(
             return Ok(epochs);
         }
     }
+
     Err(format!(
         "no remote segment with offset {} is listed",
         offset - 1

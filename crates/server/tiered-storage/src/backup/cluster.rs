@@ -94,6 +94,7 @@ impl MetadataBackup {
             .values()
             .map(|it| marker_name(&it.salt))
             .collect();
+
         for record in snapshot::records(image) {
             let secret = match &record.record {
                 _ if store.is_encrypted() => None,
@@ -117,11 +118,13 @@ impl MetadataBackup {
                 }
                 _ => None,
             };
+
             if secret.is_none() {
                 records.push(record);
             }
             withheld.extend(secret);
         }
+
         Ok(MetadataBackup {
             time_ms,
             records: encode_records(&records)?,
@@ -157,6 +160,7 @@ impl MetadataBackup {
     ) -> Result<Vec<DeletedTopic>> {
         let old = self.image()?;
         let mut deleted = self.deleted.clone();
+
         // A lower next producer id indicates a reset cluster, because the ids only increase.
         if old.producer_ids.next_producer_id > image.producer_ids.next_producer_id {
             return Err(backup_error(
@@ -164,6 +168,7 @@ impl MetadataBackup {
                  restore it with a new id",
             ));
         }
+
         deleted.retain(|topic| image.topics.topic_by_id(topic.id).is_none());
         deleted.extend(
             old.topics
@@ -187,6 +192,7 @@ impl MetadataBackup {
                         .unwrap_or(0),
                 }),
         );
+
         deleted
             .iter_mut()
             .for_each(|topic| topic.kept_until_ms = topic.deleted_ms.saturating_add(grace_ms));
@@ -462,12 +468,14 @@ impl Backup {
                 missing_backup_advice(store).await?
             )));
         };
+
         let mut backup = Backup {
             cluster_id: cluster_id.to_owned(),
             metadata,
             warnings,
             ..Backup::default()
         };
+
         let mut by_broker: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in store
             .list(&format!("clusters/{cluster_id}/positions/"))
@@ -478,6 +486,7 @@ impl Backup {
                 .or_default()
                 .push(name);
         }
+
         let mut stopped = BTreeSet::new();
         for (broker, versions) in by_broker {
             let positions: Checkpoint = store
@@ -485,6 +494,7 @@ impl Backup {
                 .await?
                 .into_result(&mut backup.warnings)?
                 .unwrap_or_default();
+
             match store
                 .get::<i64>(&shutdown_marker_name(cluster_id, &broker))
                 .await
@@ -498,6 +508,7 @@ impl Backup {
                 )) => {}
                 Err(error) => return Err(error),
             }
+
             backup.configs.extend(
                 broker
                     .parse()
@@ -505,6 +516,7 @@ impl Backup {
                     .map(|id| (id, positions.configs.clone())),
             );
             backup.merge(positions);
+
             for name in versions.iter().rev().skip(1).take(EARLIER_CHECKPOINTS) {
                 match store.get::<Checkpoint>(name).await {
                     Err(error) if error.is_unavailable() => return Err(error),
@@ -514,6 +526,7 @@ impl Backup {
                 }
             }
         }
+
         backup.is_final = !stopped.is_empty()
             && backup.warnings.is_empty()
             && brokers_of(&backup.metadata.image()?).is_subset(&stopped);
@@ -527,6 +540,7 @@ impl Backup {
         };
         let time_ms = positions.time_ms;
         logs::add_tails(&mut self.tails, positions.tails);
+
         for new in positions.gone.into_iter().chain(
             positions
                 .present

@@ -104,6 +104,7 @@ async fn read_partition_entries(
     let Some(index) = &log.index else {
         return Ok(Vec::new());
     };
+
     let mut by_key: BTreeMap<(i16, Bytes), Vec<CoordinatorEntry>> = BTreeMap::new();
     index
         .for_each_record(store, &mut |record| {
@@ -115,7 +116,9 @@ async fn read_partition_entries(
             let Some(key) = record.key.filter(|_| record.timestamp <= limit_ms) else {
                 return Ok(());
             };
+
             let (kind, key) = split_i16_prefix(key)?;
+
             // A share update is a delta on the previous snapshot. Other records overwrite their
             // key.
             let (kind, family) = match (log.topic.as_str(), kind) {
@@ -126,10 +129,12 @@ async fn read_partition_entries(
                 (SHARE_GROUP_STATE, SHARE_SNAPSHOT | SHARE_UPDATE) => (kind, SHARE_SNAPSHOT),
                 _ => return Ok(()),
             };
+
             let entries = by_key.entry((family, key.clone())).or_default();
             if kind == family {
                 entries.clear();
             }
+
             entries.extend(record.value.map(split_i16_prefix).transpose()?.map(
                 |(version, value)| CoordinatorEntry {
                     kind,
@@ -138,9 +143,11 @@ async fn read_partition_entries(
                     value,
                 },
             ));
+
             Ok(())
         })
         .await?;
+
     Ok(by_key.into_values().flatten().collect())
 }
 
@@ -220,6 +227,7 @@ impl GroupAdjuster<'_> {
                 });
             })?;
         }
+
         let Some((key, old)) = entry.offset_commit()? else {
             return Ok(true);
         };
@@ -227,16 +235,19 @@ impl GroupAdjuster<'_> {
             .by_name
             .get(&(key.topic.as_str(), key.partition))
             .copied();
+
         let Some(partition) =
             partition.filter(|it| old.topic_id.is_zero() || old.topic_id == it.topic_id)
         else {
             return Ok(false);
         };
+
         let offset = partition.translate_offset(old.offset);
         self.groups
             .entry(key.group)
             .or_default()
             .extend((offset != old.offset).then(|| partition.name().to_string()));
+
         // Reset the epoch, which the log may lack, and the commit time, which drives expiry.
         entry.change(|new: &mut OffsetCommitValue| {
             (new.offset, new.leader_epoch, new.commit_timestamp) = (offset, -1, self.now_ms)
@@ -255,6 +266,7 @@ pub(super) async fn adjust_group_state(
 ) -> Result<Vec<(String, Vec<String>)>> {
     logs.shared_sort_by_key(|log| log.topic != SHARE_GROUP_STATE);
     let entries = read_entries(store, logs, i64::MAX, i64::MAX).await?;
+
     let mut fitting = GroupAdjuster {
         by_name: partitions
             .iter()
@@ -268,6 +280,7 @@ pub(super) async fn adjust_group_state(
         groups: BTreeMap::new(),
         now_ms,
     };
+
     for (log, entries) in logs.iter_mut().zip(entries) {
         let mut kept = Vec::new();
         for mut entry in entries {
@@ -278,6 +291,7 @@ pub(super) async fn adjust_group_state(
             };
             kept.extend(stays.then_some(entry));
         }
+
         let mut batches = Vec::new();
         for (entries, base_offset) in kept
             .chunks(RECORDS_PER_BATCH)
@@ -295,6 +309,7 @@ pub(super) async fn adjust_group_state(
             }
             batches.push(batch.finish().map_err(backup_error)?);
         }
+
         log.log_start_offset = 0;
         log.end_offset = kept.len() as i64;
         log.producers = Vec::new();
@@ -302,6 +317,7 @@ pub(super) async fn adjust_group_state(
             .then(|| BackupIndex::from_inline_batches(&batches))
             .transpose()?;
     }
+
     Ok(fitting
         .groups
         .into_iter()

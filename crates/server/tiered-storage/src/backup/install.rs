@@ -91,6 +91,7 @@ impl Node {
         let mut random = Random::from_entropy();
         let kraft_version = i16::from(voters.is_some());
         let time_ms = plan.metadata.time_ms;
+
         let new = self.dirs().map(|path| {
             let is_metadata = *path == self.metadata_log_dir;
             let voter = voters
@@ -103,6 +104,7 @@ impl Node {
                 is_metadata,
             }
         });
+
         let cluster_id = plan.cluster_id.clone();
         let now_ms = SystemClock::shared().now_ms();
         let formatting = Formatting {
@@ -113,12 +115,14 @@ impl Node {
             voters: None,
             now_ms,
         };
+
         formatting
             .write(&new.collect::<Vec<_>>())
             .map_err(backup_error)?;
         if matches!(self.quorum, QuorumRole::Observer) {
             return Ok(());
         }
+
         let values = [plan.metadata.records.clone(), encode_records(users)?].concat();
         let snapshot = Snapshot {
             last_contained_log_timestamp_ms: time_ms,
@@ -156,6 +160,7 @@ pub async fn restore(
             brokers.push((node, dirs));
         }
     }
+
     let (running, present) = match is_copy {
         true => (Some(LiveCluster::OldCluster), None),
         false if has_cluster_run(store, &plan.cluster_id).await? => (
@@ -169,18 +174,22 @@ pub async fn restore(
         ),
         false => (None, None),
     };
+
     let image = plan.metadata.image()?;
     let time_ms = plan.metadata.time_ms;
     let mut parts = Vec::new();
     let mut partitions: Vec<_> = plan.partitions.iter_mut().collect();
+
     // Skip topics deleted since, whose backups are removed after the grace period.
     partitions.retain(|it| {
         present
             .as_ref()
             .is_none_or(|present| present.topics.topic_by_id(it.topic_id).is_some())
     });
+
     // Read source offsets first, because a newer backup of them would be unusable.
     partitions.shared_sort_by_key(|it| !it.has_source_offsets);
+
     for partition in partitions {
         let Some(placed) = image
             .topics
@@ -188,11 +197,13 @@ pub async fn restore(
         else {
             continue;
         };
+
         let dirs: Vec<_> = brokers
             .iter()
             .filter(|(node, _)| placed.replicas.contains(&node.id))
             .map(|(_, dirs)| Arc::clone(dirs))
             .collect();
+
         if !dirs.is_empty() {
             parts.push(
                 async move {
@@ -204,6 +215,7 @@ pub async fn restore(
             );
         }
     }
+
     run_concurrently(32, parts).await?;
     brokers.iter().try_for_each(|(node, dirs)| node.close(dirs))
 }
@@ -250,6 +262,7 @@ pub fn detect_restore_state(dirs: &[&PathBuf]) -> Result<RestoreState> {
             None => found = RestoreState::Unfinished(mark.to_string()),
         }
     }
+
     if let RestoreState::Whole(id) = &found {
         if dirs.iter().all(|dir| {
             MetaProperties::read(dir)
@@ -261,6 +274,7 @@ pub fn detect_restore_state(dirs: &[&PathBuf]) -> Result<RestoreState> {
         }
         found = RestoreState::Unfinished(id.clone());
     }
+
     match used.first() {
         Some(dir) => Err(backup_error(format!(
             "{} is not empty, and a restore overwrites nothing; move it away, or name another \
@@ -292,6 +306,7 @@ impl RestoreLock {
             }
             claim.0.push((path, file));
         }
+
         claim.write(cluster_id)?;
         for dir in dirs {
             fs::sync_dir(dir).map_err(backup_error)?;
@@ -308,6 +323,7 @@ impl RestoreLock {
                 .map_err(backup_error)?;
             }
         }
+
         Ok(claim)
     }
 

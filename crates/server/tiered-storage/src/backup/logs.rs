@@ -109,6 +109,7 @@ impl LogTail {
         let log_start_offset = log.log_start_offset();
         let end_offset = log.last_stable_offset();
         let is_encrypted = self.index.is_encrypted;
+
         let mut continues = self.index.fits(log);
         let mut growing = if continues {
             IndexBuilder::from(self.index.clone())
@@ -122,6 +123,7 @@ impl LogTail {
                 growing = IndexBuilder::starting_at(log_start_offset);
             }
         }
+
         let index = BackupIndex {
             time_ms,
             is_encrypted,
@@ -206,10 +208,12 @@ impl BackupIndex {
             let Some(index) = newest.into_result(warnings)? else {
                 break;
             };
+
             let index = index.with_tail(tails.get(&name));
             let Some(piece) = index.missing_piece(&names) else {
                 return Ok(Some(index));
             };
+
             if incomplete.is_none() {
                 warnings.push(format!(
                     "the backup lacks its object {piece}, so that partition ends earlier"
@@ -218,6 +222,7 @@ impl BackupIndex {
             }
             versions.retain(|version| *version < name);
         }
+
         let Some(index) = incomplete else {
             if !names.is_empty() {
                 warnings.push(format!(
@@ -228,6 +233,7 @@ impl BackupIndex {
             }
             return Ok(None);
         };
+
         let mut growing = IndexBuilder::starting_at(index.log_start_offset);
         for piece in index
             .pieces
@@ -241,6 +247,7 @@ impl BackupIndex {
             growing.tail.clear();
             growing.index.pieces.push(piece.clone());
         }
+
         Ok(Some(BackupIndex {
             log_start_offset: index.log_start_offset,
             ..growing.into_index()
@@ -298,6 +305,7 @@ impl BackupIndex {
                 }
             }
         }
+
         match next_offset.filter(|offset| *offset != self.end_offset) {
             Some(offset) => Err(store.damaged(
                 &folder,
@@ -410,6 +418,7 @@ impl IndexBuilder {
         index.end_offset = header.next_offset();
         index.last_epoch = header.partition_leader_epoch;
         index.max_timestamp = index.max_timestamp.max(header.max_timestamp);
+
         if header.is_transactional() {
             let id = header.producer_id;
             let epoch = header.producer_epoch;
@@ -423,6 +432,7 @@ impl IndexBuilder {
                 true => known.filter(|_| header.record_count == 0),
                 false => known.or(Some(header.base_offset)),
             };
+
             self.producers.insert(
                 id,
                 TxnProducerState {
@@ -447,11 +457,13 @@ impl IndexBuilder {
         let batches: Vec<BatchView<'_>> = Batches::new(&bytes)
             .map(|batch| batch.map_err(backup_error))
             .collect::<Result<_>>()?;
+
         let Some(to) = batches.last().map(|last| last.header().next_offset()) else {
             self.next_offset = end_offset;
             self.has_gap = true;
             return Ok(());
         };
+
         let mut aborted = BTreeSet::new();
         if batches
             .iter()
@@ -469,6 +481,7 @@ impl IndexBuilder {
                 return Ok(());
             }
         }
+
         for batch in &batches {
             let header = batch.header();
             self.has_gap |= header.base_offset > self.next_offset
@@ -478,6 +491,7 @@ impl IndexBuilder {
                 self.add(batch);
             }
         }
+
         Ok(())
     }
 
@@ -603,6 +617,7 @@ pub(super) async fn back_up(
             "a newer leader has written to this partition's backup",
         ));
     }
+
     let indexes = filter_index_names(&names);
     let (previous_name, previous) = store
         .newest::<BackupIndex>(&indexes)
@@ -611,6 +626,7 @@ pub(super) async fn back_up(
         .unwrap_or_default();
     let known = known.filter(|tail| tail.base == previous_name && tail.has_changes());
     let previous = previous.with_tail(known);
+
     // Internal topics are exempt, because new coordinator records supersede the old ones.
     if previous.has_records_lost_by(log) && !topic_name::is_internal(&log.topic_partition().topic) {
         return Err(backup_error(format!(
@@ -619,16 +635,19 @@ pub(super) async fn back_up(
             store.url(&folder)
         )));
     }
+
     let log_start_offset = log.log_start_offset();
     let end_offset = log.last_stable_offset();
     let is_encrypted = store.is_encrypted();
     let is_usable = !previous_name.is_empty()
         && previous.is_encrypted == is_encrypted
         && previous.missing_piece(&names).is_none();
+
     // Rewrite the backup after a key rotation. Unlike segments, its objects never expire, and a
     // retired key would go unnoticed until a restore.
     let mut continues =
         is_usable && previous.fits(log) && !store.uses_old_encryption_key(&previous_name).await?;
+
     // A new leader may not know yet how much is committed, and must not write a shorter backup.
     if end_offset < previous.end_offset.min(log.log_end_offset()) {
         return Ok(None);
@@ -637,11 +656,13 @@ pub(super) async fn back_up(
         delete_superseded(store, times, &previous_name, false, now_ms).await?;
         return Ok(Some(LogTail::after(key, previous_name, previous)));
     }
+
     let mut growing = if continues {
         IndexBuilder::from(previous)
     } else {
         IndexBuilder::starting_at(log_start_offset)
     };
+
     while growing.next_offset < end_offset && is_leader() {
         let log = Arc::clone(log);
         growing = run_blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
@@ -653,12 +674,15 @@ pub(super) async fn back_up(
             growing.store_tail(store, &folder, leader_epoch).await?;
         }
     }
+
     if growing.tail.len() >= MAX_INLINE_TAIL_BYTES && is_leader() {
         growing.store_tail(store, &folder, leader_epoch).await?;
     }
+
     if !is_leader() {
         return Ok(None);
     }
+
     let index = BackupIndex {
         time_ms: now_ms,
         is_encrypted,
@@ -723,6 +747,7 @@ impl BackupEnd {
             .sound
             .unwrap_or_default();
         let index = index.with_tail(tails.get(&name));
+
         let last_part = index
             .part(
                 store,
@@ -732,6 +757,7 @@ impl BackupEnd {
                     .saturating_sub(usize::from(index.tail.is_empty())),
             )
             .await?;
+
         let last_batch = Batches::new(&last_part)
             .map_while(|batch| batch.ok())
             .last()

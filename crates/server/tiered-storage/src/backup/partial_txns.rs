@@ -39,12 +39,14 @@ async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProd
             else {
                 return Ok(());
             };
+
             let (version, value) = split_i16_prefix(value)?;
             let key: TransactionLogKey = decode_message(0, key)?;
             let value: TransactionLogValue = decode_message(version, value)?;
             let (_, partitions) = known
                 .entry(value.producer_id)
                 .or_insert_with(|| (key.transactional_id, BTreeSet::new()));
+
             for topic in value.transaction_partitions.unwrap_or_default() {
                 partitions.extend(
                     topic
@@ -53,9 +55,11 @@ async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProd
                         .map(|&index| (topic.topic.clone(), index)),
                 );
             }
+
             Ok(())
         })
         .await?;
+
     Ok(known)
 }
 
@@ -80,6 +84,7 @@ pub(super) async fn find_partial_txns(
         .enumerate()
         .map(|(at, it)| ((it.topic.as_str(), it.partition), at))
         .collect_map();
+
     let mut producers: BTreeMap<i64, BTreeMap<usize, TxnProducerState>> = BTreeMap::new();
     for (at, partition) in partitions.iter().enumerate() {
         for producer in &partition.producers {
@@ -89,6 +94,7 @@ pub(super) async fn find_partial_txns(
                 .insert(at, *producer);
         }
     }
+
     let mut all = Vec::new();
     for (producer_id, mut seen) in producers {
         let mut torn = PartialTxn {
@@ -104,11 +110,13 @@ pub(super) async fn find_partial_txns(
                 seen.entry(*at).or_default();
             }
         }
+
         let last_write_ms = seen
             .values()
             .map(|producer| producer.last_timestamp)
             .max()
             .unwrap_or_default();
+
         for (at, producer) in seen {
             let name = partitions[at].name().to_string();
             match (producer.open_since, producer.is_aborted) {
@@ -124,9 +132,11 @@ pub(super) async fn find_partial_txns(
                 _ => {}
             }
         }
+
         if torn.cut.len() + torn.undecided.len() + torn.behind.len() > 0 {
             all.push(torn);
         }
     }
+
     Ok(all)
 }

@@ -129,6 +129,7 @@ async fn plan_partition(
         is_only_local: !wanted.is_tiered && known.is_some() && !position.is_compacted,
         ..RestoredPartition::default()
     };
+
     if wanted.is_tiered {
         restored
             .use_remote_segments(
@@ -151,6 +152,7 @@ async fn plan_partition(
     {
         restored.use_backup_index(index);
     }
+
     restored.has_missing_objects = !restored.warnings.is_empty();
     if known.is_none() && restored.end_offset == 0 {
         restored.warnings.push(format!(
@@ -158,11 +160,13 @@ async fn plan_partition(
             restored.topic
         ));
     }
+
     let lost_at_end = position
         .high_watermark
         .saturating_sub(restored.end_offset.max(restored.log_start_offset))
         .max(0);
     restored.lost_offsets = restored.lost_offsets.saturating_add(lost_at_end);
+
     if lost_at_end == 0 {
         restored.complete_until_ms = if wanted.is_final && known.is_some() {
             i64::MAX
@@ -170,6 +174,7 @@ async fn plan_partition(
             restored.complete_until_ms.max(position_ms)
         };
     }
+
     if restored.end_offset <= restored.log_start_offset {
         // An empty log starts after the lost records, so that their offsets are not reused.
         let end_offset = restored.log_start_offset.max(position.high_watermark);
@@ -182,6 +187,7 @@ async fn plan_partition(
             ..restored
         };
     }
+
     let leader_epoch = restored
         .leader_epoch
         .checked_add(LEADER_EPOCH_BUMP)
@@ -189,6 +195,7 @@ async fn plan_partition(
     restored.leader_epoch = leader_epoch.ok_or_else(|| {
         backup_error(format!("{} has used up its leader epochs", restored.name()))
     })?;
+
     if partition == 0 && restored.complete_until_ms < i64::MAX {
         let topic = &wanted.name.topic;
         let index = restored.index.clone().unwrap_or_default();
@@ -209,6 +216,7 @@ async fn plan_partition(
             ));
         }
     }
+
     Ok(restored)
 }
 
@@ -267,6 +275,7 @@ impl RestoredPartition {
         let Some(index) = retry_if_replaced(load).await? else {
             return Ok(None);
         };
+
         let mut new = RestoredPartition {
             is_loss_exact: false,
             ..self.clone()
@@ -275,6 +284,7 @@ impl RestoredPartition {
         if new.end_offset <= new.log_start_offset {
             (new.end_offset, new.producers, new.index) = (new.log_start_offset, Vec::new(), None);
         }
+
         new.lost_offsets = self
             .lost_offsets
             .saturating_sub(new.end_offset.saturating_sub(self.end_offset))
@@ -322,9 +332,11 @@ impl RestoredPartition {
             .list_partition(&self.topic, self.topic_id, self.partition)
             .await?;
         listed.retain(|segment| segment.is_whole);
+
         let mut parts = Vec::new();
         let mut segments = Vec::new();
         let mut flaws = Vec::new();
+
         for segment in &listed {
             parts.push(
                 async move {
@@ -338,12 +350,14 @@ impl RestoredPartition {
                 .boxed(),
             );
         }
+
         for described in run_concurrently(16, parts).await? {
             match described {
                 Ok(segment) => segments.push(segment),
                 Err(flaw) => flaws.push(flaw),
             }
         }
+
         if !flaws.is_empty() {
             // A running cluster may have deleted or replaced the segment, so the caller reads
             // again.
@@ -358,6 +372,7 @@ impl RestoredPartition {
                     .push(format!("{flaw}, so its segment is left out"));
             }
         }
+
         Ok(segments)
     }
 
@@ -376,6 +391,7 @@ impl RestoredPartition {
             if gap.is_empty() || gap.end <= self.log_start_offset {
                 continue;
             }
+
             // An earlier restore without a readable plan, such as a deleted topic's, ended it here.
             let is_abandoned =
                 position.leader_epoch > last_epoch(history) && position.high_watermark == gap.start;
@@ -386,6 +402,7 @@ impl RestoredPartition {
                 );
                 continue;
             }
+
             self.warnings.push(format!(
                 "{} lacks the offsets {} to {}, so it ends before them; until the new cluster \
                  uploads, read the later records with 'ottla consume --remote URL --topic {} \
@@ -397,6 +414,7 @@ impl RestoredPartition {
                 self.partition,
                 gap.end
             ));
+
             // The caller counts the offsets up to the high watermark.
             let uncounted = history
                 .end_offset()
@@ -430,6 +448,7 @@ impl RestoredPartition {
         earlier_end.trim(&mut segments);
         let history = storage.history(segments).await?;
         let starts = LogStarts::read_with(storage, batches, self.topic_id, self.partition).await?;
+
         // If the last segment is superseded, earlier records are deleted, and later ones have
         // diverged.
         let Some(mut history) = history.filter(|it| {
@@ -440,6 +459,7 @@ impl RestoredPartition {
             self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
             return Ok(());
         };
+
         let start = self.log_start_offset.max(starts.of(&history.leader_epochs));
         let retained = history
             .segments
@@ -455,11 +475,13 @@ impl RestoredPartition {
             start..self.log_start_offset.min(position.high_watermark),
             "they have expired since the backup, or are lost",
         );
+
         self.end_before_recent_gap(
             &mut history,
             position,
             backup_ms.saturating_sub(MAX_REPLICATION_LAG_MS),
         );
+
         let last = history.segments.last().expect("a history has segments");
         let epochs = storage.index(last, IndexType::LeaderEpoch).await?;
         let snapshot = storage.index(last, IndexType::ProducerSnapshot).await?;
@@ -470,6 +492,7 @@ impl RestoredPartition {
                 self.name()
             ))
         })?;
+
         for producer in producers
             .iter()
             .filter(|it| it.coordinator_epoch >= 0 || it.current_txn_first_offset.is_some())
@@ -485,6 +508,7 @@ impl RestoredPartition {
                     .and_then(|open| open.is_aborted),
             });
         }
+
         self.leader_epoch = self.leader_epoch.max(last_epoch(&history));
         self.end_offset = history.end_offset();
         self.complete_until_ms = last.max_timestamp_ms.min(last.event_timestamp_ms);
@@ -509,6 +533,7 @@ mod tests {
             leader_epochs: vec![(0, start_offset)],
             ..Default::default()
         });
+
         for (since_ms, leader_epoch, high_watermark, end) in [
             (0, 0, 30, 10),
             (1, 0, 30, 30),

@@ -210,6 +210,7 @@ impl RestorePlan {
         )
         .await?;
         let image = backup.metadata.image()?;
+
         if let Some(reason) = image
             .topics
             .iter()
@@ -219,8 +220,10 @@ impl RestorePlan {
                 "the backup has an invalid topic: {reason}"
             )));
         }
+
         let (image, unknown_topics) =
             unknown::complete_image(store, &mut backup, image, &request.added_topics).await?;
+
         // Plan coordinator topics last: their backups change often and are read right afterwards.
         let of_users = partitions_in(&image, backup.is_final, |topic| {
             !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic)
@@ -236,8 +239,10 @@ impl RestorePlan {
             .extract_if(.., |partition| partition.topic == TRANSACTION_STATE)
             .collect();
         let torn = partial_txns::find_partial_txns(store, &partitions, &states).await?;
+
         let groups =
             groups::adjust_group_state(store, &mut internal, &partitions, request.now_ms).await?;
+
         // Restore `__transaction_state` empty, so old producers are rejected and transactional ids
         // get new producer ids. If the topic were missing, old producers would hang.
         internal.extend(states.into_iter().map(|old| {
@@ -248,6 +253,7 @@ impl RestorePlan {
                 leader_epoch,
                 ..
             } = old;
+
             RestoredPartition {
                 topic,
                 topic_id,
@@ -256,6 +262,7 @@ impl RestorePlan {
                 ..RestoredPartition::default()
             }
         }));
+
         // Give the rewritten topics new ids, so that their backups stay separate from the old ones.
         let mut random = Random::from_entropy();
         let mut new_ids = BTreeMap::new();
@@ -264,6 +271,7 @@ impl RestorePlan {
                 .entry(partition.topic_id)
                 .or_insert_with(|| Uuid::random(&mut random));
         }
+
         partitions.extend(internal);
         let brokers = Vec::from_iter(
             request
@@ -279,6 +287,7 @@ impl RestorePlan {
             request.has_properties,
         );
         backup.warnings.extend(kept.warnings);
+
         let mut plan = RestorePlan {
             cluster_id: request.cluster_id.clone(),
             keeps_expired: request.keeps_expired,
@@ -300,6 +309,7 @@ impl RestorePlan {
             groups,
             torn,
         };
+
         let mut records = plan.records(image, &mut random)?;
         records.extend(kept.records);
         plan.metadata.records = cluster::encode_records(&records)?;
@@ -322,6 +332,7 @@ impl RestorePlan {
         {
             self.warnings.push(WAS_SECURED_WARNING.to_owned());
         }
+
         let rack = |id: i32| old.broker(id).and_then(|broker| broker.rack.clone());
         for &id in &self.brokers {
             let like = old.broker(id).or(old.brokers.values().next());
@@ -338,6 +349,7 @@ impl RestorePlan {
             };
             image.cluster.brokers.insert(id, Arc::new(broker));
         }
+
         image.producer_ids.next_producer_id = Some(
             image
                 .producer_ids
@@ -345,12 +357,14 @@ impl RestorePlan {
                 .unwrap_or(0)
                 .saturating_add(PRODUCER_ID_BUMP),
         );
+
         let ids: BTreeMap<&str, Uuid> = self
             .partitions
             .iter()
             .map(|it| (it.topic.as_str(), it.topic_id))
             .collect_map();
         let mut records = snapshot::records(&image);
+
         records.retain_mut(|record| match &mut record.record {
             MetadataRecord::Topic(topic) => ids
                 .get(topic.name.as_str())
@@ -365,11 +379,13 @@ impl RestorePlan {
             MetadataRecord::Config(config) => config.name != "remote.log.storage.takeover",
             _ => true,
         });
+
         let version = image
             .features
             .metadata_version
             .map_or(LATEST_METADATA_VERSION, MetadataVersion);
         let mut has_fewer_replicas = false;
+
         for partitions in self.partitions.chunk_by(|a, b| a.topic_id == b.topic_id) {
             let with_records = partitions.iter().find(|it| {
                 it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic)
@@ -380,11 +396,13 @@ impl RestorePlan {
                     config_record(&ConfigResource::topic(&it.topic), "retention.ms", "-1")
                 }),
             );
+
             let known = partitions
                 .iter()
                 .filter_map(|it| image.topics.partition(&it.topic, it.partition));
             let mut placed: Vec<Vec<i32>> =
                 known.map(|partition| target_replicas(partition)).collect();
+
             if !keeps_replicas {
                 let factor = placed.iter().map(Vec::len).max().unwrap_or(1);
                 has_fewer_replicas |= factor > self.brokers.len();
@@ -401,6 +419,7 @@ impl RestorePlan {
                 )
                 .map_err(backup_error)?;
             }
+
             for (partition, replicas) in partitions.iter().zip(placed) {
                 let stopped = stopped_partition(
                     replicas,
@@ -415,12 +434,14 @@ impl RestorePlan {
                 ));
             }
         }
+
         if has_fewer_replicas {
             self.warnings.push(format!(
                 "replication factors are lowered to {}, the number of brokers",
                 self.brokers.len()
             ));
         }
+
         Ok(records)
     }
 
@@ -482,6 +503,7 @@ impl RestorePlan {
         if has_cluster_run(store, &id).await? {
             return Ok(settled.unwrap_or(self));
         }
+
         let plan = match settled {
             Some(plan) => plan,
             None if self.is_outdated(store).await? => {
@@ -498,6 +520,7 @@ impl RestorePlan {
                     .await?
             }
         };
+
         plan.back_up(store, INITIAL_SNAPSHOT_ID.end_offset - 1)
             .await?;
         Ok(plan)
@@ -526,6 +549,7 @@ impl RestorePlan {
                 .boxed(),
             );
         }
+
         let has_gone_on =
             Backup::load(store, &self.old_cluster_id).await?.time_ms() != self.metadata.time_ms;
         Ok(has_gone_on || run_concurrently(32, parts).await?.contains(&false))
@@ -597,7 +621,9 @@ async fn source_cluster_id(
             cluster::missing_backup_advice(store).await?
         )));
     };
+
     let new = &request.cluster_id;
+
     // Another node may have just stored a plan for `new`, which then takes precedence.
     let has_plan = !store.list(&plan_object_name(new)).await?.is_empty();
     if !has_plan && (owner == Some(new) || has_cluster_run(store, new).await?) {
@@ -605,6 +631,7 @@ async fn source_cluster_id(
             "the id {new} was used before; make a new --cluster-id with 'ottla storage random-uuid'"
         )));
     }
+
     if !has_plan
         && request.of_cluster.is_none()
         && !store.list(&plan_object_name(old)).await?.is_empty()
@@ -619,6 +646,7 @@ async fn source_cluster_id(
                 .old_cluster_id
         )));
     }
+
     Ok(old.clone())
 }
 
@@ -704,6 +732,7 @@ fn initial_offsets(
         };
         (it.complete_until_ms.min(time_ms), position)
     });
+
     let deleted: BTreeSet<Uuid> = backup
         .metadata
         .deleted

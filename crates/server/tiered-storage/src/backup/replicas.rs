@@ -54,16 +54,19 @@ async fn fill_logs(
     .await?;
     let mut restored = partition.clone();
     let mut replacements = 0;
+
     while let Err(error) = download(store, &logs, &restored).await {
         if !error.is_gone() || running.is_none() || replacements == MAX_READ_RETRIES {
             return Err(error);
         }
+
         if running == Some(LiveCluster::OldCluster) && partition.has_source_offsets {
             return Err(backup_error(format!(
                 "{error}; the running cluster may have just replaced the backup, so run the \
                  restore again"
             )));
         }
+
         restored = restored.with_newer_backup(store).await?.ok_or(error)?;
         replacements += 1;
         let start = restored.log_start_offset;
@@ -72,6 +75,7 @@ async fn fill_logs(
         })
         .await?;
     }
+
     if running == Some(LiveCluster::NewCluster) && replacements > 0 {
         // The leader's log has the markers and the corrections already.
         for_each_log(&logs, move |log| commit(log, &restored)).await?;
@@ -79,6 +83,7 @@ async fn fill_logs(
         partition.clone_from(&restored);
         for_each_log(&logs, move |log| finalize_log(log, &restored, time_ms)).await?;
     }
+
     Ok(logs)
 }
 
@@ -111,6 +116,7 @@ fn create_empty_log(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc
     let log = dirs
         .create(&partition.name(), partition.topic_id, None, config)
         .map_err(backup_error)?;
+
     if let Some((leader_epoch_checkpoint, producer_snapshot)) = partition.tiered.clone() {
         let end = RemoteEndState {
             next_offset: partition.end_offset,
@@ -123,6 +129,7 @@ fn create_empty_log(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc
         log.truncate_fully_and_start_at(partition.log_start_offset)
             .map_err(backup_error)?;
     }
+
     Ok(log)
 }
 
@@ -163,6 +170,7 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
         let Some(first_offset) = producer.open_since else {
             continue;
         };
+
         let coordinator_epoch = active
             .iter()
             .find(|it| it.producer_id == producer.id)
@@ -177,6 +185,7 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
             first_offset,
             is_aborted,
         };
+
         log.append_as_follower(
             &open
                 .marker(log.log_end_offset(), partition.leader_epoch, time_ms)
@@ -184,6 +193,7 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
         )
         .map_err(backup_error)?;
     }
+
     for corrections in partition.corrections.chunks(OFFSET_FIXES_PER_BATCH) {
         let mut batch = BatchBuilder::new(Compression::None)
             .base_offset(log.log_end_offset())
@@ -196,6 +206,7 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
         log.append_as_follower(&batch.finish().map_err(backup_error)?)
             .map_err(backup_error)?;
     }
+
     log.update_high_watermark(log.log_end_offset());
     if log.last_stable_offset() < log.log_end_offset() {
         return Err(backup_error(format!(
@@ -203,5 +214,6 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
             log.last_stable_offset()
         )));
     }
+
     Ok(())
 }

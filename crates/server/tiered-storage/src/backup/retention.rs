@@ -116,6 +116,7 @@ impl RetentionSetting {
                 .map_or_else(|| definition.default_value(), |text| definition.parse(text))
                 .ok()
         };
+
         let text = match self.name {
             RETENTION_MS => synonyms::of_topic_config("retention.ms")
                 .into_iter()
@@ -130,6 +131,7 @@ impl RetentionSetting {
                 }),
             name => value(name).and_then(|value| value.to_text()),
         };
+
         text.unwrap_or_else(|| self.safest.to_owned())
     }
 
@@ -245,6 +247,7 @@ pub(super) fn restore_configs(
     let mut required = Configs::new();
     let mut records = Vec::new();
     let mut notes = RetentionNotices::default();
+
     for setting in SETTINGS {
         let name = setting.name;
         let values: Vec<_> = old_brokers
@@ -261,6 +264,7 @@ pub(super) fn restore_configs(
             .filter(|_| !unknown.is_empty())
             .map(|value| value.unwrap_or(setting.safest).to_owned());
         notes.unknown_brokers.extend(unknown);
+
         let is_protection = protection.is_some();
         let known = protection
             .into_iter()
@@ -288,11 +292,14 @@ pub(super) fn restore_configs(
                 .raised
                 .push(format!("{name} of {whose} from {value} to {old}"));
         }
+
         if !dynamic.contains(&None) {
             continue;
         }
+
         let default = setting.static_value(&Properties::new());
         let pair = (name.to_owned(), old.clone());
+
         // Do not restore a limit below the default, which could expire old records immediately.
         let is_needed = setting.deletes_more(&default, &old)
             || (matches!(setting.kind, SettingKind::Policy | SettingKind::LocalLimit)
@@ -307,6 +314,7 @@ pub(super) fn restore_configs(
             .push(pair);
             continue;
         }
+
         if is_needed && !has_properties {
             notes.overrides.push(pair.clone());
         } else if !has_properties
@@ -317,6 +325,7 @@ pub(super) fn restore_configs(
         }
         required.push(pair);
     }
+
     RestoredConfigs {
         retention: RequiredRetention {
             has_properties,
@@ -345,6 +354,7 @@ fn old_value(
         )
         .map(str::to_owned)
     };
+
     // Older backups lack the config, but a deleted topic's grace period reveals its value.
     let of_deleted = || {
         let periods = backup
@@ -357,6 +367,7 @@ fn old_value(
             .filter(|_| setting.name == DELETED_TOPIC_RETENTION)
             .map(|ms| ms.to_string())
     };
+
     setting
         .dynamic_value(image, broker_id)
         .map(|(_, value)| value)
@@ -388,6 +399,7 @@ fn protective_configs(
         .deleted
         .iter()
         .map(|topic| (topic.configs.clone(), compacted.contains(&topic.id)));
+
     let mut needed = BTreeMap::new();
     for (configs, is_compacted) in with_records
         .into_iter()
@@ -416,6 +428,7 @@ fn protective_configs(
                 Some("compact"),
             ),
         ];
+
         needed.extend(
             cases
                 .into_iter()
@@ -423,6 +436,7 @@ fn protective_configs(
                 .map(|(_, name, value)| (name, value)),
         );
     }
+
     needed
 }
 
@@ -450,6 +464,7 @@ impl RetentionNotices {
             )
             .join(" ")
         };
+
         let removal = |configs: &Configs| {
             let names = Vec::from_iter(configs.iter().map(|(name, _)| name.as_str())).join(",");
             format!(
@@ -457,6 +472,7 @@ impl RetentionNotices {
                  --delete-config {names}"
             )
         };
+
         let RetentionNotices {
             unknown_brokers,
             protected,
@@ -465,6 +481,7 @@ impl RetentionNotices {
             left_out,
             raised,
         } = self;
+
         let mut warnings = Vec::new();
         if !unknown_brokers.is_empty() {
             let noun = if unknown_brokers.len() == 1 {
@@ -481,6 +498,7 @@ impl RetentionNotices {
                 Vec::from_iter(unknown_brokers.iter().map(i32::to_string)).join(", ")
             ));
         }
+
         if !protected.is_empty() {
             warnings.push(format!(
                 "to keep the restored records, all brokers get the dynamic configs {}, so their \
@@ -491,6 +509,7 @@ impl RetentionNotices {
                 removal(&protected)
             ));
         }
+
         if !restored.is_empty() {
             warnings.push(format!(
                 "all brokers get the old retention settings {} as dynamic configs, which override \
@@ -500,24 +519,28 @@ impl RetentionNotices {
                 removal(&restored)
             ));
         }
+
         if !overrides.is_empty() {
             warnings.push(format!(
                 "the old brokers had {}, which the new ones need at every start",
                 listed(&overrides)
             ));
         }
+
         if !left_out.is_empty() {
             warnings.push(format!(
                 "the old brokers had {}; the new ones keep more records until you set that again",
                 listed(&left_out)
             ));
         }
+
         if !raised.is_empty() {
             warnings.push(format!(
                 "another old broker may have kept more records, so the restore changes {}",
                 raised.join(", and ")
             ));
         }
+
         warnings
     }
 }

@@ -88,6 +88,7 @@ impl OutputTopics {
             .map(|partition| partition.complete_until_ms)
             .min()
             .unwrap_or(0);
+
         for index in topic
             .iter()
             .filter_map(|partition| partition.index.as_ref())
@@ -109,10 +110,12 @@ impl OutputTopics {
                         topics.extend(used.map(|(topic, _)| topic.to_owned()));
                         *known_ms = until_ms.min(*known_ms);
                     }
+
                     Ok(())
                 })
                 .await?;
         }
+
         Ok(())
     }
 
@@ -125,6 +128,7 @@ impl OutputTopics {
             }
             _ => (self.complete_until_ms.keys().collect(), i64::MAX),
         };
+
         // MirrorMaker preserves partition numbers, and at most adds a prefix to topic names.
         let mut only = None;
         if has_only_fields(partition, &["cluster", "topic", "partition"])
@@ -136,6 +140,7 @@ impl OutputTopics {
                 .as_u64()
                 .and_then(|index| usize::try_from(index).ok());
         }
+
         let until_ms = |topic: &String| match self.complete_until_ms.get(topic) {
             Some(all) => only
                 .and_then(|index| all.get(index))
@@ -146,6 +151,7 @@ impl OutputTopics {
             // The topic was deleted, or is in another cluster.
             None => i64::MAX,
         };
+
         topics
             .into_iter()
             .map(|topic| (topic.as_str(), until_ms(topic).min(listed_ms)))
@@ -195,12 +201,14 @@ async fn read_offsets(
                         has_other_keys = true;
                         return Ok(());
                     };
+
                     let until_ms = outputs
                         .possible_outputs(&connector, &partition)
                         .iter()
                         .map(|(_, until_ms)| *until_ms)
                         .min()
                         .unwrap_or(i64::MAX);
+
                     let versions = KeyVersions {
                         connector,
                         partition,
@@ -211,19 +219,23 @@ async fn read_offsets(
                     };
                     keys.entry(key.clone()).or_default().push((at, versions));
                 }
+
                 let Some((_, versions)) = keys.get_mut(&key).and_then(|places| places.last_mut())
                 else {
                     return Ok(());
                 };
+
                 if record.value.is_none() || is_covered(record.timestamp, versions.until_ms) {
                     versions.covered = record.value.clone().map(|value| (record.timestamp, value));
                 }
+
                 versions.last_ms = record.timestamp;
                 versions.last = record.value;
                 Ok(())
             })
             .await?;
     }
+
     let has_status = keys
         .values()
         .flatten()
@@ -244,9 +256,11 @@ async fn add_offset_corrections(
     let Some(keys) = read_offsets(store, topic, outputs).await? else {
         return Ok(Vec::new());
     };
+
     topic
         .iter_mut()
         .for_each(|partition| partition.has_source_offsets = true);
+
     let mut connectors: BTreeMap<&String, (BTreeSet<&str>, Vec<SourceOffset>)> = BTreeMap::new();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     for (key, places) in &keys {
@@ -254,6 +268,7 @@ async fn add_offset_corrections(
         let Some((_, versions)) = places.iter().max_by_key(|(_, versions)| versions.last_ms) else {
             continue;
         };
+
         let KeyVersions {
             connector,
             partition,
@@ -263,12 +278,14 @@ async fn add_offset_corrections(
         else {
             continue;
         };
+
         // MirrorMaker's heartbeats and checkpoints never read their offsets.
         if has_only_fields(partition, &["sourceClusterAlias", "targetClusterAlias"])
             || has_only_fields(partition, &["group", "topic", "partition"])
         {
             continue;
         }
+
         // A correction keeps the original offset's timestamp, so a second restore selects it again.
         let (last, restored, correction) = match (parse_placeholder(last), &versions.covered) {
             (Some(held), _) => (held, None, None),
@@ -289,6 +306,7 @@ async fn add_offset_corrections(
                 )),
             ),
         };
+
         for (at, _) in places {
             topic[*at].corrections.extend(
                 correction
@@ -296,6 +314,7 @@ async fn add_offset_corrections(
                     .map(|(time_ms, value)| (time_ms, (key.clone(), value))),
             );
         }
+
         let (topics, offsets) = connectors.entry(connector).or_default();
         let behind = outputs
             .possible_outputs(connector, partition)
@@ -308,6 +327,7 @@ async fn add_offset_corrections(
             restored,
         });
     }
+
     let described = connectors
         .into_iter()
         .map(|(name, (topics, offsets))| AffectedConnector {
@@ -349,11 +369,13 @@ pub(super) async fn rewind_source_offsets(
             .collect(),
     )
     .await?;
+
     let mut outputs = OutputTopics {
         lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()),
         ..OutputTopics::default()
     };
     let mut of_offsets = Vec::new();
+
     for (topic, key) in topics.iter_mut().zip(&keys) {
         outputs.complete_until_ms.insert(
             topic[0].topic.clone(),
@@ -368,12 +390,15 @@ pub(super) async fn rewind_source_offsets(
             of_offsets.push(topic);
         }
     }
+
     outputs.complete_until_ms.extend(
         unknown
             .iter()
             .filter_map(|topic| Some((topic.name.clone()?, vec![0]))),
     );
+
     let mut connectors = Vec::new();
+
     // Without Connect status records, an offsets topic is recognized only by its name.
     for topic in of_offsets
         .into_iter()
@@ -381,5 +406,6 @@ pub(super) async fn rewind_source_offsets(
     {
         connectors.extend(add_offset_corrections(store, topic, &outputs).await?);
     }
+
     Ok(connectors)
 }

@@ -198,6 +198,7 @@ impl Store {
             }
             bytes => bytes?,
         };
+
         let body = match (
             format::unframe(name, &bytes),
             self.storage.decryption_keys(),
@@ -224,6 +225,7 @@ impl Store {
                 )));
             }
         };
+
         format::decode(body).map_err(|error| self.damaged(name, error))
     }
 

@@ -128,6 +128,7 @@ impl LogTails {
         let Some(tail) = open else { return false };
         let max_bytes = (CHECKPOINT_BYTES / self.tails.lock().len().max(1))
             .clamp(MIN_TAIL_BYTES, MAX_INLINE_TAIL_BYTES);
+
         // In another epoch, the log may have been truncated during the read.
         let read = move || {
             Ok(tail
@@ -137,6 +138,7 @@ impl LogTails {
         let Ok(Some(tail)) = run_blocking(read).await else {
             return false;
         };
+
         self.tails
             .lock()
             .entry(key)

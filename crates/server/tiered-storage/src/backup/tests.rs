@@ -161,6 +161,7 @@ async fn a_failed_request_never_loses_a_backup() {
                         || leader.back_up(0).await
                 );
             }
+
             leader.write(batch_at(3, 0));
             let mut requests = 0..;
             leader
@@ -190,6 +191,7 @@ async fn a_tail_replaces_the_backup_of_a_log_that_has_shrunk() {
         !leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await,
         "the first records need an index"
     );
+
     leader.write(batch_at(1, 0));
     assert!(leader.back_up(0).await);
     leader.log.truncate_fully_and_start_at(5).expect("emptied");
@@ -205,6 +207,7 @@ async fn a_tail_replaces_the_backup_of_a_log_that_has_shrunk() {
         Some(27),
         "the uploads of 40 kB that make a MiB"
     );
+
     leader
         .tails
         .release(&leader.store, (TOPIC_ID, 0))
@@ -245,10 +248,12 @@ async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
         let new = Leader::with_store(&memory);
         (0..2).for_each(|offset| old.write(batch_at(offset, 0)));
         assert!(old.back_up(0).await);
+
         records
             .into_iter()
             .for_each(|(offset, epoch)| new.write(batch_at(offset, epoch)));
         assert!(new.back_up(1).await);
+
         old.write(batch_at(2, 0));
         assert!(!old.back_up(0).await);
         assert_eq!(new.stored().await, records.map(|(offset, _)| offset));

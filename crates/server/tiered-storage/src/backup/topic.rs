@@ -128,6 +128,7 @@ impl TopicPlan {
             partitions,
             offsets: BTreeMap::new(),
         };
+
         for entry in groups::read_entries(
             store,
             &of_groups,
@@ -157,6 +158,7 @@ impl TopicPlan {
                     .insert(partition.name(), fitted);
             }
         }
+
         Ok(plan)
     }
 }

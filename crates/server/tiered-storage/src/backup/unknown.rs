@@ -112,16 +112,19 @@ pub(super) async fn find_unknown_topics(
             trace.has_segments = true;
         }
     }
+
     for (id, partition) in logs::backed_up_partitions(store).await? {
         if !is_known(id, partition, false) {
             record_unknown_partition(&mut traces, id, partition)?.has_backup = true;
         }
     }
+
     for &(id, partition) in backup.positions.keys() {
         if !is_known(id, partition, false) {
             record_unknown_partition(&mut traces, id, partition)?;
         }
     }
+
     Ok(traces)
 }
 
@@ -147,6 +150,7 @@ async fn other_clusters_internal_topics(store: &Store, cluster_id: &str) -> Resu
             );
         }
     }
+
     Ok(ids)
 }
 
@@ -168,6 +172,7 @@ pub(super) async fn complete_image(
         None => skipped.contains(&id),
     };
     let traces = find_unknown_topics(store, backup, &is_known).await?;
+
     // Ignore offsets from long-removed brokers, which may list topics that were deleted since.
     let recent = backup
         .positions
@@ -176,6 +181,7 @@ pub(super) async fn complete_image(
     let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect_set();
     let mut records = Vec::new();
     let mut unknown = Vec::new();
+
     for trace in traces.into_values() {
         let Some(topic) = image.topics.topic_by_id(trace.id) else {
             if trace.source() != "none" || recent.contains(&trace.id) {
@@ -183,6 +189,7 @@ pub(super) async fn complete_image(
             }
             continue;
         };
+
         let count = topic.partition_count() as i32;
         let replicas = topic
             .partitions
@@ -194,6 +201,7 @@ pub(super) async fn complete_image(
                 .zip(replicas)
                 .map(|(index, replicas)| partition_record(topic.id, index, replicas)),
         );
+
         if trace.partitions > count {
             backup.warnings.push(format!(
                 "{} has got more than its {count} partitions after the last backup of the \
@@ -202,6 +210,7 @@ pub(super) async fn complete_image(
                 topic.name, trace.partitions
             ));
         }
+
         if trace.has_segments && !is_tiered(&topic.name) {
             unknown.push(UnknownTopic {
                 partitions: trace.partitions.max(count),
@@ -209,9 +218,11 @@ pub(super) async fn complete_image(
             });
         }
     }
+
     let brokers = Vec::from_iter(brokers_of(&image));
     let mut delta = MetadataDelta::new(Arc::new(image));
     replay(&mut delta, &records)?;
+
     for wanted in added {
         match unknown.iter().position(|topic| topic.id == wanted.id) {
             Some(at) => {
@@ -234,6 +245,7 @@ pub(super) async fn complete_image(
             }
         }
     }
+
     Ok((delta.next().clone(), unknown))
 }
 
@@ -285,11 +297,13 @@ fn records_to_add_topic(
         }
     };
     topic_name::validate(name).map_err(backup_error)?;
+
     if topic_name::is_internal(name) || is_tiering_metadata_topic(name) {
         return Err(backup_error(format!(
             "{name} is the name of an internal topic; choose another"
         )));
     }
+
     let mut records = Vec::new();
     if image.topics.topic_by_id(id).is_none() {
         if let Some(other) = image.topics.topic(name) {
@@ -306,6 +320,7 @@ fn records_to_add_topic(
                 .into(),
             );
         }
+
         records.push(
             TopicRecord {
                 name: name.clone(),
@@ -314,6 +329,7 @@ fn records_to_add_topic(
             }
             .into(),
         );
+
         for index in 0..topic.partitions {
             let replicas = brokers
                 .iter()
@@ -323,11 +339,13 @@ fn records_to_add_topic(
             records.push(partition_record(id, index, replicas.copied().collect()));
         }
     }
+
     let configs: &[(&str, &str)] = if topic.has_segments {
         &TIERED_TOPIC_CONFIGS
     } else {
         &COMPACTED_TOPIC_CONFIGS
     };
+
     for (config, value) in configs {
         let resource_type = ConfigResourceType::Topic.code();
         let resource_name = name.clone();
@@ -340,6 +358,7 @@ fn records_to_add_topic(
         };
         records.push(record.into());
     }
+
     let set: Vec<String> = configs
         .iter()
         .map(|(config, value)| format!("{config}={value}"))

@@ -34,6 +34,7 @@ fn manifests_and_custom_metadata_are_written_as_the_plug_in_does() {
             String::from_utf8(theirs)
         );
     }
+
     let custom = Bytes::from(golden("plain.custom"));
     assert_eq!(
         layout::parse_custom_location(&custom).unwrap(),

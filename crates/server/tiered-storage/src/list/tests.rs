@@ -164,6 +164,7 @@ fn only_a_recorded_deletion_raises_the_log_start() {
         &segment(6, 0..10, FIRST_EPOCH),
         &[CopyStarted, DeleteStarted, DeleteFinished],
     );
+
     let lacking = view(&list, FIRST_EPOCH, 30..35);
     assert_eq!(
         (
@@ -173,11 +174,13 @@ fn only_a_recorded_deletion_raises_the_log_start() {
         (None, 0)
     );
     assert_eq!(lacking.find_span(0, &mut |_, _| true), Err(0));
+
     apply_states(&mut list, &segment(8, 10..20, FIRST_EPOCH), DELETING);
     assert_eq!(
         view(&list, FIRST_EPOCH, 30..35).proven_log_start_offset(),
         None
     );
+
     apply_states(&mut list, &segment(7, 0..10, FIRST_EPOCH), DELETING);
     assert_eq!(
         view(&list, FIRST_EPOCH, 30..35).proven_log_start_offset(),

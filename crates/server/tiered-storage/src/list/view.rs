@@ -106,6 +106,7 @@ impl<'a> ReplicaView<'a> {
                 best = Some(part);
             }
         }
+
         best
     }
 
@@ -223,8 +224,10 @@ impl<'a> ReplicaView<'a> {
             };
             events.extend(states.iter().map(|&state| Event::new(segment, state)));
         }
+
         let mut repaired = self.list.clone();
         events.iter().for_each(|event| repaired.apply(event));
+
         if !(ReplicaView {
             list: &repaired,
             ..self
@@ -235,6 +238,7 @@ impl<'a> ReplicaView<'a> {
             // A deletion has gone too far to undo, and its remains would hide the log start.
             events.retain(|event| self.list.state(event.segment.id) != Some(DeleteStarted));
         }
+
         events
     }
 
@@ -378,12 +382,14 @@ impl<'a> ReplicaView<'a> {
                 .is_none_or(|offsets| self.spans_covering(offsets).is_some()),
             DeleteStarted | DeleteFinished => !self.fills_gap(entry, &holes),
         };
+
         let is_switched_off = !is_tiered && self.log_start_offset >= self.local_log_start_offset;
         let known = self
             .list
             .entries
             .iter()
             .filter(|entry| entry.last_epoch <= leader_epoch);
+
         known
             .filter(|entry| is_switched_off || self.is_below_log_start(entry) || is_needless(entry))
             .map(|entry| DeletableSegment {
@@ -418,5 +424,6 @@ fn count_over_size_limit(parts: &[SegmentSlice<'_>], local: &[(i64, u64)], limit
             return at + 1;
         }
     }
+
     0
 }

@@ -56,6 +56,7 @@ impl LogStartBatches {
                 let Some((_, crc)) = parse_key(&object.key) else {
                     continue;
                 };
+
                 let bytes = match storage.bucket().get(&object.key, MAX_OBJECT_BYTES).await {
                     Err(error) if error.is_not_found() => continue 'listing,
                     bytes => bytes?,
@@ -69,8 +70,10 @@ impl LogStartBatches {
                 }
                 batches.keys.push(object.key);
             }
+
             return Ok(batches);
         }
+
         Err(RemoteError::Unavailable(format!(
             "{} keeps changing; try again",
             storage.bucket().url_of(&folder(storage))
@@ -106,6 +109,7 @@ impl LogStartBatches {
                 }),
             );
         }
+
         let number = self
             .keys
             .first()
@@ -122,6 +126,7 @@ impl LogStartBatches {
             bucket.delete(&key).await?;
             return Err(damaged(storage, &key));
         }
+
         // A leftover object is harmless, and the next writer deletes it.
         let _ = self.delete(storage).await;
         Ok(())

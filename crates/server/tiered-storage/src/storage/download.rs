@@ -97,6 +97,7 @@ impl OpenSegment {
         if stored.len() as u64 != chunks::len(index.stored(index.chunks_in_block(block))) {
             return Err("it is cut short".to_owned());
         }
+
         let mut rest = stored.clone();
         for chunk in index.chunks_in_block(block) {
             let size = chunks::len(index.original_range(chunk..chunk + 1)) as usize;
@@ -104,6 +105,7 @@ impl OpenSegment {
             let in_chunk = |reason: &str| format!("in chunk {chunk}, {reason}");
             self.check(&bytes, |ours| ours.chunk_crcs[chunk as usize])
                 .map_err(in_chunk)?;
+
             let bytes = match &self.key {
                 Some(key) => key.decrypt_into(&bytes, &mut decrypted).map_err(in_chunk)?,
                 None => &bytes[..],
@@ -119,6 +121,7 @@ impl OpenSegment {
                 decoded.extend_from_slice(bytes);
             }
         }
+
         Ok(if self.is_plain() {
             stored
         } else {
@@ -170,10 +173,12 @@ impl RemoteStorage {
             ),
             result => (None, result?),
         };
+
         let manifest = self
             .decode(move || Manifest::parse(&bytes))
             .await?
             .map_err(|reason| self.damaged(&key, reason))?;
+
         let name = |segment: &SegmentMetadata| {
             (
                 segment.topic_id,
@@ -185,6 +190,7 @@ impl RemoteStorage {
         if name(&manifest.segment) != name(segment) {
             return Err(self.damaged(&key, "it describes another segment"));
         }
+
         Ok(manifest)
     }
 
@@ -203,6 +209,7 @@ impl RemoteStorage {
                 additions: None,
             });
         }
+
         let manifest = self.download_manifest(segment).await?;
         if (manifest.segment.end_offset, manifest.segment.size_bytes)
             != (segment.end_offset, segment.size_bytes)
@@ -212,6 +219,7 @@ impl RemoteStorage {
                 "its end offset or size differs from the segment's metadata",
             ));
         }
+
         Ok(manifest)
     }
 
@@ -260,6 +268,7 @@ impl RemoteStorage {
         } else if manifest.additions.is_none() && !manifest.chunks.is_compressed() {
             manifest.chunks = ChunkIndex::for_plain_file(manifest.chunks.file_size);
         }
+
         self.check_part_size(
             &log_key,
             manifest.chunks.chunk_size.min(manifest.chunks.file_size),
@@ -313,6 +322,7 @@ impl RemoteStorage {
     ) -> Result<Bytes, RemoteError> {
         let key = self.index_key(segment, index)?;
         let stored = self.stored_index(&key, opened, index).await?;
+
         // Producer snapshots have a CRC, and offset lookups are verified against the batches. Other
         // indexes written by Apache Kafka can be verified only by downloading them twice.
         let is_checked = matches!(index, IndexType::Offset | IndexType::ProducerSnapshot)
@@ -323,6 +333,7 @@ impl RemoteStorage {
         {
             return Err(self.damaged(&key, "the store has returned two different contents"));
         }
+
         let opened = Arc::clone(opened);
         let check = move || -> Result<Bytes, String> {
             indexes::validate_index(

@@ -54,6 +54,7 @@ impl RemoteStorage {
                 .await
                 .map_err(|error| RemoteError::Unavailable(self.mask(error.to_string())))
         };
+
         let mut folders = below(prefix.to_owned()).await?;
         if layout == Layout::Aiven {
             folders.retain(|topic| {
@@ -67,6 +68,7 @@ impl RemoteStorage {
             .await?;
             folders = partitions.concat();
         }
+
         let named = folders
             .iter()
             .filter_map(|folder| layout.parse_folder(folder.strip_prefix(prefix)?));
@@ -91,6 +93,7 @@ impl RemoteStorage {
             .map_err(|error| RemoteError::Unavailable(self.mask(error.to_string())))?;
         let prefix = prefix.clone();
         let wanted = topic.map(str::to_owned);
+
         self.decode(move || {
             let is_required = |suffix: &str| {
                 layout == Layout::Aiven || suffix != layout.suffix_of(IndexType::Transaction)
@@ -104,6 +107,7 @@ impl RemoteStorage {
                 else {
                     continue;
                 };
+
                 let SegmentMetadata {
                     topic,
                     topic_id,
@@ -115,6 +119,7 @@ impl RemoteStorage {
                 if wanted.as_ref().is_some_and(|wanted| *wanted != topic) {
                     continue;
                 }
+
                 let entry = segments.entry((topic.clone(), topic_id, partition, start_offset, id));
                 let listed = entry.or_insert(ListedSegment {
                     topic,
@@ -133,8 +138,10 @@ impl RemoteStorage {
                     modified_ms: 0,
                 });
                 listed.missing_objects -= usize::from(is_required(suffix));
+
                 listed.is_whole |= suffix == layout.suffixes()[0];
                 listed.stored_bytes = listed.stored_bytes.saturating_add(object.size);
+
                 listed.data_bytes =
                     listed
                         .data_bytes
@@ -145,6 +152,7 @@ impl RemoteStorage {
                         });
                 listed.modified_ms = listed.modified_ms.max(object.modified_ms);
             }
+
             segments.into_values().collect()
         })
         .await
@@ -212,6 +220,7 @@ impl RemoteStorage {
             event_timestamp_ms: modified_ms,
             ..name
         };
+
         segment.txn_index_empty = match self
             .size_of(&self.index_key(&segment, IndexType::Transaction)?)
             .await
@@ -219,10 +228,12 @@ impl RemoteStorage {
             Err(RemoteError::Missing { .. }) => true,
             size => size? == 0,
         };
+
         let offsets = self.index(&segment, IndexType::Offset).await?;
         let times = self.index(&segment, IndexType::Timestamp).await?;
         segment.max_timestamp_ms =
             indexes::time_entry_before(&times, start, i64::MAX).map_or(-1, |entry| entry.timestamp);
+
         let mut offset =
             indexes::position_before(&offsets, start, i64::MAX).map_or(start, |entry| entry.offset);
         let mut end = start;
@@ -234,6 +245,7 @@ impl RemoteStorage {
             offset = read.next_offset;
             end = read.next_offset - 1;
         }
+
         segment.end_offset = end;
         let epochs = self.leader_epochs(&segment).await?;
         let within = &epochs[epochs
@@ -342,6 +354,7 @@ impl RemoteStorage {
             let Some(first_offset) = producer.current_txn_first_offset else {
                 continue;
             };
+
             let is_aborted = aborted.as_ref().map(|txns| {
                 txns.iter()
                     .rev()
@@ -358,6 +371,7 @@ impl RemoteStorage {
                 is_aborted,
             });
         }
+
         open.shared_sort_by_key(|txn| txn.first_offset);
         Ok(open)
     }
@@ -374,6 +388,7 @@ impl RemoteStorage {
         for at in n..history.segments.len() {
             let segment = &history.segments[at];
             let end = history.offsets_of(segment).end;
+
             // A partly diverged segment's manifest has transaction outcomes from the diverged log.
             if end > segment.end_offset
                 && let Some(all) = self.aborted_txns(segment).await?
@@ -381,6 +396,7 @@ impl RemoteStorage {
                 found.extend_from_slice(&all);
                 break;
             }
+
             // Without a manifest, only the batches show whether a missing index was empty or is
             // lost.
             let txn_index_empty = segment.txn_index_empty && self.0.layout == Layout::Aiven;
@@ -392,6 +408,7 @@ impl RemoteStorage {
                 .await?;
             let index = &index[..index.partition_point(|txn| txn.last_offset < end)];
             found.extend_from_slice(index);
+
             if index
                 .last()
                 .is_some_and(|txn| txn.last_stable_offset >= wanted.end)
@@ -405,6 +422,7 @@ impl RemoteStorage {
                 break;
             }
         }
+
         found.retain(|txn| txn.first_offset < wanted.end && txn.last_offset >= wanted.start);
         found.shared_sort();
         found.dedup();

@@ -198,6 +198,7 @@ impl RemoteStorage {
                 Err(error) => return Err(self.damaged(&self.key(segment, LOG_SUFFIX)?, error)),
             }
         }
+
         Ok(None)
     }
 
@@ -273,6 +274,7 @@ impl RemoteStorage {
         let storage = self.clone();
         let owned = segment.clone();
         let shared = Arc::clone(&opened);
+
         let download: Download<T> = Box::pin(async move {
             let is_optional =
                 index == IndexType::Transaction && storage.0.layout == Layout::LocalTieredStorage;
@@ -289,6 +291,7 @@ impl RemoteStorage {
                 }
                 result => result?,
             };
+
             let key = storage.index_key(&owned, index)?;
             let weight = size.max(bytes.len() as u64);
             Ok((
@@ -299,6 +302,7 @@ impl RemoteStorage {
                 weight,
             ))
         });
+
         let result = self
             .0
             .cache
@@ -382,6 +386,7 @@ impl Reader<'_> {
         } else {
             max_bytes
         };
+
         if first.size_bytes() > max_bytes || first.base_offset >= upper_offset {
             // Verify the header: if corrupt and cached, it would make all later reads empty too.
             if self.opened.manifest.additions.is_none() {
@@ -394,6 +399,7 @@ impl Reader<'_> {
                 is_near_end: false,
             }));
         }
+
         let (records, end) = self.batches(start, max_bytes, upper_offset).await?;
         if self.skips_cache {
             return Ok(Some(VerifiedBatches {
@@ -403,6 +409,7 @@ impl Reader<'_> {
                 is_near_end: false,
             }));
         }
+
         let in_a_row =
             track_sequential_read(&self.opened, offset, end.next_offset, records.len() as u64)
                 .unwrap_or(0);
@@ -414,6 +421,7 @@ impl Reader<'_> {
                     .config
                     .read_ahead
                     .min(READ_AHEAD_FACTOR * in_a_row);
+
         let is_near_end = ahead.end >= self.segment.size_bytes;
         self.storage.read_ahead(&self.opened, ahead);
         Ok(Some(VerifiedBatches {
@@ -435,6 +443,7 @@ impl Reader<'_> {
         if offset > segment.end_offset {
             return Ok(None);
         }
+
         // Start at an earlier batch, to detect a corrupt, too low offset in the target batch.
         let index = if offset > segment.start_offset {
             storage.index(segment, IndexType::Offset).await?
@@ -443,6 +452,7 @@ impl Reader<'_> {
         };
         let entry = indexes::position_before(&index, segment.start_offset, offset);
         let mut walk = BatchCursor::new(segment, entry.map_or(0, |entry| entry.position as u64));
+
         // The next index entry bounds the batch's position, so all blocks can download in parallel.
         let latest = indexes::position_at_or_after(&index, segment.start_offset, offset)
             .map_or(0, |entry| entry.position as u64);
@@ -452,6 +462,7 @@ impl Reader<'_> {
         );
         self.prefetch_later_blocks(walk.position..latest + (max_bytes + BATCH_OVERHEAD) as u64);
         drop(index);
+
         if let Some(entry) = entry
             && (walk.is_at_end() || self.header(walk).await?.base_offset > entry.offset)
         {
@@ -460,6 +471,7 @@ impl Reader<'_> {
                 walk.invalid_batch("the batch and the offset index contradict each other"),
             ));
         }
+
         let mut skipped = None;
         let mut found = None;
         while !walk.is_at_end() {
@@ -471,12 +483,14 @@ impl Reader<'_> {
             skipped = Some((walk, header.size_bytes()));
             walk.advance_past(&header);
         }
+
         // Verify the previous batch, because a gap may be caused by a corrupt header.
         if let Some((place, size)) = skipped
             && found.is_none_or(|(_, header)| header.base_offset > offset)
         {
             self.batches(place, size, i64::MAX).await?;
         }
+
         Ok(found)
     }
 
@@ -513,8 +527,10 @@ impl Reader<'_> {
         };
         let positions = start.position..start.position + (max_bytes + BATCH_OVERHEAD) as u64;
         self.prefetch_later_blocks(positions.clone());
+
         let mut bytes = self.copy(positions).await?;
         self.block = None;
+
         let check = move || {
             start
                 .verify_batches(&bytes, max_bytes, upper_offset)
@@ -523,6 +539,7 @@ impl Reader<'_> {
                     (bytes.freeze(), end)
                 })
         };
+
         storage
             .decode(check)
             .await?
@@ -538,6 +555,7 @@ impl Reader<'_> {
                 .min(index.file_size)
                 .saturating_sub(positions.start) as usize,
         );
+
         for number in index.blocks(positions.clone()) {
             let block = match self.block.take().filter(|(held, _)| *held == number) {
                 Some((_, block)) => block,
@@ -557,6 +575,7 @@ impl Reader<'_> {
                         .await?
                 }
             };
+
             let within = |position: u64| {
                 position
                     .saturating_sub(number * index.block_size())
@@ -575,6 +594,7 @@ impl Reader<'_> {
             };
             self.block = Some((number, block));
         }
+
         Ok(bytes)
     }
 }

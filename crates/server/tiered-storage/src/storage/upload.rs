@@ -42,14 +42,17 @@ impl RemoteStorage {
             .upload_log(&self.key(segment, LOG_SUFFIX)?, encoder)
             .await?;
         let (manifest, files) = run_blocking(move || encoder.finish()).await??;
+
         for index in IndexType::ALL {
             self.check_part_size(
                 &self.index_key(segment, index)?,
                 files[index as usize].len() as u64,
             )?;
         }
+
         if self.0.layout == Layout::LocalTieredStorage {
             use IndexType::{LeaderEpoch, Offset, ProducerSnapshot, Timestamp, Transaction};
+
             for index in [
                 Offset,
                 Timestamp,
@@ -65,8 +68,10 @@ impl RemoteStorage {
                     .await?;
                 }
             }
+
             return Ok(None);
         }
+
         let other_bytes = manifest.chunks.stored_size() + manifest.indexes_size();
         let (joined, text) = run_blocking(move || {
             (
@@ -75,8 +80,10 @@ impl RemoteStorage {
             )
         })
         .await?;
+
         self.put(&self.key(segment, INDEXES_SUFFIX)?, joined)
             .await?;
+
         let key = self.key(segment, MANIFEST_SUFFIX)?;
         let size = text.len() as u64;
         if size > MAX_MANIFEST_SIZE {
@@ -85,11 +92,13 @@ impl RemoteStorage {
                 self.name(&key)
             )));
         }
+
         self.0
             .bucket
             .put(&key, text)
             .await
             .map_err(|error| self.failed(&key, &error))?;
+
         // Read the manifest back, which also verifies read access before any local deletion.
         self.manifest_of(segment).await?;
         Ok(layout::encode_custom_metadata(
@@ -120,12 +129,14 @@ impl RemoteStorage {
                     return Err(error);
                 }
             };
+
             self.throttle_upload(bytes.len()).await;
             upload
                 .write(bytes)
                 .await
                 .map_err(|error| self.failed(key, &error))?;
         }
+
         upload
             .finish()
             .await
@@ -180,6 +191,7 @@ impl Encoder {
             .unwrap_or_default();
         data.time_index = indexes::validate_index(IndexType::Timestamp, data.time_index.clone())
             .unwrap_or_default();
+
         let damaged = |reason: String| {
             local_corruption_error(
                 &data,
@@ -189,9 +201,11 @@ impl Encoder {
                 },
             )
         };
+
         indexes::validate_index(IndexType::ProducerSnapshot, data.producer_snapshot.clone())
             .map_err(damaged)?;
         indexes::parse_leader_epochs(&data.leader_epochs).map_err(damaged)?;
+
         let txn_index = indexes::parse_aborted_txns(data.txn_index.as_deref().unwrap_or_default())
             .map_err(damaged)?;
         let file_size = data.log.len as u64;
@@ -200,6 +214,7 @@ impl Encoder {
                 "the segment's size or transaction index differs from its metadata".to_owned(),
             ));
         }
+
         data.aborted.retain(|txn| {
             txn.first_offset <= segment.end_offset && txn.last_offset > segment.end_offset
         });
@@ -212,6 +227,7 @@ impl Encoder {
             let (data_key, wrapped_key) = keys.new_data_key(aad.clone())?;
             key = Some((data_key, Encryption { wrapped_key, aad }));
         }
+
         // Never compress an empty file: Aiven's plug-in cannot read an empty chunk list.
         let stored = if config.compresses
             && file_size > 0
@@ -227,6 +243,7 @@ impl Encoder {
                 },
             }
         };
+
         let chunks = ChunkIndex {
             chunk_size: config.chunk_size.max(file_size.div_ceil(MAX_CHUNKS)),
             file_size,
@@ -238,6 +255,7 @@ impl Encoder {
             data.time_index.clone(),
             txn_index,
         );
+
         Ok(Box::new(Encoder {
             segment,
             data,
@@ -281,16 +299,19 @@ impl Encoder {
         self.scan
             .feed(&plain)
             .map_err(|flaw| local_corruption_error(&self.data, flaw))?;
+
         if positions.end == self.chunks.file_size {
             self.scan
                 .finish()
                 .map_err(|flaw| local_corruption_error(&self.data, flaw))?;
         }
+
         let pieces = plain.chunks(self.chunks.chunk_size as usize);
         if self.key.is_none() && !self.chunks.is_compressed() {
             self.chunk_crcs.extend(pieces.map(crc32c::crc32c));
             return Ok(plain.freeze());
         }
+
         for chunk in pieces {
             let chunk = if self.chunks.is_compressed() {
                 chunks::compress_into(chunk, &mut compressed)
@@ -298,15 +319,18 @@ impl Encoder {
                 chunk
             };
             let start = stored.len();
+
             match &self.key {
                 Some((key, _)) => key.encrypt(chunk, &mut stored)?,
                 None => stored.extend_from_slice(chunk),
             }
+
             self.chunk_crcs.push(crc32c::crc32c(&stored[start..]));
             if let StoredChunkSizes::Compressed { ends } = &mut self.chunks.stored {
                 ends.push(ends.last().copied().unwrap_or(0) + (stored.len() - start) as u32);
             }
         }
+
         Ok(stored.freeze())
     }
 
@@ -319,6 +343,7 @@ impl Encoder {
             chunk_crcs,
             key,
         } = self;
+
         let [offsets, times] = [
             (data.offset_index, scan.offset_index),
             (data.time_index, scan.time_index),
@@ -330,6 +355,7 @@ impl Encoder {
                 Bytes::from(check.rebuilt)
             }
         });
+
         let mut files = [
             offsets,
             times,
@@ -337,6 +363,7 @@ impl Encoder {
             data.leader_epochs,
             data.txn_index.unwrap_or_default(),
         ];
+
         if let Some((key, _)) = &key {
             for file in files.iter_mut().filter(|file| !file.is_empty()) {
                 let mut encrypted = Vec::new();
@@ -344,9 +371,11 @@ impl Encoder {
                 *file = Bytes::from(encrypted);
             }
         }
+
         let mut aborted = data.aborted;
         let omits_txn_index = aborted.len() > MAX_TXNS_IN_MANIFEST;
         aborted.retain(|txn| !omits_txn_index || txn.last_offset > segment.end_offset);
+
         let additions = ManifestExtensions {
             chunk_crcs,
             index_crcs: files.each_ref().map(|file| crc32c::crc32c(file)),

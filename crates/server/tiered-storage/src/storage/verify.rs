@@ -21,11 +21,13 @@ impl RemoteStorage {
             manifest.chunks.stored_size(),
         )
         .await?;
+
         if self.0.layout == Layout::Aiven {
             return self
                 .check_object_size(&self.key(segment, INDEXES_SUFFIX)?, manifest.indexes_size())
                 .await;
         }
+
         for index in [
             IndexType::Offset,
             IndexType::Timestamp,
@@ -34,6 +36,7 @@ impl RemoteStorage {
         ] {
             self.size_of(&self.index_key(segment, index)?).await?;
         }
+
         Ok(())
     }
 
@@ -60,11 +63,13 @@ impl RemoteStorage {
                 files[index as usize] = self.download_index(segment, &opened, index).await?;
             }
         }
+
         let [offsets, times, _, _, txns] = files;
         let txns = indexes::parse_aborted_txns(&txns).expect("the download has checked the index");
         let scan = self
             .scan(&opened, SegmentVerifier::new(segment, offsets, times, txns))
             .await?;
+
         for (index, name, check) in [
             (IndexType::Offset, "offset", &scan.offset_index),
             (IndexType::Timestamp, "time", &scan.time_index),
@@ -76,6 +81,7 @@ impl RemoteStorage {
                 ));
             }
         }
+
         Ok(())
     }
 

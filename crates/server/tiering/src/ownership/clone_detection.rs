@@ -24,6 +24,7 @@ pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
     let path = metadata_dir
         .canonicalize()
         .unwrap_or_else(|_| metadata_dir.to_owned());
+
     // The creation time is optional, as some file systems lack it. Inode numbers are not always
     // stable.
     let created = path
@@ -31,6 +32,7 @@ pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
         .and_then(|it| it.created())
         .ok()
         .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+
     let checksum = crc32c::crc32c(
         format!(
             "{} {}",
@@ -39,6 +41,7 @@ pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
         )
         .as_bytes(),
     );
+
     let (high, low) = random.halves();
     Uuid::from_u128(
         u128::from(high as u64) << 64 | u128::from(low as u64 >> 32) << 32 | u128::from(checksum),
@@ -82,6 +85,7 @@ pub(crate) async fn track_broker_locations(tiering: Arc<Tiering>) {
             broker_locations(&tiering.replicas.host().image()),
             tiering.own_location(),
         );
+
         let vouched = async {
             let mut state = tiering.ownership.state.lock().await;
             tiering.ownership.read_owner_records(&mut state).await?;
@@ -91,6 +95,7 @@ pub(crate) async fn track_broker_locations(tiering: Arc<Tiering>) {
                 tiering.vouch_for_others(&mut state).await
             }
         };
+
         if vouched.await.is_ok() && seen.1.is_some() {
             failures = 0;
             tiering
@@ -133,11 +138,14 @@ impl Tiering {
         if !self.is_at_known_location(state) {
             self.ownership.read_owner_records(state).await?;
         }
+
         if self.is_at_known_location(state) {
             return Ok(());
         }
+
         self.own_location()
             .ok_or("this broker has not registered yet")?;
+
         let code = format!(
             "moved-{:08x}",
             crc32c::crc32c(state.notes.places.join(" ").as_bytes())
@@ -150,6 +158,7 @@ impl Tiering {
                  broker config {TAKEOVER_CONFIG}={code}"
             ));
         }
+
         self.record_locations(state).await
     }
 

@@ -60,6 +60,7 @@ impl Tiering {
     ) -> Result<(), String> {
         let mut segments = self.storage().list(None).await.map_err(text)?;
         segments.retain(|listed| listed.is_whole);
+
         if has_lost_notes {
             // The segment list may be lost too. Check only the last segments; leaders read the rest
             // themselves.
@@ -72,17 +73,20 @@ impl Tiering {
             });
             segments.dedup_by_key(|listed| (listed.topic_id, listed.partition));
         }
+
         for listed in segments {
             let Some((topic, leader_epoch)) =
                 partition_in(image, listed.topic_id, listed.partition)
             else {
                 continue;
             };
+
             let end_of =
                 |list: &SegmentList| list.last_finished().map_or(0, |last| last.end_offset + 1);
             let is_beyond = |list: &SegmentList| {
                 list.state(listed.id).is_none() && end_of(list) <= listed.start_offset
             };
+
             if !self
                 .tier
                 .lists
@@ -90,6 +94,7 @@ impl Tiering {
             {
                 continue;
             }
+
             // A restored cluster's segment list omits segments that expired before the restore.
             let segment = match self.storage().describe(&listed).await {
                 Err(RemoteError::Damaged { .. }) if has_lost_notes => continue,
@@ -100,6 +105,7 @@ impl Tiering {
                     .topics
                     .offset(topic, listed.partition, EARLIEST_TIMESTAMP)
             };
+
             if segment
                 .leader_epochs
                 .last()
@@ -115,6 +121,7 @@ impl Tiering {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -137,6 +144,7 @@ impl Tiering {
             let Some((topic, leader_epoch)) = known else {
                 continue;
             };
+
             let backup = logs::BackupEnd::load(&store, &tails, topic_id, partition)
                 .await
                 .map_err(text)?;
@@ -145,6 +153,7 @@ impl Tiering {
                 .await
                 .map_err(waiting_message)?;
             let mut is_foreign = backup.offset > end || backup.writer_epoch > leader_epoch;
+
             if !is_foreign && backup.offset > 0 {
                 let own = topics
                     .fetch(topic, &[Cursor::new(partition, backup.offset - 1)], false)
@@ -152,6 +161,7 @@ impl Tiering {
                     .swap_remove(0)?;
                 is_foreign = matches!(own, FetchResult::Records { bytes, .. } if backup.differs_from(&bytes));
             }
+
             if is_foreign {
                 return Err(rejection_message(
                     topic,
@@ -161,6 +171,7 @@ impl Tiering {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -179,14 +190,17 @@ impl Tiering {
             let Some((topic, _)) = partition_in(image, topic_id, partition) else {
                 continue;
             };
+
             let starts = LogStarts::read_with(storage, &batches, topic_id, partition)
                 .await
                 .map_err(text)?;
+
             // If another broker finished the takeover first, leaders may already be storing newer
             // start offsets.
             if marker::read(storage).await.map_err(text)?.0 != *found {
                 return Ok(());
             }
+
             let (epoch, offset) = self
                 .ownership
                 .topics
@@ -199,6 +213,7 @@ impl Tiering {
                         starts.url(storage)
                     )
                 })?;
+
             let stored = starts.of(&[]);
             if stored > offset {
                 tracing::warn!(
@@ -208,11 +223,13 @@ impl Tiering {
                     topic.name
                 );
             }
+
             starts
                 .replace(storage, epoch.max(0), offset)
                 .await
                 .map_err(text)?;
         }
+
         batches.delete(storage).await.map_err(text)
     }
 }

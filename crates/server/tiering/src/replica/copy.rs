@@ -20,6 +20,7 @@ impl TieringRound<'_> {
         let Some((base_offset, size_bytes)) = self.next_upload() else {
             return Ok(());
         };
+
         let tiering = self.tiering;
         let topic = &self.replica.partition.topic_partition().topic;
         let _turn = tiering
@@ -27,6 +28,7 @@ impl TieringRound<'_> {
             .uploads
             .permit(tiering.setting("remote.log.manager.copier.thread.pool.size"))
             .await;
+
         if let Err(throttle_ms) =
             tiering
                 .limits
@@ -39,6 +41,7 @@ impl TieringRound<'_> {
             self.schedule_round_in(pause_ms);
             return Ok(());
         }
+
         let uploaded = Box::pin(self.upload(base_offset)).await;
         tiering.tier.count(topic, |counters| {
             counters.copy_requests += 1;
@@ -66,6 +69,7 @@ impl TieringRound<'_> {
         let delay_ms = closed()
             .next()
             .and_then(|_| delay_ms(&config, pending, now_ms));
+
         {
             let mut status = self.replica.status.lock();
             status.copy_lag_segments = closed().count() as u64;
@@ -75,12 +79,14 @@ impl TieringRound<'_> {
                 .or(Some(now_ms))
                 .filter(|_| delay_ms == Some(0));
         }
+
         let &LocalSegment {
             base_offset,
             next_offset,
             size_bytes,
             ..
         } = pending.first()?;
+
         match delay_ms? {
             0 if next_offset <= self.log.last_stable_offset() => {
                 return Some((base_offset, size_bytes));
@@ -88,6 +94,7 @@ impl TieringRound<'_> {
             0 => self.memory.awaited_offset = Some(next_offset),
             delay_ms => self.schedule_round_in(delay_ms),
         }
+
         None
     }
 
@@ -131,11 +138,13 @@ impl TieringRound<'_> {
         tiering
             .announce(std::slice::from_ref(&segment), SegmentState::CopyStarted)
             .await?;
+
         segment.custom_metadata = tiering
             .storage()
             .upload(&segment, data)
             .await
             .map_err(text)?;
+
         let size = segment
             .custom_metadata
             .as_ref()
@@ -145,6 +154,7 @@ impl TieringRound<'_> {
                 "a segment's custom metadata has {size} bytes; raise {CUSTOM_METADATA_MAX_BYTES}"
             ));
         }
+
         self.memory.abandoned.pop();
         self.memory.unannounced = Some(Box::new(segment));
         self.finish_upload().await
@@ -155,6 +165,7 @@ impl TieringRound<'_> {
         let Some(segment) = self.memory.unannounced.as_deref().cloned() else {
             return Ok(());
         };
+
         // A leader's log is append-only, so if it still leads, the uploaded bytes are still valid.
         self.replica
             .partition
@@ -165,12 +176,14 @@ impl TieringRound<'_> {
             .await?;
         self.memory.unannounced = None;
         self.look()?;
+
         let SegmentMetadata {
             start_offset,
             end_offset,
             id,
             ..
         } = segment;
+
         if end_offset
             >= self
                 .history
@@ -182,6 +195,7 @@ impl TieringRound<'_> {
                  segment list"
             ));
         }
+
         tracing::info!(
             "{}: uploaded the offsets {start_offset} to {end_offset} as {id}",
             self.replica.partition.topic_partition()
@@ -214,6 +228,7 @@ impl TieringRound<'_> {
                 .as_ref()
                 .is_none_or(|index| index.is_empty()),
         };
+
         let aborted = upload.aborted.into_iter().map(
             |Aborted {
                  producer_id,
@@ -227,6 +242,7 @@ impl TieringRound<'_> {
                 last_stable_offset,
             },
         );
+
         let data = SegmentData {
             log: FileSlice {
                 file: upload.file,
@@ -241,6 +257,7 @@ impl TieringRound<'_> {
             leader_epochs: upload.leader_epoch_checkpoint,
             aborted: aborted.collect(),
         };
+
         (segment, data)
     }
 
@@ -249,6 +266,7 @@ impl TieringRound<'_> {
         if self.highest_remote_offset < self.history.local_log_start_offset {
             return Ok(());
         }
+
         let tiering = self.tiering;
         let log = Arc::clone(&self.log);
         let Some(due) = tiering
@@ -258,6 +276,7 @@ impl TieringRound<'_> {
         else {
             return Ok(());
         };
+
         let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
         tiering.check_store(false).await?;
         self.catch_up().await?;
@@ -266,6 +285,7 @@ impl TieringRound<'_> {
             .trusted(|view| view.spans_covering(offsets))?
             .unwrap_or_default();
         let (found, outcome) = tiering.confirm(&spans).await;
+
         // New replicas rebuild from the remote segment just before the local log, so it must be
         // complete.
         if let Some(last) = spans[..found]
@@ -280,6 +300,7 @@ impl TieringRound<'_> {
                 .on_disk(move || log.delete_old_segments().map_err(text))
                 .await?;
         }
+
         if let Err(error @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })) = &outcome
             && self.role.leader_epoch.is_some()
             && self
@@ -293,6 +314,7 @@ impl TieringRound<'_> {
             );
             self.memory.missing.push(spans[found].segment.id);
         }
+
         self.look()?;
         outcome.map_err(text)
     }

@@ -33,6 +33,7 @@ impl TieringRound<'_> {
         let Some(leader_epoch) = self.role.leader_epoch else {
             return Ok(());
         };
+
         let tiering = self.tiering;
         let partition = Arc::clone(&self.replica.partition);
         let may_lack_log_tail = if partition.may_lack_log_tail() {
@@ -44,6 +45,7 @@ impl TieringRound<'_> {
             log_start_offset: self.history.log_start_offset,
             end: None,
         };
+
         let remote_log_state = if !may_lack_log_tail {
             unchanged
         } else if self.log.has_lost_end()
@@ -64,6 +66,7 @@ impl TieringRound<'_> {
         } else {
             unchanged
         };
+
         tiering
             .limits
             .on_disk(move || {
@@ -72,6 +75,7 @@ impl TieringRound<'_> {
                     .map_err(|code| text(code.message()))
             })
             .await?;
+
         self.schedule_round_in(0);
         Ok(())
     }
@@ -102,12 +106,14 @@ impl TieringRound<'_> {
             .is_none_or(|latest| latest < leader_epoch - 2);
         self.memory.may_be_rolled_back |=
             has_missed_a_run || self.tiering.replicas.log_dirs().previous_broker_epoch() < 0;
+
         let now_ms = self.now_ms();
         let since_ms = *self.memory.awaits_list_since_ms.get_or_insert(now_ms);
         if let Err(cause) = self.read_list().await {
             if !self.is_due(since_ms + LIST_TIMEOUT.as_millis() as u64) {
                 return Err(cause);
             }
+
             let name = self.replica.partition.topic_partition();
             let effect = format!(
                 "{name}: its only replica leads without comparing its end with the uploads"
@@ -121,7 +127,9 @@ impl TieringRound<'_> {
             );
             return Ok(false);
         }
+
         let end = self.history.log_end_offset;
+
         // Segments that a restore has left out do not continue the log.
         let own_epoch = self
             .log
@@ -137,6 +145,7 @@ impl TieringRound<'_> {
             last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch
         };
         let is_short = deletion_end_offset > end || last.is_some_and(|(_, last)| goes_on(&last));
+
         if is_short {
             let log = Arc::clone(&self.log);
             self.tiering
@@ -144,6 +153,7 @@ impl TieringRound<'_> {
                 .on_disk(move || log.set_lost_end(true).map_err(text))
                 .await?;
         }
+
         Ok(is_short)
     }
 
@@ -156,7 +166,9 @@ impl TieringRound<'_> {
                 .create_store_if_unused()
                 .await
                 .map_err(with_repair_hint)?;
+
             let listed = self.list_store().await.map_err(with_repair_hint)?;
+
             // Check ownership first, because a wrong bucket would look empty. The error includes
             // its own advice.
             tiering.check_store(false).await?;
@@ -168,6 +180,7 @@ impl TieringRound<'_> {
                     .map_err(with_repair_hint)?,
             ))
         };
+
         // The timeout grows with each failure, so that very large partitions eventually succeed.
         let failures = self
             .memory
@@ -178,6 +191,7 @@ impl TieringRound<'_> {
         let (mut listed, starts) = timeout(max_wait, listings)
             .await
             .map_err(|_| with_repair_hint("the store does not answer"))??;
+
         self.view(|view| {
             listed.retain(|it| {
                 it.is_whole
@@ -187,9 +201,11 @@ impl TieringRound<'_> {
                     )
             })
         })?;
+
         if listed.is_empty() {
             return Ok((Vec::new(), starts));
         }
+
         let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
         let (unlisted, unreadable) = self.read_manifests(&listed, false).await;
         unreadable.map_or(Ok((unlisted, starts)), |error| Err(with_repair_hint(error)))
@@ -204,6 +220,7 @@ impl TieringRound<'_> {
         let tiering = self.tiering;
         let history = &self.history;
         let name = self.replica.partition.topic_partition();
+
         if let Some(later) = unlisted.iter().find(|it| {
             it.leader_epochs
                 .last()
@@ -215,6 +232,7 @@ impl TieringRound<'_> {
                 later.end_offset
             ));
         }
+
         let restored_end = tiering
             .restored_end(partition_key(&self.replica.partition))
             .await
@@ -224,6 +242,7 @@ impl TieringRound<'_> {
             .trimmed_to(restored_end);
         let view = view(&list, history);
         let has_records = history.log_start_offset < history.log_end_offset;
+
         if let Some((first, segment)) = view
             .resume_point_for_empty_log(leader_epoch, &[])
             .filter(|(_, last)| !starts.is_segment_superseded(last))
@@ -235,6 +254,7 @@ impl TieringRound<'_> {
                 .await
                 .map_err(with_repair_hint)?;
             let epochs = end.epochs().map_err(with_repair_hint)?;
+
             // A non-empty log keeps its own start offset, because the segment list may lack old
             // segments.
             let start = if has_records {
@@ -246,6 +266,7 @@ impl TieringRound<'_> {
                 .first()
                 .map_or(start, |&(_, known)| start.max(known))
                 .max(starts.of(&epochs));
+
             if start < end.next_offset
                 && self
                     .is_contained_up_to(view, &segment, &epochs, start)
@@ -266,10 +287,12 @@ impl TieringRound<'_> {
                     end: Some((end, markers)),
                 });
             }
+
             if start >= end.next_offset.max(history.log_end_offset) {
                 return Ok(self.without_records(start));
             }
         }
+
         // An Apache Kafka leader stores no log start, so infer it from the deleted segments.
         let deletion_end_offset = if has_records {
             0
@@ -309,6 +332,7 @@ impl TieringRound<'_> {
             .await
             .map_err(text)?;
         let mut markers = Vec::new();
+
         for (offset, txn) in (segment.end_offset + 1..).zip(open) {
             markers.extend_from_slice(
                 &txn.marker(offset, leader_epoch, self.tiering.clock.now_ms())
@@ -324,6 +348,7 @@ impl TieringRound<'_> {
             let first = txn.first_offset;
             tracing::warn!("{name}: the transaction of producer {id} at offset {first} {outcome}");
         }
+
         Ok(markers)
     }
 
@@ -341,6 +366,7 @@ impl TieringRound<'_> {
         if first >= end {
             return Ok(last.end_offset + 1 >= end);
         }
+
         let last_epoch = epochs
             .iter()
             .rfind(|(_, start)| *start < end)
@@ -348,6 +374,7 @@ impl TieringRound<'_> {
         if last.end_offset < end || self.log.epoch_of(end - 1) != last_epoch {
             return Ok(false);
         }
+
         let first = ReplicaView {
             log_start_offset: first,
             local_log_start_offset: end,
@@ -355,6 +382,7 @@ impl TieringRound<'_> {
         }
         .proven_log_start_offset()
         .unwrap_or(first);
+
         let lack = || {
             format!(
                 "the store has offsets up to {}, but lacks some from {first} to {}",
@@ -362,6 +390,7 @@ impl TieringRound<'_> {
                 end - 1
             )
         };
+
         let spans = view.spans_covering(first..end).ok_or_else(lack)?;
         self.tiering
             .confirm(&spans)

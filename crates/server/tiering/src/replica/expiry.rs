@@ -53,9 +53,11 @@ impl TieringRound<'_> {
             }
             return Ok(self.history.log_start_offset);
         }
+
         if config.retention_bytes >= 0 {
             self.list_local_segments().await?;
         }
+
         let local: Vec<(i64, u64)> = self
             .local
             .iter()
@@ -66,6 +68,7 @@ impl TieringRound<'_> {
             bytes: config.retention_bytes,
         };
         let now_ms = self.tiering.clock.now_ms();
+
         // All partitions expire at the same instants, so that their log starts share an object.
         let step_ms = (self.tiering.interval().as_millis() as i64).clamp(1, MAX_EXPIRY_DELAY_MS);
         let expiry = self.view(|view| view.expiry(retention, &local, now_ms - now_ms % step_ms))?;
@@ -74,6 +77,7 @@ impl TieringRound<'_> {
                 (next_ms.saturating_add(step_ms - 1) / step_ms * step_ms).abs_diff(now_ms),
             );
         }
+
         Ok(expiry.log_start_offset.min(self.history.last_stable_offset))
     }
 
@@ -89,6 +93,7 @@ impl TieringRound<'_> {
         else {
             return Ok(());
         };
+
         let partition = Arc::clone(&self.replica.partition);
         self.tiering
             .limits
@@ -98,6 +103,7 @@ impl TieringRound<'_> {
                     .map_err(|code| text(code.message()))
             })
             .await?;
+
         tracing::info!(
             "{}: the log now starts at offset {offset}, because of {reason}",
             self.replica.partition.topic_partition()
@@ -114,11 +120,13 @@ impl TieringRound<'_> {
             .map(|ids| ids.iter().copied().filter(is_listed).collect());
         self.memory.abandoned = abandoned;
         self.memory.missing = missing;
+
         // Another leader may have found an abandoned upload complete, and marked it finished.
         let is_unfinished = |id: &Uuid| {
             self.view(|view| view.list.state(*id)) == Ok(Some(SegmentState::CopyStarted))
         };
         ids.extend(self.memory.abandoned.iter().copied().filter(is_unfinished));
+
         for id in self.memory.missing.clone() {
             if let Some(segment) = self.view(|view| view.list.segment(id))?
                 && self.is_replaced(&segment).await?
@@ -126,6 +134,7 @@ impl TieringRound<'_> {
                 ids.push(id);
             }
         }
+
         let mut segments: Vec<SegmentMetadata> = self.view(|view| {
             ids.iter()
                 .take(MAX_SEGMENTS_PER_BATCH)
@@ -137,6 +146,7 @@ impl TieringRound<'_> {
         if segments.is_empty() {
             return Ok(());
         }
+
         let start = self.history.log_start_offset;
         let passed = segments.partition_point(|segment| segment.end_offset < start);
         if passed > 0 && self.role.is_tiered {
@@ -148,6 +158,7 @@ impl TieringRound<'_> {
         } else {
             self.check_no_replica_is_draining().await?;
         }
+
         self.plan_sweep();
         self.tiering.delete(&segments, &|| self.has_role()).await
     }
@@ -162,6 +173,7 @@ impl TieringRound<'_> {
         } else {
             partition.registration().replicas.clone()
         };
+
         for id in replicas.into_iter().filter(|id| *id != tiering.broker_id()) {
             let offsets = tiering
                 .replicas
@@ -176,6 +188,7 @@ impl TieringRound<'_> {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -208,11 +221,13 @@ impl TieringRound<'_> {
         let now_ms = self.now_ms();
         let mut since_ms = BTreeMap::new();
         let mut due = Vec::new();
+
         for segment in garbage {
             if known_start < self.history.log_start_offset.min(segment.end_offset + 1) {
                 self.schedule_round_in(self.tiering.interval().as_millis() as u64);
                 continue;
             }
+
             let since = self
                 .memory
                 .obsolete_since_ms
@@ -220,12 +235,14 @@ impl TieringRound<'_> {
                 .copied()
                 .unwrap_or(now_ms);
             since_ms.insert(segment.id, since);
+
             if segment.state == SegmentState::DeleteStarted
                 || self.is_due(since.saturating_add(delay_ms))
             {
                 due.push(segment.id);
             }
         }
+
         self.memory.obsolete_since_ms = since_ms;
         Ok(due)
     }
@@ -279,9 +296,11 @@ impl TieringRound<'_> {
     pub(super) async fn sweep(&mut self) -> Result<(), String> {
         let (abandoned_uploads, had_segments) =
             self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
+
         // A restored cluster's segment list omits segments that expired before the restore.
         let had_segments = had_segments
             || (self.history.log_start_offset > 0 && is_restored(&self.tiering.replicas.image()));
+
         // Sweep after a role change: the previous leader may not have, and the list may have lost
         // entries.
         if abandoned_uploads != self.memory.swept_uploads
@@ -289,13 +308,16 @@ impl TieringRound<'_> {
         {
             self.plan_sweep();
         }
+
         let (tiering, Some(since_ms)) = (self.tiering, self.memory.unswept_since_ms) else {
             return Ok(());
         };
         if !self.is_due(since_ms.saturating_add(tiering.setting("remote.log.sweep.interval.ms"))) {
             return Ok(());
         }
+
         let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
+
         // List the store first: uploads are recorded before they start, so none is mistaken for an
         // orphan.
         let mut unlisted = self.list_store().await?;
@@ -310,16 +332,19 @@ impl TieringRound<'_> {
             .saturating_sub_unsigned(tiering.setting("remote.log.delete.delay.ms"));
         let mut leftovers = Vec::new();
         let mut some_wait = false;
+
         for listed in unlisted {
             if has_holes || listed.modified_ms > oldest_kept_ms {
                 some_wait = true;
                 continue;
             }
+
             let described = if listed.is_whole && self.role.is_tiered {
                 Some(tiering.storage().describe(&listed).await)
             } else {
                 None
             };
+
             let is_leftover = match described {
                 Some(Ok(segment)) => {
                     self.relist_if_foreign(&segment).await?;
@@ -338,12 +363,15 @@ impl TieringRound<'_> {
             some_wait |= !is_leftover;
             leftovers.extend(is_leftover.then_some(listed));
         }
+
         if !leftovers.is_empty() {
             self.check_no_replica_is_draining().await?;
         }
+
         tiering
             .delete_unlisted(&leftovers, &|| self.has_role())
             .await?;
+
         // The last upload may have been abandoned just now, so sweep once more.
         some_wait |= std::mem::replace(&mut self.memory.swept_uploads, abandoned_uploads)
             != abandoned_uploads;

@@ -17,6 +17,7 @@ impl TieringRound<'_> {
         if self.trusted(|view| view.holes().is_empty())? {
             return self.check_local_gaps().await;
         }
+
         let tiering = self.tiering;
         let name = self.replica.partition.topic_partition();
         let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;
@@ -24,11 +25,13 @@ impl TieringRound<'_> {
         let Some(last) = self.trusted(|view| view.holes().pop())? else {
             return Ok(());
         };
+
         let mut listed = self.list_store().await?;
         listed.retain(|it| it.is_whole && it.start_offset < last.end);
         self.view(|view| {
             listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished))
         })?;
+
         let (stored, unreadable) = self.read_manifests(&listed, true).await;
         drop(permit);
         let events = self.trusted(|view| view.repair_events(&stored))?;
@@ -37,12 +40,14 @@ impl TieringRound<'_> {
             .filter(|event| event.state == SegmentState::CopyFinished)
             .count();
         tiering.write(events).await?;
+
         if count > 0 {
             tracing::info!(
                 "{name}: added {count} segments of the store to the list of remote segments"
             );
             self.plan_sweep();
         }
+
         self.look()?;
         if let Some(offset) = self
             .view(|view| view.proven_log_start_offset())?
@@ -52,6 +57,7 @@ impl TieringRound<'_> {
             self.raise_log_start(offset, "an earlier leader's deletion")
                 .await?;
         }
+
         let Some(hole) = self.trusted(|view| view.holes().pop())? else {
             return Ok(());
         };
@@ -64,6 +70,7 @@ impl TieringRound<'_> {
                     .to_owned(),
             );
         }
+
         let first = hole.start;
         let end = hole.end;
         let store = tiering.storage().bucket();
@@ -95,16 +102,19 @@ impl TieringRound<'_> {
                     storage.describe(&some[at]).await
                 }
             };
+
             for result in run_concurrently((0..some.len()).collect(), describe).await {
                 match result {
                     Ok(segment) => stored.push(segment),
                     Err(error) => unreadable = Some(error),
                 }
             }
+
             if matches!(unreadable, Some(RemoteError::Unavailable(_))) {
                 break;
             }
         }
+
         (stored, unreadable)
     }
 
@@ -117,12 +127,14 @@ impl TieringRound<'_> {
             self.log.mark_gaps_checked();
             return Ok(());
         }
+
         let tiering = self.tiering;
         let log = Arc::clone(&self.log);
         let mut gaps = tiering
             .limits
             .on_disk(move || log.unexplained_gaps().map_err(text))
             .await?;
+
         while let Some(std::ops::Range { start, end }) = gaps.pop() {
             let spans = self
                 .trusted(|view| view.spans_covering(self.history.local_log_start_offset..end))?
@@ -130,11 +142,13 @@ impl TieringRound<'_> {
             let Some(at) = spans.iter().position(|span| span.end_offset >= start) else {
                 continue;
             };
+
             let stored = tiering
                 .storage()
                 .read(&spans[at].segment, start, end, 1, true)
                 .await
                 .map_err(text)?;
+
             if stored.is_some_and(|batches| !batches.records.is_empty()) {
                 tiering.check_store(false).await?;
                 tiering.confirm(&spans).await.1.map_err(text)?;
@@ -143,6 +157,7 @@ impl TieringRound<'_> {
                     .limits
                     .on_disk(move || log.delete_local_before(end).map_err(text))
                     .await?;
+
                 let name = self.replica.partition.topic_partition();
                 tracing::error!(
                     "{name}: the disk lacks the offsets {start} to {}; from now on readers get \
@@ -152,6 +167,7 @@ impl TieringRound<'_> {
                 break;
             }
         }
+
         self.log.mark_gaps_checked();
         self.look()
     }

@@ -26,8 +26,10 @@ impl TieringRound<'_> {
         {
             return Ok(true);
         }
+
         let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;
         tiering.create_store_if_unused().await?;
+
         let mut start = tiering
             .log_starts(&replica.partition)
             .await?
@@ -41,6 +43,7 @@ impl TieringRound<'_> {
                 .await?
                 .of(&self.history.epochs);
         }
+
         drop(permit);
         if start > self.history.log_start_offset {
             self.raise_log_start(
@@ -49,10 +52,12 @@ impl TieringRound<'_> {
             )
             .await?;
         }
+
         let has_all = start <= self.history.log_start_offset;
         if !has_all {
             self.schedule_round_in(tiering.interval().as_millis() as u64);
         }
+
         Ok(has_all)
     }
 

@@ -49,6 +49,7 @@ fn ledger(uploads: &[(Range<i64>, i32)]) -> ReferenceLog {
             .retention
             .appended(offset, offset, offset * 1000, 100)
     });
+
     for (id, (offsets, epoch)) in (0..).zip(uploads) {
         let log = log(offsets.clone(), *epoch);
         let manifest = json!({
@@ -64,6 +65,7 @@ fn ledger(uploads: &[(Range<i64>, i32)]) -> ReferenceLog {
             ledger.object_changed(Uuid::from_u128(id), place, Some(content));
         }
     }
+
     ledger
 }
 
@@ -169,6 +171,7 @@ fn a_remote_read_names_the_aborted_transactions_and_no_others() {
             .transactional(true);
         batch.append(0, None, None, &[]).expect("appended");
         let batch = batch.finish().expect("a batch");
+
         let marker = segments::Record {
             kind: RecordKind::Marker {
                 producer_id: 7,
@@ -177,6 +180,7 @@ fn a_remote_read_names_the_aborted_transactions_and_no_others() {
             key: None,
             value: None,
         };
+
         let mut ledger = ReferenceLog {
             records: segments::decode_records(&batch)
                 .into_iter()
@@ -187,6 +191,7 @@ fn a_remote_read_names_the_aborted_transactions_and_no_others() {
         ledger.check_remote_read(1, &batch, Some(aborted));
         violated_invariant(&mut ledger)
     };
+
     assert_eq!([reading(true, &[]), reading(false, &[(7, 0)])], [None; 2]);
     assert_eq!(
         [
@@ -226,15 +231,18 @@ fn unreachable_segments_are_reported_as_orphans() {
         ),
         Some("lies below the log start")
     );
+
     assert_eq!(reason(sound(), false), Some("is not listed as finished"));
     assert_eq!(
         reason(ledger(&[(0..5, 1)]), true),
         Some("has records that were never committed")
     );
+
     let mut halved = sound();
     let mut old = sound();
     halved.object_changed(Uuid::ZERO, 2, None);
     assert_eq!(reason(halved, true), Some("is not whole"));
+
     old.apply_tier_configs(
         true,
         Limits {
@@ -243,6 +251,7 @@ fn unreachable_segments_are_reported_as_orphans() {
         },
         true,
     );
+
     old.expire(10_000);
     assert_eq!(reason(old, true), Some("has expired"));
 }

@@ -68,6 +68,7 @@ impl Syscall<'_> {
         let Some(disk) = self.disk_of(&path) else {
             return PASS_THROUGH;
         };
+
         let existing = self.disks[disk].inode(&path);
         let creates = existing.is_none() && flags & libc::O_CREAT != 0;
         if let Some(outcome) = self.obstacle(
@@ -76,12 +77,15 @@ impl Syscall<'_> {
         ) {
             return outcome;
         }
+
         if creates && self.disks[disk].health == Health::Full(0) {
             return return_errno(libc::ENOSPC);
         }
+
         if let Some(inode) = existing.filter(|_| flags & libc::O_TRUNC != 0) {
             self.disks[disk].before_truncation(inode, 0, self.now_ns)?;
         }
+
         let number = self.tracee.run_syscall()? as i32;
         if number >= 0 {
             if creates {
@@ -95,6 +99,7 @@ impl Syscall<'_> {
                 .descriptors
                 .insert(number, Descriptor::Stored(disk, inode, path));
         }
+
         PASS_THROUGH
     }
 
@@ -185,6 +190,7 @@ impl Syscall<'_> {
         let Descriptor::Stored(disk, inode, _) = self.descriptor(file) else {
             return PASS_THROUGH;
         };
+
         let pieces = self.tracee.read_iovecs(address, count)?;
         let bytes =
             position..position.saturating_add(pieces.iter().map(|piece| piece.1 as u64).sum());
@@ -194,9 +200,11 @@ impl Syscall<'_> {
         if !self.has_nowait {
             return return_errno(libc::EOPNOTSUPP);
         }
+
         if self.read_obstacle(disk, inode, bytes).is_some() || self.random.one_in(5) {
             return return_errno(libc::EAGAIN);
         }
+
         // Emulated, because the host's file system may reject the flag or miss its own cache.
         let &(buffer, len) = pieces.first().context("a read has no buffer")?;
         let mut content = vec![0; len];
@@ -244,6 +252,7 @@ impl Syscall<'_> {
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
+
         self.disks[disk].before_write(inode, self.now_ns)?;
         if let Health::Full(free) = self.disks[disk].health {
             let file = self.disks[disk].real_file(inode)?;
@@ -251,6 +260,7 @@ impl Syscall<'_> {
             let len = pieces.iter().map(|piece| piece.1 as u64).sum::<u64>();
             let position = position.unwrap_or(size);
             let growth = (position + len).saturating_sub(size);
+
             if growth > free {
                 file.write_all_at(
                     &self.tracee.read_memory_ranges(pieces)?
@@ -258,11 +268,13 @@ impl Syscall<'_> {
                     position,
                 )?;
             }
+
             self.disks[disk].health = Health::Full(free.saturating_sub(growth));
             if growth > free {
                 return return_errno(libc::ENOSPC);
             }
         }
+
         // Run the write now: the simulated disk has already recorded it, so no sync may start
         // first.
         self.tracee.run_syscall()?;
@@ -322,6 +334,7 @@ impl Syscall<'_> {
         const STATX_INODE_OFFSET: u64 = 32;
         const STATX_BTIME_OFFSET: u64 = 80;
         const STATX_MTIME_OFFSET: u64 = 112;
+
         // The kernel caches directory entries, so lookups work on a failed disk too.
         let Some(disk) = self.disk_of(&path) else {
             return PASS_THROUGH;
@@ -329,9 +342,11 @@ impl Syscall<'_> {
         if self.tracee.run_syscall()? != 0 {
             return PASS_THROUGH;
         }
+
         // Hide the creation time: a power cut recreates the files, which looks like a cloned disk.
         self.tracee
             .write(self.arguments[4] + STATX_BTIME_OFFSET, &[0; 16])?;
+
         if let Some(inode) = self.disks[disk].to_simulated_inode(u64::from_le_bytes(
             self.tracee.read(self.arguments[4] + STATX_INODE_OFFSET)?,
         )) {
@@ -342,6 +357,7 @@ impl Syscall<'_> {
             self.tracee
                 .write(self.arguments[4] + STATX_MTIME_OFFSET, time.as_flattened())?;
         }
+
         PASS_THROUGH
     }
 

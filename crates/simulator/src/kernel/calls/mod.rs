@@ -92,15 +92,18 @@ impl Kernel {
             events: &mut self.events,
             random: &mut self.random,
         };
+
         let outcome = match next {
             NextAction::TakeEvents => call.take_events(),
             NextAction::EndSync(disk, sync) => call.end_sync(disk, sync),
             _ => call.dispatch(),
         };
         let outcome = outcome.with_context(|| format!("system call {}", registers.orig_rax))?;
+
         // Ignore calls that only read real files, since their number varies between host machines.
         self.has_acted =
             !matches!(outcome, Outcome::Now(NextAction::Run)) || !call.events.is_empty();
+
         let thread = &mut call.process.threads[index];
         match outcome {
             Outcome::Now(next) => thread.next = next,
@@ -109,6 +112,7 @@ impl Kernel {
             }
             Outcome::Exit(code) => self.end(id, ProcessExit::Exit(code)),
         }
+
         if self.has_acted {
             self.calls += 1;
             self.fingerprint = (self.fingerprint ^ registers.orig_rax ^ (id as u64) << 16)
@@ -117,6 +121,7 @@ impl Kernel {
                 self.advance_to(self.now_ns + TICK_NS);
             }
         }
+
         Ok(())
     }
 }

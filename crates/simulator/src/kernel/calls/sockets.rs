@@ -101,6 +101,7 @@ impl Syscall<'_> {
         let Some(&socket) = self.network.sockets[listener].backlog.front() else {
             return return_errno(libc::EAGAIN);
         };
+
         let unused = [
             libc::AF_INET as u64,
             libc::SOCK_STREAM as u64 | self.arguments[3],
@@ -109,6 +110,7 @@ impl Syscall<'_> {
         let number =
             self.tracee
                 .run_substitute_syscall(&self.registers, libc::SYS_socket, unused)?;
+
         if number >= 0 {
             self.network.sockets[listener].backlog.pop_front();
             self.register_socket(number as i32, socket);
@@ -118,6 +120,7 @@ impl Syscall<'_> {
                     .context("an accepted socket has a peer")?,
             )?;
         }
+
         self.tracee.answer(&self.registers, number)?;
         PASS_THROUGH
     }

@@ -28,6 +28,7 @@ impl Syscall<'_> {
                 if u32::from_le_bytes(self.tracee.read(address)?) != value {
                     return return_errno(libc::EAGAIN);
                 }
+
                 let lead_ns = if operation as i32 & libc::FUTEX_CLOCK_REALTIME == 0 {
                     0
                 } else {
@@ -125,6 +126,7 @@ impl Syscall<'_> {
 
     pub(super) fn take_events(&mut self) -> Result<Outcome> {
         const EVENT_BYTES: usize = 12;
+
         let index = self.poller()?;
         let poller = &mut self.process.pollers[index];
         let count = poller.edges.len().min(self.arguments[2] as usize);
@@ -144,9 +146,11 @@ impl Syscall<'_> {
                 events.extend(token.to_le_bytes());
             }
         }
+
         if !events.is_empty() {
             self.tracee.write(self.arguments[1], &events)?;
         }
+
         return_value(events.len() / EVENT_BYTES)
     }
 }

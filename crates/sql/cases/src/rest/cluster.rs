@@ -76,6 +76,7 @@ impl Cluster {
         if records.is_empty() {
             return Ok(());
         }
+
         block_on_until(&self.runtime, self.deadline, "write the inputs", async {
             let producer = Producer::connect(&ClientConfig::with_servers(
                 ClientKind::Producer,
@@ -83,6 +84,7 @@ impl Cluster {
             )?)
             .await?;
             let mut deliveries = Vec::new();
+
             for (
                 topic,
                 TopicRecord {
@@ -105,9 +107,11 @@ impl Cluster {
                 };
                 deliveries.push(producer.send(record).await?);
             }
+
             for delivery in deliveries {
                 delivery.wait().await?;
             }
+
             Ok(())
         })
     }
@@ -134,6 +138,7 @@ impl Cluster {
             .map(|index| TopicPartition::new(topic, index))
             .collect();
         consumer.assign(partitions.clone());
+
         let mut found = Partitions::new();
         for (partition, end) in consumer.end_offsets(&partitions).await {
             let end = end?.offset;
@@ -154,6 +159,7 @@ impl Cluster {
                 }
             }
         }
+
         Ok(found)
     }
 
@@ -173,6 +179,7 @@ impl Cluster {
                 for (group, _) in readers {
                     committed.push(self.admin.list_group_offsets(group, None, false).await?);
                 }
+
                 let all = self.admin.list_topics().await?;
                 for ((group, sources), committed) in readers.iter().zip(committed) {
                     let is_internal = |name: &&String| {
@@ -197,6 +204,7 @@ impl Cluster {
                         }
                     }
                 }
+
                 Ok(None)
             },
         )

@@ -46,6 +46,7 @@ impl Http<'_> {
             deadline: self.deadline,
             received: Vec::new(),
         };
+
         let end = loop {
             match response
                 .received
@@ -57,6 +58,7 @@ impl Http<'_> {
                 None => return Err(format!("{method} {path} got no response")),
             }
         };
+
         let head: Vec<u8> = response.received.drain(..end).collect();
         let status = String::from_utf8_lossy(&head)
             .split(' ')
@@ -98,6 +100,7 @@ impl Response {
         let left = left
             .filter(|_| self.received.len() < MAX_RESPONSE_BYTES)
             .ok_or(ErrorKind::TimedOut.into());
+
         match left
             .and_then(|left| self.stream.set_read_timeout(Some(left)))
             .and_then(|()| self.stream.read(&mut buffer))

@@ -56,6 +56,7 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
     if !queries.iter().all(|statement| is_query(&statement)) {
         return Err("the queries must stand after all other statements".to_owned());
     }
+
     let (mut world, presets) = TestEnv::from_case(case)?;
     let server = Server::start(
         program.ok_or("a case over HTTP needs the program ottla")?,
@@ -63,6 +64,7 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
     )?;
     let cluster = Cluster::connect(&server.broker, deadline)?;
     cluster.create(&world.topics.all())?;
+
     let registry = HttpRegistry::from_url(&format!("http://{}", server.registry))
         .map_err(|error| error.to_string())?;
     register_schemas(
@@ -72,6 +74,7 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
             deadline,
         },
     )?;
+
     let has_inserts = dry_run(&mut world, others, case);
     let run = RestCaseRun {
         case,
@@ -83,6 +86,7 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
             deadline,
         },
     };
+
     match (
         run.requests(others, queries, has_inserts),
         case.json.object("expectedError")?,
@@ -115,6 +119,7 @@ fn register_schemas(presets: &[PresetSchema], http: Http<'_>) -> Result<(), Stri
     };
     change("PUT", "/config", json!({"compatibility": "NONE"}))?;
     change("PUT", "/mode?force=true", json!({"mode": "IMPORT"}))?;
+
     for PresetSchema {
         subject,
         schema,
@@ -130,6 +135,7 @@ fn register_schemas(presets: &[PresetSchema], http: Http<'_>) -> Result<(), Stri
         let segment: String = subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
         change("POST", &format!("/subjects/{segment}/versions"), entity)?;
     }
+
     change("PUT", "/mode", json!({"mode": "READWRITE"}))
 }
 
@@ -165,6 +171,7 @@ impl RestCaseRun<'_> {
         let case = self.case;
         let waits_for_query =
             case.json["inputConditions"].flag("waitForActivePushQuery")? == Some(true);
+
         // ksqlDB's queries start slowly, so they see all inputs in timestamp order. Ours start at
         // once, so write the inputs first if possible.
         let is_declared = |topic: &str| {
@@ -178,6 +185,7 @@ impl RestCaseRun<'_> {
         if writes_first {
             self.write_inputs()?;
         }
+
         let entities = if others.is_empty() {
             Vec::new()
         } else {
@@ -187,12 +195,15 @@ impl RestCaseRun<'_> {
         for ((entity, expected), statement) in entities.iter().zip(&mut expected).zip(others) {
             responses::check_admin(expected, entity, statement)?;
         }
+
         if !writes_first && !waits_for_query {
             self.write_inputs()?;
         }
+
         if waits_for_query || !case.inputs.is_empty() || has_inserts {
             self.wait_for_queries()?;
         }
+
         let again = queries
             .iter()
             .filter(|_| case.json.flag("testPullWithProtoFormat") == Ok(Some(true)));
@@ -209,12 +220,15 @@ impl RestCaseRun<'_> {
                 waits_for_query && index == 0,
             )?;
         }
+
         if let Some(missing) = expected.next() {
             return Err(format!("there is no response for {missing}").into());
         }
+
         if waits_for_query {
             self.wait_for_queries()?;
         }
+
         Ok(case
             .outputs
             .iter()
@@ -282,11 +296,13 @@ impl RestCaseRun<'_> {
                     ));
                 }
             }
+
             let behind = if is_running {
                 self.cluster.first_lagging(&readers)?
             } else {
                 Some("a query does not run".to_owned())
             };
+
             match behind {
                 None => return Ok(()),
                 Some(reason) if Instant::now() + POLL_INTERVAL * 10 > self.sql.deadline => {
@@ -315,6 +331,7 @@ impl RestCaseRun<'_> {
                 json!({"sql": text, "properties": self.case.properties}),
             ),
         };
+
         let in_order = self.case.json["outputConditions"].flag("verifyOrder")? == Some(true);
         let settled = Instant::now() + RETRY_PERIOD;
         loop {
@@ -323,6 +340,7 @@ impl RestCaseRun<'_> {
                 response.wait_for_entry()?;
                 self.write_inputs()?;
             }
+
             let (result, until) = match response.json()? {
                 (200, Json::Array(entries)) => {
                     let checked = expected.map_or(Ok(()), |it| {
@@ -360,6 +378,7 @@ impl RestCaseRun<'_> {
             headers: false,
             zero_timestamps: true,
         };
+
         let codec = Codec {
             layout: &layout,
             registry: &self.registry,
@@ -375,6 +394,7 @@ impl RestCaseRun<'_> {
                     .collect::<Result<_, _>>()?,
             );
         }
+
         let expected: Vec<_> = self
             .case
             .outputs
@@ -382,6 +402,7 @@ impl RestCaseRun<'_> {
             .filter(|record| record.topic == topic)
             .collect();
         let mut actual = Vec::new();
+
         for record in &expected {
             let is_next = |rest: &&mut Vec<DecodedRecord>| {
                 rest.last()
@@ -392,6 +413,7 @@ impl RestCaseRun<'_> {
             };
             actual.push(head);
         }
+
         actual.extend(
             partitions
                 .into_iter()

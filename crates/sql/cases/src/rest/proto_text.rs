@@ -54,6 +54,7 @@ fn print_fields(
             Kind::Enum(_) => return None,
         }
     }
+
     Some(())
 }
 

@@ -24,6 +24,7 @@ pub(super) fn check_error(
             "Expected an error with \"{part}\" but got \"{message}\""
         ));
     }
+
     if let Some(wanted) = expected
         .number::<u16>("status")?
         .filter(|wanted| *wanted != status)
@@ -32,6 +33,7 @@ pub(super) fn check_error(
             "Expected the status {wanted} but got {status}: {message}"
         ));
     }
+
     let last = statements.last().map_or("", String::as_str);
     let names_last = entity["@type"].as_str() == Some("statement_error")
         && entity["statementText"].plain().contains(last);
@@ -63,6 +65,7 @@ pub(super) fn check_query(
             "Expected the response {expected} but got one of the kind {field}"
         ));
     };
+
     let entries = if is_protobuf {
         with_rows_as_text(entries)?
     } else {
@@ -74,6 +77,7 @@ pub(super) fn check_query(
             Json::Array(entries.clone())
         ))
     };
+
     if wanted.len() != entries.len() {
         return wrong(format!(
             "Expected {} entries but got {}",
@@ -81,13 +85,16 @@ pub(super) fn check_query(
             entries.len()
         ));
     }
+
     let is_row = |entry: &Json| !entry["row"].is_null() && !in_order;
     let mut rows: Vec<&Json> = entries.iter().filter(|entry| is_row(entry)).collect();
+
     // Match the most specific expected rows first.
     let mut pairs: Vec<(&Json, &Json)> = wanted.iter().zip(&entries).collect();
     pairs.shared_sort_by_key(|(wanted, _)| {
         std::cmp::Reverse(wanted["row"].members().map_or(0, |members| members.len()))
     });
+
     for (wanted, entry) in pairs {
         let is_found = match is_row(wanted) && is_row(entry) {
             true => rows
@@ -101,6 +108,7 @@ pub(super) fn check_query(
             return wrong(format!("Expected {wanted}"));
         }
     }
+
     Ok(())
 }
 
@@ -125,6 +133,7 @@ fn with_rows_as_text(entries: &[Json]) -> Result<Vec<Json>, String> {
         }
         None => Ok(entry.clone()),
     };
+
     entries.iter().map(convert).collect()
 }
 
@@ -191,6 +200,7 @@ mod tests {
             check_query(&expected, &entries, false, "", in_order).is_ok()
         };
         assert!(check(good, false) && !check(good, true));
+
         for (right, wrong) in [
             ("'AB'", "'BA'"),
             ("1.0", "1"),
@@ -207,6 +217,7 @@ mod tests {
         let expected =
             json("{'type': 'KsqlStatementErrorMessage', 'status': 400, 'message': 'no'}");
         let good = "{'@type': 'statement_error', 'message': 'oh no', 'statementText': 'B;'}";
+
         let check = |status, text: &str| {
             check_error(
                 &expected,
@@ -217,6 +228,7 @@ mod tests {
             .is_ok()
         };
         assert!(check(400, good) && !check(500, good));
+
         for (right, wrong) in [
             ("statement_error", "generic_error"),
             ("oh no", "oh"),

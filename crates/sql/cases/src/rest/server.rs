@@ -47,6 +47,7 @@ impl Server {
             "--with",
             "sql",
         ]);
+
         command
             .args(OVERRIDES.iter().flat_map(|setting| ["--override", setting]))
             .env("KAFKA_LOG", "warn");
@@ -66,6 +67,7 @@ impl Server {
             registry: String::new(),
             sql: String::new(),
         };
+
         let (sender, lines) = mpsc::channel();
         let last_line = server.last_line.clone();
         let log = std::thread::spawn(move || {
@@ -76,6 +78,7 @@ impl Server {
                 *last_line.lock() = line;
             }
         });
+
         std::thread::spawn(move || {
             output
                 .into_iter()
@@ -84,6 +87,7 @@ impl Server {
             // Drain the log before the channel closes: it explains an early exit.
             drop(log.join());
         });
+
         while [&server.broker, &server.registry, &server.sql]
             .iter()
             .any(|address| address.is_empty())
@@ -95,12 +99,14 @@ impl Server {
             let Some((service, rest)) = line.split_once(" ready on ") else {
                 continue;
             };
+
             let address = rest
                 .split([' ', ','])
                 .next()
                 .unwrap_or_default()
                 .trim_start_matches("http://")
                 .to_owned();
+
             match service {
                 "ottla" => server.broker = address,
                 "schema-registry" => server.registry = address,
@@ -108,6 +114,7 @@ impl Server {
                 _ => {}
             }
         }
+
         Ok(server)
     }
 

@@ -39,12 +39,14 @@ pub(super) fn assert_next_record(
     } else {
         assertion.columns.iter().map(|it| it.name.clone()).collect()
     };
+
     if names.len() != assertion.values.len() {
         return Err(format!(
             "Expected a value for each column. Expected Columns: [{}]",
             names.join(", ")
         ));
     }
+
     if is_tombstone
         && names
             .iter()
@@ -52,6 +54,7 @@ pub(super) fn assert_next_record(
     {
         return Err("Unexpected value columns specified in ASSERT NULL VALUES.".to_owned());
     }
+
     let Some(raw) = pipeline.next(&source.topic) else {
         let incident = pipeline
             .first_incident()
@@ -62,12 +65,14 @@ pub(super) fn assert_next_record(
             source.name
         ));
     };
+
     let actual = decode_columns(&raw, source, world)?;
     let mut differences = Vec::from_iter(match (is_tombstone, raw.value.is_none()) {
         (true, false) => Some("it is no tombstone".to_owned()),
         (false, true) => Some("it is a tombstone".to_owned()),
         _ => None,
     });
+
     for (name, expression) in names.iter().zip(&assertion.values) {
         let (column, actual) = actual
             .iter()
@@ -81,6 +86,7 @@ pub(super) fn assert_next_record(
             &Settings::default(),
             &mut Meter::default(),
         );
+
         if expected.map_err(|error| error.message)? != *actual
             && (raw.value.is_some() || column.namespace == Namespace::Key)
         {
@@ -90,6 +96,7 @@ pub(super) fn assert_next_record(
             ));
         }
     }
+
     if differences.is_empty() {
         Ok(())
     } else {
@@ -117,6 +124,7 @@ fn decode_columns(
         Column::key(ROWTIME, SqlType::BigInt),
         Value::BigInt(raw.timestamp),
     )];
+
     for (name, time) in window
         .flatten()
         .into_iter()
@@ -124,6 +132,7 @@ fn decode_columns(
     {
         values.push((Column::key(name, SqlType::BigInt), Value::BigInt(time)));
     }
+
     let parts = [
         (
             Part::Key,
@@ -138,6 +147,7 @@ fn decode_columns(
             raw.value.as_deref(),
         ),
     ];
+
     for (part, spec, columns, bytes) in parts {
         let serde = Serde::new(spec, part, &columns, Some(world.registry.clone()))
             .map_err(|error| error.message)?;
@@ -154,6 +164,7 @@ fn decode_columns(
             ),
         );
     }
+
     Ok(values)
 }
 
@@ -182,6 +193,7 @@ pub(super) fn assert_source(
     let actual = find_source(world, &assertion.name.name)?;
     let mut scratch = TestEnv::with_registry(world.registry.copy())?;
     let expected = scratch.declare(assertion, session)?;
+
     let facts = |source: &Source| {
         let timestamp = source.timestamp.as_ref();
         [
@@ -223,6 +235,7 @@ pub(super) fn assert_source(
             ),
         ]
     };
+
     match facts(&expected)
         .into_iter()
         .zip(facts(actual))

@@ -33,6 +33,7 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
     {
         return Ok(Vec::new());
     }
+
     let mut tests: Vec<(String, Vec<Step>)> = Vec::new();
     let add = |tests: &mut Vec<(String, Vec<Step>)>, step, line| {
         tests
@@ -40,6 +41,7 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
             .map(|(_, steps)| steps.push(step))
             .ok_or_else(|| format!("line {line} stands before the first --@test:"))
     };
+
     for run_statement_text in pieces {
         for directive in run_statement_text.directives {
             let line = directive.place.line;
@@ -55,6 +57,7 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
                 }
             }
         }
+
         if !run_statement_text.text.is_empty() {
             add(
                 &mut tests,
@@ -66,6 +69,7 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
             )?;
         }
     }
+
     let file: Arc<Path> = file.into();
     let job = |(name, steps): (String, Vec<Step>)| {
         let file = file.clone();
@@ -83,6 +87,7 @@ fn run(steps: &[Step], file: &Path) -> Result<(), String> {
         variables: Variables::new(),
         folder,
     };
+
     let mut expected: Option<&str> = None;
     for step in steps {
         match step {
@@ -105,6 +110,7 @@ fn run(steps: &[Step], file: &Path) -> Result<(), String> {
             }
         }
     }
+
     expected.map_or(Ok(()), |part| {
         Err(format!(
             "Did not get expected exception with message \"{part}\""
@@ -193,6 +199,7 @@ impl Test {
                 )?;
             }
         }
+
         Ok(())
     }
 }

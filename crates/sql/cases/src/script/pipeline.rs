@@ -28,6 +28,7 @@ impl Pipeline {
     pub(super) fn apply(&mut self, applied: AppliedCommand) -> Result<(), String> {
         self.queries
             .retain(|id, _| applied.terminated.iter().all(|query| query.id != *id));
+
         if let Some(query) = applied.started {
             match self.queries.get_mut(&query.id) {
                 Some(running) => {
@@ -44,11 +45,13 @@ impl Pipeline {
                 )),
             }
         }
+
         for query in applied.paused {
             self.queries
                 .entry(query.id.clone())
                 .and_modify(|running| running.held = running.held.take().or(Some(Vec::new())));
         }
+
         for index in applied
             .resumed
             .iter()
@@ -59,6 +62,7 @@ impl Pipeline {
                 self.feed(index, &topic, &raw, &mut vec![topic.clone()])?;
             }
         }
+
         Ok(())
     }
 
@@ -90,11 +94,13 @@ impl Pipeline {
                 path.join("->")
             ));
         }
+
         self.unread
             .entry(topic.to_owned())
             .or_default()
             .push_back(raw.clone());
         path.push(topic.to_owned());
+
         for index in 0..self.queries.len() {
             if self.queries[index]
                 .query
@@ -105,6 +111,7 @@ impl Pipeline {
                 self.feed(index, topic, &raw, path)?;
             }
         }
+
         path.pop();
         Ok(())
     }

@@ -75,6 +75,7 @@ pub(super) fn function_names() -> Value {
                 "||" | "= ANY" | "LIKE" | "ILIKE" | "INTERVAL"
             )
     };
+
     let further = BTreeSet::from_iter(
         ottla_sql_standard::function_names()
             .into_iter()
@@ -104,6 +105,7 @@ pub(super) fn function_description(name: &Identifier, statement: &str) -> SqlRes
         ))
         .at(name.place));
     };
+
     let variants = found.into_iter().flat_map(|found| found.variants()).map(|variant| {
         let arguments = variant
             .parameters
@@ -111,10 +113,12 @@ pub(super) fn function_description(name: &Identifier, statement: &str) -> SqlRes
             .map(|one| json!({"name": one.name, "type": one.type_name, "description": "", "isVariadic": one.is_variadic}));
         json!({"arguments": arguments.collect::<Value>(), "returnType": variant.return_type, "description": ""})
     });
+
     let kind = found.map_or_else(
         || "AD HOC".to_owned(),
         |found| format!("{:?}", found.kind).to_uppercase(),
     );
+
     // The keys are those of a server's response, which this can replace.
     Ok(json!({
         "@type": "describe_function", "name": name.name.to_uppercase(), "description": description, "author": "", "version": "",

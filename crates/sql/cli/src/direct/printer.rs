@@ -98,6 +98,7 @@ impl Sink for Printer<'_, '_> {
         if !self.shows_progress {
             return;
         }
+
         let message = match progress {
             Some(Progress { topic, read, total }) => {
                 format!(
@@ -107,6 +108,7 @@ impl Sink for Printer<'_, '_> {
             }
             None => "working".to_owned(),
         };
+
         let style = || {
             ProgressStyle::with_template("{spinner} {wide_msg}")
                 .unwrap_or_else(|_| ProgressStyle::default_spinner())

@@ -60,6 +60,7 @@ impl DirectBackend {
             ClientKind::Consumer,
             ["command-config"],
         )?)?;
+
         let admin: ottla_client::Admin = connect_with_retry(session, &config).await?;
         let consumer = connect_with_retry(session, &reader).await?;
         let _notices = session.report_lost_brokers(admin.cluster());
@@ -69,6 +70,7 @@ impl DirectBackend {
             registry,
             (megabytes as usize).saturating_mul(1 << 20),
         )?;
+
         Ok(DirectBackend {
             topics,
             has_server_sources: false,
@@ -126,6 +128,7 @@ impl DirectBackend {
                 .map(|column| column.name.to_string())
                 .collect::<Vec<_>>()
         };
+
         let mut sources: Vec<_> = self
             .engine()
             .sources()
@@ -135,6 +138,7 @@ impl DirectBackend {
             .into_iter()
             .map(|range| typed[range].trim_matches(['`', '"']))
             .collect();
+
         for topic in self
             .topics
             .names()
@@ -155,6 +159,7 @@ impl DirectBackend {
                     .map(|described| columns(&described.source))
                     .unwrap_or_default();
             }
+
             sources.push((
                 if is_reserved(&topic.to_uppercase()) {
                     quoted(&topic)
@@ -164,6 +169,7 @@ impl DirectBackend {
                 known,
             ));
         }
+
         Ok(sources)
     }
 
@@ -199,8 +205,10 @@ impl DirectBackend {
                 .iter()
                 .try_for_each(|(name, value)| DirectBackend::check_property(name, value))?;
         }
+
         self.unused
             .retain(|name| !tokens(text).any(|token| token.unquoted().eq_ignore_ascii_case(name)));
+
         if has_query(text) {
             let row_limit = screen.row_limit;
             let keeps_case = screen.keeps_case;
@@ -212,6 +220,7 @@ impl DirectBackend {
                 keeps_case,
                 starts_at_end,
             };
+
             let mut printer = Printer::new(screen);
             let is_whole = self.topics.answer(request, &mut printer).await?;
             let row_count = printer.row_count;
@@ -224,6 +233,7 @@ impl DirectBackend {
             }
             return Ok(is_whole);
         }
+
         let statement = self.engine().parse(text)?;
         let entity = match &statement {
             Statement::CreateSource(_)
@@ -260,6 +270,7 @@ impl DirectBackend {
                         json!({"name": name, "replicaInfo": topic.partitions.iter().map(|one| one.replicas.len()).collect::<Value>()}),
                     );
                 }
+
                 json!({"@type": "kafka_topics", "topics": listed})
             }
             Statement::List(Listing::Sources { kind, .. }) => {

@@ -49,6 +49,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
             }
         )
     };
+
     let (first, second) = match &on.kind {
         ExprKind::Comparison {
             operator: ComparisonOperator::Equal,
@@ -69,6 +70,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
         }
         _ => return reject_at(on.place, format!("Unsupported join expression: {on}")),
     };
+
     scope.check(&on, "JOIN ON", ExtraColumns::default())?;
     let first_source = require_single_source(first, &on, scope)?;
     let second_source = require_single_source(second, &on, scope)?;
@@ -82,6 +84,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
             format!("{rule} Left side references {name} and right references {name}"),
         );
     }
+
     if first_source.max(second_source) > added {
         let later = alias(first_source.max(second_source));
         return reject_at(
@@ -92,11 +95,13 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
             ),
         );
     }
+
     check_windows(
         &scope.sources[first_source],
         &scope.sources[second_source],
         on.place,
     )?;
+
     if first_source != added && second_source != added {
         let expected = alias(added);
         let right = alias(second_source);
@@ -110,6 +115,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
             ),
         );
     }
+
     let flipped = first_source == added;
     let (left, right) = if flipped {
         (second.clone(), first.clone())
@@ -117,6 +123,7 @@ pub(crate) fn analyze(join: &Join, added: usize, scope: &Scope) -> SqlResult<Joi
         (first.clone(), second.clone())
     };
     let left_source = first_source.min(second_source);
+
     Ok(JoinInfo {
         kind: join.kind,
         within: join.within,
@@ -175,6 +182,7 @@ fn check_windows(left: &AliasedSource, right: &AliasedSource, place: Span) -> Sq
                     kind.map_or("not", WindowType::name)
                 )
             };
+
             reject_at(
                 place,
                 format!(

@@ -60,6 +60,7 @@ impl Analysis {
                 .map(|expression| scope.qualify(expression))
                 .collect::<SqlResult<Vec<_>>>()
         };
+
         let mut analysis = Analysis {
             filter: qualified(query.filter.as_slice())?.pop(),
             group_by: qualified(&query.group_by)?,
@@ -78,6 +79,7 @@ impl Analysis {
             items,
             scope,
         };
+
         let calls_aggregate = analysis.selected_exprs().any(|(expression, _)| {
             expression
                 .walk()
@@ -87,15 +89,18 @@ impl Analysis {
         for (expression, alias) in analysis.selected_exprs() {
             check_alias(expression, alias, is_persistent)?;
         }
+
         for item in &analysis.items {
             if let SelectEntry::Single(expression, _) | SelectEntry::Fields(expression) = item {
                 analysis.check_table_functions(expression, None)?;
             }
         }
+
         analysis.check_columns()?;
         if purpose != QueryKind::OneOff {
             analysis.check_value_formats()?;
         }
+
         if is_persistent
             && analysis.scope.sources.iter().any(|aliased| {
                 aliased.source.kind == SourceKind::Table && aliased.source.window.is_some()
@@ -106,6 +111,7 @@ impl Analysis {
                 "KSQL does not support persistent queries on windowed tables.",
             );
         }
+
         Ok(analysis)
     }
 
@@ -134,6 +140,7 @@ impl Analysis {
                 .iter()
                 .try_for_each(|expression| self.scope.check(expression, clause, extras))?;
         }
+
         self.items.iter().try_for_each(|item| match item {
             SelectEntry::Single(expression, _) | SelectEntry::Fields(expression) => {
                 self.scope.check(
@@ -180,6 +187,7 @@ impl Analysis {
             }
             _ => {}
         }
+
         expression
             .children()
             .into_iter()
@@ -195,12 +203,14 @@ impl Analysis {
                 .filter(|aliased| aliased.source.has_kafka_value())
                 .map(|aliased| &aliased.alias),
         );
+
         let clause = match () {
             () if names.is_empty() => return Ok(()),
             () if self.scope.is_join() => "JOIN",
             () if self.is_aggregation => "GROUP BY",
             () => return Ok(()),
         };
+
         reject_at(
             self.place,
             format!(
@@ -224,6 +234,7 @@ fn resolve_select_items(query: &Query, scope: &Scope) -> SqlResult<Vec<SelectEnt
             .iter()
             .flat_map(|aliased| &aliased.source.schema.columns),
     );
+
     let mut item = |item: &SelectItem| match item {
         SelectItem::All { source: None, at } => Ok(SelectEntry::All(None, at.0)),
         SelectItem::All {
@@ -257,6 +268,7 @@ fn resolve_select_items(query: &Query, scope: &Scope) -> SqlResult<Vec<SelectEnt
             Ok(SelectEntry::Single(expression, alias))
         }
     };
+
     query.select.iter().map(&mut item).collect()
 }
 

@@ -52,6 +52,7 @@ impl Scope {
                     ),
                 );
             };
+
             if sources.len() == MAX_SOURCES {
                 return reject_at(
                     place,
@@ -60,6 +61,7 @@ impl Scope {
                     ),
                 );
             }
+
             if sources.iter().any(|earlier| earlier.source.name == *name) {
                 return match sources.len() {
                     1 => reject_at(
@@ -77,6 +79,7 @@ impl Scope {
                     ),
                 };
             }
+
             let alias = relation.alias.name.clone();
             if sources.iter().any(|earlier| earlier.alias == alias) {
                 return reject_at(
@@ -84,6 +87,7 @@ impl Scope {
                     format!("Two sources have the alias '{alias}'. Give each its own."),
                 );
             }
+
             let columns = source
                 .schema
                 .columns
@@ -96,6 +100,7 @@ impl Scope {
                 columns,
             });
         }
+
         let scope = Scope { sources };
         scope.check_joined_names(query)?;
         Ok(scope)
@@ -162,6 +167,7 @@ impl Scope {
                 .filter(|aliased| aliased.has(name))
                 .map(|aliased| &aliased.alias)
                 .collect();
+
             if owners.len() > 1 {
                 owners.shared_sort();
                 let choices = join_with_conjunction(
@@ -174,6 +180,7 @@ impl Scope {
                 );
                 return Err(error.prefixed("Exception while preparing statement: "));
             }
+
             Ok(owners.pop().map(|owner| {
                 Expr::new(
                     ExprKind::Column {
@@ -200,6 +207,7 @@ impl Scope {
                         format!("Lambda function argument can't be a column name: {parameter}"),
                     );
                 }
+
                 if outer[..depth].contains(&parameter) {
                     return reject_at(
                         expression.place,
@@ -209,6 +217,7 @@ impl Scope {
                 outer.push(parameter);
             }
         }
+
         expression
             .children()
             .into_iter()
@@ -244,6 +253,7 @@ impl Scope {
                 return Err(unresolved_column_error(node, clause));
             }
         }
+
         Ok(())
     }
 
@@ -253,6 +263,7 @@ impl Scope {
         if !self.is_join() {
             return strip_qualifiers(expression);
         }
+
         expression.rewrite(&mut |node| {
             let ExprKind::Column {
                 source: Some(source),
@@ -261,6 +272,7 @@ impl Scope {
             else {
                 return Ok(None);
             };
+
             // If the source is not windowed, a window bound refers to the aggregation.
             let is_own = self
                 .position(source)

@@ -135,6 +135,7 @@ impl AggregateUsage<'_> {
                 ungrouped_selects.push(expression);
             }
         }
+
         for group in self.groups {
             if let Some(Expr {
                 kind: ExprKind::Call { name, .. },
@@ -151,18 +152,22 @@ impl AggregateUsage<'_> {
                     ),
                 );
             }
+
             self.visit(group, None, false)?;
         }
+
         let ungrouped_having = having
             .map(|having| self.visit(having, None, false))
             .transpose()?
             .unwrap_or_default();
+
         if self.calls.is_empty() {
             return reject_at(
                 analysis.place,
                 "GROUP BY requires aggregate functions in either the SELECT or HAVING clause.",
             );
         }
+
         if let Some(first) = ungrouped_selects.first() {
             let advice = "Either add the column(s) to the GROUP BY or remove them from the SELECT.";
             return reject_at(
@@ -173,6 +178,7 @@ impl AggregateUsage<'_> {
                 ),
             );
         }
+
         if let Some(first) = ungrouped_having.first() {
             let advice =
                 "Consider switching the HAVING clause to a WHERE clause before the GROUP BY.";
@@ -184,6 +190,7 @@ impl AggregateUsage<'_> {
                 ),
             );
         }
+
         Ok(())
     }
 
@@ -228,9 +235,11 @@ impl AggregateUsage<'_> {
             }
             _ => {}
         }
+
         for child in expression.children() {
             ungrouped.extend(self.visit(child, call, allows_bounds)?);
         }
+
         Ok(if self.groups.contains(expression) {
             Vec::new()
         } else {
@@ -300,6 +309,7 @@ fn output_key(
             type_of(&compiler, expression)?,
         ))
     });
+
     check_distinct(
         &columns.collect::<SqlResult<_>>()?,
         false,
@@ -308,6 +318,7 @@ fn output_key(
             .map(|(_, last)| last.place)
             .unwrap_or_default(),
     )?;
+
     let mut key = key_columns(&compiler, &input.schema, groups)?;
     for (column, group) in key.iter_mut().zip(groups) {
         match &selects
@@ -330,6 +341,7 @@ fn output_key(
             }
         }
     }
+
     Ok(key)
 }
 
@@ -356,11 +368,13 @@ fn check_groups_are_selected(
             ),
         );
     }
+
     let missing: Vec<_> = groups
         .iter()
         .filter(|group| !selects.iter().any(|(_, expression)| expression == *group))
         .cloned()
         .collect();
+
     if missing.is_empty() {
         Ok(())
     } else {
@@ -384,6 +398,7 @@ fn prune_input_columns(
             .filter_map(column_name)
             .cloned(),
     );
+
     let mut selects: Vec<Select> = names
         .into_iter()
         .map(|name| (name.clone(), Expr::column(name)))
@@ -396,6 +411,7 @@ fn prune_input_columns(
         };
         selects.push((ROWTIME.into(), analysis.scope.flatten(&time.into())?));
     }
+
     let key = input.key_columns();
     context.materialize(
         context.project(input, "Aggregate.Prepare", key, &selects)?,
@@ -412,6 +428,7 @@ fn aggregate(
     let compiler = context.compiler(&input.schema);
     let is_table = input.kind == SourceKind::Table;
     let key = key_columns(&compiler, &input.schema, uses.groups)?;
+
     // After an outer join, the join column can be NULL even though the record key is set.
     let doubts_key = context.purpose == QueryKind::OneOff
         && analysis
@@ -432,6 +449,7 @@ fn aggregate(
     } else {
         input.key.clone()
     };
+
     let by = uses
         .groups
         .iter()
@@ -445,6 +463,7 @@ fn aggregate(
             "Windowing not supported for table aggregations.",
         );
     }
+
     let compile = |call: &Expr| {
         Ok((
             call.clone(),
@@ -453,6 +472,7 @@ fn aggregate(
                 .map_err(|error| error.at(call.place))?,
         ))
     };
+
     let calls = uses
         .calls
         .iter()
@@ -463,6 +483,7 @@ fn aggregate(
         .filter(|(_, aggregate)| is_table && !aggregate.can_undo())
         .map(|(call, _)| call)
         .collect();
+
     if let Some(first) = one_way.first() {
         let names: IndexSet<_> = one_way
             .iter()
@@ -474,6 +495,7 @@ fn aggregate(
                 }
             })
             .collect();
+
         let ending = plural(names.len());
         let names = join_with_conjunction(&names, "and");
         return reject_at(
@@ -500,6 +522,7 @@ fn aggregate(
             .chain(kept.iter().map(|(_, column)| *column))
             .cloned()
     };
+
     let states = calls.iter().enumerate().map(|(index, (_, aggregate))| {
         Column::value(result_name(index), aggregate.state_type().clone())
     });
@@ -527,9 +550,11 @@ fn aggregate(
         .map(|window| plan_windowing(window, analysis.is_final, context.purpose))
         .transpose()?;
     format.window = analysis.window.as_ref().map(window_info);
+
     let results = calls.iter().enumerate().map(|(index, (_, aggregate))| {
         Column::value(result_name(index), aggregate.result_type().clone())
     });
+
     let copies = uses.from_key.iter().filter_map(|&index| {
         Some(
             input
@@ -539,11 +564,13 @@ fn aggregate(
                 .clone(),
         )
     });
+
     let schema: LogicalSchema = start()
         .chain(results)
         .chain(copies)
         .chain(window.iter().flat_map(|_| window_bounds()))
         .collect();
+
     let kept = kept.iter().map(|(index, _)| *index).collect();
     let aggregation = Aggregation {
         by,
@@ -554,6 +581,7 @@ fn aggregate(
         calls,
         window,
     };
+
     Ok(Step {
         kind: SourceKind::Table,
         key: format,
@@ -594,6 +622,7 @@ fn plan_windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlRes
             grace.millis()
         });
     let retention = window.retention.map(|retention| retention.millis());
+
     let problem = match (advance, retention) {
         (Some(_), _) if size <= 0 => "Window size (sizeMs) must be larger than zero.".to_owned(),
         (None, _) if size <= 0 => {
@@ -650,5 +679,6 @@ fn plan_windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlRes
             });
         }
     };
+
     Err(SqlError::new(problem).at(window.at.0))
 }

@@ -41,6 +41,7 @@ fn check_time_literals(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<(
         {
             continue;
         }
+
         // Skip operands that use a lambda variable: they cannot be typed in isolation.
         let mut types = sides
             .iter()
@@ -48,6 +49,7 @@ fn check_time_literals(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<(
         let Some(time) = types.find(|sql_type| sql_type.is_time()) else {
             continue;
         };
+
         for side in &sides {
             if let ExprKind::Literal(text @ Value::String(_)) = &side.kind
                 && coerce(text, &SqlType::String, &time).is_none()
@@ -64,6 +66,7 @@ fn check_time_literals(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<(
             }
         }
     }
+
     Ok(())
 }
 
@@ -121,6 +124,7 @@ impl<'a> Context<'a> {
         };
         let key_format = own(&key.spec);
         let value_format = own(value).with_wrapping(None);
+
         let mut schema = schema.clone();
         if key_format.format == Format::Protobuf && schema.key().count() == 1 {
             // The column name affects the schema id, and thus the key bytes and partition. So both
@@ -131,6 +135,7 @@ impl<'a> Context<'a> {
                 .filter(|column| column.namespace == Namespace::Key)
                 .for_each(|key| key.name = SYNTHETIC_KEY.into());
         }
+
         let layout = QueryTopic {
             name: name.to_owned(),
             schema,
@@ -138,6 +143,7 @@ impl<'a> Context<'a> {
             window: key.window,
             value_format,
         };
+
         if self.purpose == QueryKind::OneOff {
             // These bytes are never exposed, so use the format that supports the most types.
             return new_channel(
@@ -148,6 +154,7 @@ impl<'a> Context<'a> {
                 &self.internal_registry,
             );
         }
+
         new_channel(layout, &self.internal_registry)
     }
 
@@ -185,6 +192,7 @@ impl<'a> Context<'a> {
             .as_ref()
             .map(|column| time_column(&source.schema, column))
             .transpose()?;
+
         let mut channel = new_channel(source.layout(), &self.registry)?;
         if !self.settings.is_on(JSON_SCHEMAS) {
             channel.key = channel.key.ignoring_json_schemas(
@@ -196,6 +204,7 @@ impl<'a> Context<'a> {
                 &Vec::from_iter(source.schema.value().cloned()),
             );
         }
+
         Ok(SourceStep {
             source: source.clone(),
             channel,
@@ -253,10 +262,12 @@ impl<'a> Context<'a> {
     ) -> SqlResult<Expr> {
         let rewritten = convert_rowtime_literals(expression)?;
         let compiler = self.compiler(schema);
+
         // Persistent queries are replanned at each start, so accepted ones must stay valid.
         if self.purpose != QueryKind::Persistent {
             check_time_literals(&rewritten, &compiler)?;
         }
+
         let in_clause = |mut error: SqlError| {
             error.message = format!(
                 "Error in {clause} expression: {}\nStatement: {expression}",
@@ -264,6 +275,7 @@ impl<'a> Context<'a> {
             );
             error.at(expression.place)
         };
+
         match compiler.type_of(&rewritten).map_err(in_clause)? {
             Some(SqlType::Boolean) => Ok(rewritten),
             other => {
@@ -322,6 +334,7 @@ impl<'a> Context<'a> {
         let row: Vec<_> = step.schema.value().cloned().collect();
         let mut columns = [&key[..], &row[..]].concat();
         let mut parts = Vec::new();
+
         for (expression, column) in by.iter().zip(&key) {
             let term = compile_term(&compiler, expression, "SelectKey")?;
             let from_key = term
@@ -338,6 +351,7 @@ impl<'a> Context<'a> {
                 from_key,
             });
         }
+
         Ok(Step {
             key: format.for_key(&key),
             ..step.then(name, Op::Rekey(parts), LogicalSchema::new(columns))
@@ -474,11 +488,13 @@ pub(crate) fn time_column(
         .find_key(name)
         .map(|found| (true, found))
         .or(schema.find_value(name).map(|found| (false, found)));
+
     let Some((in_key, (index, column))) = found else {
         return Err(SqlError::new(format!(
             "The TIMESTAMP column set in the WITH clause does not exist in the schema: '{name}'"
         )));
     };
+
     let problem = match (&column.sql_type, &timestamp.format) {
         (SqlType::BigInt | SqlType::Timestamp, None) => {
             return Ok(TimeColumn {
@@ -515,6 +531,7 @@ pub(crate) fn time_column(
             )
         }
     };
+
     Err(SqlError::new(problem))
 }
 
@@ -532,6 +549,7 @@ pub(crate) fn convert_rowtime_literals(condition: &Expr) -> SqlResult<Expr> {
         if !compares_time {
             return Ok(None);
         }
+
         let mut node = node.clone();
         for side in node.children_mut() {
             if let ExprKind::Literal(Value::String(text)) = &side.kind {
@@ -540,6 +558,7 @@ pub(crate) fn convert_rowtime_literals(condition: &Expr) -> SqlResult<Expr> {
                 side.kind = ExprKind::Literal(Value::BigInt(time));
             }
         }
+
         Ok(Some(node))
     })
 }

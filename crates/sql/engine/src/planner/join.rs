@@ -63,12 +63,14 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
         keyed[0].sides[0].as_ref(),
         analysis.joins[0].condition,
     )?;
+
     let mut joined = JoinPlan {
         step,
         key: JoinKey::Synthetic,
         copartitioned: Vec::new(),
         warnings: Vec::new(),
     };
+
     for (index, (info, keyed)) in analysis.joins.iter().zip(&keyed).enumerate() {
         if matches!(joined.key, JoinKey::Foreign) {
             // The next join looks up rows in this result, so it needs a store.
@@ -77,6 +79,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
                 &format!("{}Join-Materialize", prefix(index - 1)),
             )?;
         }
+
         let prefix = prefix(index);
         let left = if index == 0 {
             joined.step
@@ -89,6 +92,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
                 info.condition,
             )?
         };
+
         let right = plan_join_side(
             context,
             &sources[index + 1],
@@ -96,6 +100,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
             keyed.sides[1].as_ref(),
             info.condition,
         )?;
+
         if !matches!(keyed.key, JoinKey::Foreign) {
             let sides = [0, index + 1].map(|position| {
                 (
@@ -108,17 +113,20 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
                 place: info.place,
             });
         }
+
         if info.within.is_some_and(|within| within.grace.is_none())
             && context.purpose != QueryKind::OneOff
         {
             joined.warnings.push(missing_grace_warning(info.kind));
         }
+
         if info.within.is_some()
             && info.kind != JoinKind::Inner
             && context.purpose == QueryKind::OneOff
         {
             joined.warnings.push(OUTER_JOIN_WARNING.to_owned());
         }
+
         let is_delayed = keyed.sides[1]
             .as_ref()
             .is_some_and(|keying| keying.format.is_some());
@@ -132,6 +140,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
                 .warnings
                 .push(table_lag_warning(&sources[index + 1].source.name));
         }
+
         let table = &sources[index + 1].source;
         let shares_topic = sources.iter().any(|other| {
             other.source.kind == SourceKind::Stream && other.source.topic == table.topic
@@ -139,6 +148,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
         if is_lookup && shares_topic && context.purpose == QueryKind::OneOff {
             joined.warnings.push(shared_topic_warning(&table.name));
         }
+
         let site = JoinPlanner {
             analysis,
             context,
@@ -150,6 +160,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
         joined.step = site.join(left, right)?;
         joined.key = keyed.key.clone();
     }
+
     joined.warnings.dedup();
     Ok(joined)
 }
@@ -224,6 +235,7 @@ fn rekey(
     if !keying.changes_key && !keying.is_forced && format == step.key {
         return Ok(step);
     }
+
     let is_table = step.kind == SourceKind::Table;
     if is_table && keying.changes_key {
         let advice = match &step.key_columns()[..] {
@@ -238,9 +250,11 @@ fn rekey(
             format!("Cannot repartition a TABLE source. If this is a join, {advice}"),
         );
     }
+
     if step.key.window.is_some() && (keying.changes_key || !keying.is_forced) {
         return reject_at(place, WINDOWED_REPARTITION);
     }
+
     if step.key.window.is_some() && is_table {
         return reject_at(
             place,
@@ -252,6 +266,7 @@ fn rekey(
             ),
         );
     }
+
     let name = format!("{side}SourceKeyed");
     let mut step = context.rekey(step, &name, std::slice::from_ref(&keying.by), &format)?;
     if is_table {
@@ -260,6 +275,7 @@ fn rekey(
             &format!("{name}-Materialize"),
         )?;
     }
+
     Ok(step)
 }
 
@@ -281,6 +297,7 @@ impl JoinPlanner<'_> {
         if !is_foreign {
             self.check_keys(&left, &right)?;
         }
+
         self.check_clauses(left.kind, right.kind, is_foreign)?;
         let key = left.key.clone();
         let kind = left.kind;
@@ -292,6 +309,7 @@ impl JoinPlanner<'_> {
         if info.kind == JoinKind::Right {
             std::mem::swap(&mut left, &mut right);
         }
+
         let mut columns: Vec<Column> = self
             .keyed
             .columns
@@ -300,6 +318,7 @@ impl JoinPlanner<'_> {
             .chain(right.schema.value())
             .cloned()
             .collect();
+
         let copies_key_to = matches!(self.keyed.key, JoinKey::Synthetic).then(|| {
             // Replace an earlier join's key column of the same name.
             let copy = to_value_column(&self.keyed.columns[0]);
@@ -310,6 +329,7 @@ impl JoinPlanner<'_> {
             columns.splice(1 + position..columns.len().min(2 + position), [copy]);
             position
         });
+
         let schema = columns.into_iter().collect();
         let how = match info.within {
             Some(within) => {
@@ -327,6 +347,7 @@ impl JoinPlanner<'_> {
                 } else {
                     "OUTEROTHER"
                 };
+
                 let store = |role: &str, number: usize, side: &Step| {
                     context.internal(
                         &format!("KSTREAM-{role}-{number:010}-store"),
@@ -335,6 +356,7 @@ impl JoinPlanner<'_> {
                         &value_format(side),
                     )
                 };
+
                 let stores = Box::new([
                     store(this, 2 * self.index, &left)?,
                     store(other, 2 * self.index + 1, &right)?,
@@ -344,6 +366,7 @@ impl JoinPlanner<'_> {
                 } else {
                     within.grace.map(|grace| grace.millis())
                 };
+
                 if [within.before, within.after]
                     .iter()
                     .chain(&within.grace)
@@ -354,6 +377,7 @@ impl JoinPlanner<'_> {
                         format!("WITHIN durations must be less than {INFINITE_GRACE_MS} ms."),
                     );
                 }
+
                 JoinStrategy::Streams {
                     before: within.before.millis(),
                     after: within.after.millis(),
@@ -372,12 +396,14 @@ impl JoinPlanner<'_> {
             )?),
             None => JoinStrategy::Tables,
         };
+
         let op = Op::Join(Arc::new(JoinStep {
             kind: kind_of_join,
             is_swapped: info.kind == JoinKind::Right,
             how,
             copies_key_to,
         }));
+
         Ok(Step {
             name: name.clone(),
             op,
@@ -439,6 +465,7 @@ impl JoinPlanner<'_> {
             _ if is_foreign && is_right => "RIGHT OUTER JOIN on a foreign key is not supported",
             _ => return Ok(()),
         };
+
         reject_at(self.info.place, problem)
     }
 }

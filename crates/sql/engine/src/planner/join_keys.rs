@@ -94,6 +94,7 @@ impl KeyPlanner<'_> {
         };
         let right_side = keying(&own_key(right), strip_qualifiers(&info.right)?);
         let pair = vec![info.left.clone(), info.right.clone()];
+
         if is_foreign {
             // A foreign key is partitioned by its bytes, and their schema id differs from that of
             // the right table's producer.
@@ -112,6 +113,7 @@ impl KeyPlanner<'_> {
                 equal: Vec::new(),
             });
         }
+
         // An outer join's key is set even where its missing side is NULL. ksqlDB reuses it in the
         // next join, which would yield false matches in a one-off query.
         let is_optional =
@@ -131,6 +133,7 @@ impl KeyPlanner<'_> {
                 ),
             );
         }
+
         let continues =
             previous.filter(|previous| !is_optional && previous.equal.contains(&info.left));
         let left_side = match previous {
@@ -146,6 +149,7 @@ impl KeyPlanner<'_> {
         if info.kind == JoinKind::Outer {
             equal.clear();
         }
+
         let viable: Vec<_> = equal
             .iter()
             .filter(|expression| column_name(expression).is_some())
@@ -155,6 +159,7 @@ impl KeyPlanner<'_> {
             .iter()
             .find(|column| self.is_selected(column))
             .or(viable.first());
+
         let (name, key) = match chosen.map(|column| &column.kind) {
             Some(ExprKind::Column {
                 source: Some(source),
@@ -173,6 +178,7 @@ impl KeyPlanner<'_> {
                 )
             }
         };
+
         let columns = vec![Column::key(
             name,
             self.type_in(&scope.sources[info.left_source], &info.left)?,
@@ -235,6 +241,7 @@ impl KeyPlanner<'_> {
                 std::slice::from_ref(side),
             )
         };
+
         let refuse_kind = |problem: &str| {
             let kind = match info.kind {
                 JoinKind::Inner => "[INNER] JOIN",
@@ -250,6 +257,7 @@ impl KeyPlanner<'_> {
                 ),
             )
         };
+
         let refuse_condition = |problem: &str| {
             reject_at(
                 info.condition,
@@ -259,6 +267,7 @@ impl KeyPlanner<'_> {
                 ),
             )
         };
+
         match (left_is_table, right.source.kind) {
             (false, SourceKind::Stream) => return Ok(false),
             (false, SourceKind::Table) if info.kind == JoinKind::Outer => {
@@ -277,11 +286,13 @@ impl KeyPlanner<'_> {
             }
             (true, SourceKind::Table) => {}
         }
+
         if !is_key(right, &info.right) {
             return refuse_condition(
                 "table-table joins require to join on the primary key of the right input table",
             );
         }
+
         // A foreign-key join keeps the first table's key, so joining on the second table's key is
         // again a foreign-key join.
         let follows_foreign = info.left_source == 1
@@ -290,16 +301,19 @@ impl KeyPlanner<'_> {
                 .first()
                 .is_some_and(|join| matches!(join.key, JoinKey::Foreign));
         let is_foreign = follows_foreign || !is_key(left, &info.left);
+
         if is_foreign && info.kind == JoinKind::Outer {
             return refuse_kind(
                 "type: full-outer join not supported for foreign-key table-table join",
             );
         }
+
         if is_foreign && !self.joins.is_empty() {
             return refuse_condition(
                 "foreign-key table-table joins are not supported as part of n-way joins",
             );
         }
+
         let left_type = self.type_in(left, &info.left)?;
         let right_type = self.type_in(right, &info.right)?;
         if left_type != right_type {
@@ -312,12 +326,14 @@ impl KeyPlanner<'_> {
                 format!("Invalid join condition: types don't match. Got {first} = {second}."),
             );
         }
+
         if is_foreign && right.source.window.is_some() {
             return reject_at(
                 info.place,
                 "Foreign-key table-table joins are not supported on windowed tables.",
             );
         }
+
         Ok(is_foreign)
     }
 

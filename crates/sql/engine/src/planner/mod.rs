@@ -92,6 +92,7 @@ pub(crate) fn plan(
             Vec::new(),
         )
     };
+
     let synthetic = step
         .schema
         .key()
@@ -100,6 +101,7 @@ pub(crate) fn plan(
     let mut all: Vec<Name> = synthetic
         .chain((0..scope.sources.len()).flat_map(|position| expand_source_star(analysis, position)))
         .collect();
+
     if let Some(filter) = &analysis.filter {
         // Convert literals first: in a join, flattening renames ROWTIME and the window bounds.
         let filter = if scope.is_join() {
@@ -110,15 +112,18 @@ pub(crate) fn plan(
         let condition = context.condition(&scope.flatten(filter)?, "WHERE", &step.schema)?;
         step = context.filter(step, "WhereFilter", &condition)?;
     }
+
     let partition_by = analysis
         .partition_by
         .iter()
         .map(|expression| scope.flatten(expression))
         .collect::<SqlResult<Vec<_>>>()?;
+
     if !partition_by.is_empty() {
         step = plan_partition_by(step, &partition_by, context)?;
         all = expand_star(&step.schema);
     }
+
     let mut selects = projection::resolve_selects(analysis, &all, &context.compiler(&step.schema))?;
     check_synthetic_keys(&selects, &step.schema, analysis)?;
 
@@ -149,12 +154,14 @@ pub(crate) fn plan(
                 "WINDOW clause requires a GROUP BY clause.",
             ));
         }
+
         if let Some(having) = &analysis.having {
             return reject_at(
                 having.place,
                 "HAVING requires a GROUP BY clause. Use WHERE to filter rows.",
             );
         }
+
         for (_, expression) in &mut selects {
             if let Some((_, name)) = partition_by
                 .iter()
@@ -167,10 +174,12 @@ pub(crate) fn plan(
                 };
             }
         }
+
         repeats_key = key_fields(
             &selects,
             &key_names.into_iter().map(Expr::column).collect::<Vec<_>>(),
         );
+
         step = project(
             explode(step, &mut selects, context)?,
             selects,
@@ -180,6 +189,7 @@ pub(crate) fn plan(
             join_key,
         )?;
     }
+
     if analysis.is_final && !context.settings.is_on(SUPPRESS) {
         return reject_at(
             analysis.place,
@@ -189,12 +199,14 @@ pub(crate) fn plan(
             ),
         );
     }
+
     if analysis.is_final && analysis.window.is_none() {
         return reject_at(
             analysis.place,
             "EMIT FINAL is only supported for windowed aggregations.",
         );
     }
+
     Ok(PlannedQuery {
         step,
         copartitioned,
@@ -237,6 +249,7 @@ fn plan_partition_by(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResul
     if !changes_key(&step.key_columns(), by) {
         return Ok(step);
     }
+
     if step.kind == SourceKind::Table {
         let advice = match &step.key_columns()[..] {
             [only] => format!(
@@ -251,9 +264,11 @@ fn plan_partition_by(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResul
             format!("Cannot repartition a TABLE source. If this is a join, {advice}"),
         );
     }
+
     if step.key.window.is_some() {
         return reject_at(place, WINDOWED_REPARTITION);
     }
+
     let format = step.key.clone();
     context.rekey(
         step,
@@ -273,6 +288,7 @@ fn explode(step: Step, selects: &mut [Select], context: &Context<'_>) -> SqlResu
             if !is_call_of(node, FunctionKind::Table) {
                 return Ok(None);
             }
+
             let function = compiler
                 .table_function(node)
                 .map_err(|error| error.at(node.place))?;
@@ -289,6 +305,7 @@ fn explode(step: Step, selects: &mut [Select], context: &Context<'_>) -> SqlResu
             Ok(Some(replacement))
         })?;
     }
+
     Ok(if functions.is_empty() {
         step
     } else {
@@ -307,6 +324,7 @@ fn project(
     if target.is_some() && context.settings.is_on(NEW_PLANNER) {
         step = keep_selected_key_columns(step, &selects, context)?;
     }
+
     let (key, missing) = if target.is_some() {
         take_key(&mut selects, &step.schema)?
     } else {
@@ -315,6 +333,7 @@ fn project(
     if let Some(existing) = target.and_then(|target| target.existing) {
         coerce_decimal_literals(&mut selects, existing, &context.compiler(&step.schema))?;
     }
+
     let own_key: Vec<_> = step
         .schema
         .key()
@@ -329,10 +348,12 @@ fn project(
     if selects.is_empty() {
         return reject_at(analysis.place, NO_VALUE_COLUMNS_ERROR);
     }
+
     target
         .and_then(|target| target.timestamp)
         .map(|timestamp| time_column(&step.schema, timestamp))
         .transpose()?;
+
     match target {
         Some(target) if !missing.is_empty() => {
             Err(
@@ -370,6 +391,7 @@ fn keep_selected_key_columns(
         .collect::<indexmap::IndexSet<_>>()
         .into_iter()
         .collect();
+
     if step.kind == SourceKind::Table
         || step.key.window.is_some()
         || key
@@ -379,6 +401,7 @@ fn keep_selected_key_columns(
     {
         return Ok(step);
     }
+
     let format = step.key.clone();
     context.rekey(step, "SelectKey", &key, &format)
 }

@@ -97,6 +97,7 @@ pub(crate) fn resolve_selects(
                     };
                     return reject_at(base.place, format!("{what} is not a STRUCT type."));
                 };
+
                 let field = |name: &Name| {
                     Expr::new(
                         ExprKind::Dereference {
@@ -106,6 +107,7 @@ pub(crate) fn resolve_selects(
                         base.place,
                     )
                 };
+
                 selects.extend(
                     fields
                         .iter()
@@ -114,6 +116,7 @@ pub(crate) fn resolve_selects(
             }
         }
     }
+
     Ok(selects)
 }
 
@@ -132,6 +135,7 @@ pub(crate) fn take_key(
             })
             .collect();
         uses.shared_sort_by(|a, b| a.0.cmp(&b.0));
+
         if let Some((_, last)) = uses.last().filter(|(last, _)| *last != uses[0].0) {
             let name = quoted(&column.name);
             let aliases = join_with_conjunction(uses.iter().map(|(alias, _)| alias), "and");
@@ -143,15 +147,18 @@ pub(crate) fn take_key(
                 ),
             );
         }
+
         if uses.is_empty() {
             missing.push(column.name.clone());
             key.push(column.clone());
         }
+
         key.extend(uses.into_iter().map(|(name, _)| Column {
             name,
             ..column.clone()
         }));
     }
+
     selects.retain(|(alias, expression)| {
         !is_window_bound(alias) || column_name(expression) != Some(alias)
     });
@@ -181,6 +188,7 @@ pub(crate) fn coerce_decimal_literals(
             }
             _ => None,
         };
+
         if own.is_some_and(|own| is_assignable(&own, &column.sql_type)) {
             *expression = Expr::new(
                 ExprKind::Cast {
@@ -191,6 +199,7 @@ pub(crate) fn coerce_decimal_literals(
             );
         }
     }
+
     Ok(())
 }
 
@@ -230,12 +239,14 @@ pub(crate) fn check_distinct(
             format!("Duplicate {part} columns found in schema: {column}"),
         );
     }
+
     let clashes = join_commas(
         schema
             .key()
             .filter(|column| is_persistent && seen.contains(&(&column.name, &Namespace::Value)))
             .map(|column| quoted(&column.name)),
     );
+
     if clashes.is_empty() {
         Ok(())
     } else {

@@ -56,18 +56,21 @@ impl AccessPlanner<'_> {
         let Some(condition) = condition else {
             return self.scan_or_reject(self.place, "Missing WHERE clause");
         };
+
         let Some(alternatives) = to_disjunctive_form(condition) else {
             return self.scan_or_reject(
                 condition.place,
                 "The WHERE clause has too many alternatives",
             );
         };
+
         if let Some((place, problem)) = alternatives
             .iter()
             .find_map(|conjunction| self.scan_reason(conjunction))
         {
             return self.scan_or_reject(place, &problem);
         }
+
         let mut keys: IndexMap<Row, WindowStartRange> = IndexMap::new();
         let mut needs_scan = false;
         for conjunction in &alternatives {
@@ -91,6 +94,7 @@ impl AccessPlanner<'_> {
                 _ => needs_scan = true,
             }
         }
+
         match (needs_scan, settings.is_on(TABLE_SCANS)) {
             (false, _) => Ok(Access::Keys(keys.into_iter().collect())),
             (true, true) => Ok(Access::Scan),
@@ -109,6 +113,7 @@ impl AccessPlanner<'_> {
         if self.context.settings.is_on(TABLE_SCANS) {
             return Ok(Access::Scan);
         }
+
         let windows = match self.source.window {
             Some(_) => {
                 "\n - (optionally) limits the time bounds of the windowed table, by WINDOWSTART \
@@ -116,6 +121,7 @@ impl AccessPlanner<'_> {
             }
             None => "",
         };
+
         reject_at(
             place,
             format!(
@@ -171,6 +177,7 @@ impl AccessPlanner<'_> {
             };
             return Some((term.place, problem));
         }
+
         let place = conjunction.first().map_or(self.place, |term| term.place);
         if seen.is_empty() {
             let text = conjunction
@@ -183,6 +190,7 @@ impl AccessPlanner<'_> {
                 format!("WHERE clause missing key column for disjunct: {text}"),
             ));
         }
+
         (seen.len() < schema.key().count()).then(|| {
             let specified = join_commas(seen.iter().map(|name| quoted(name)));
             (
@@ -218,6 +226,7 @@ impl AccessPlanner<'_> {
                 starts = self.narrow(starts, name, operator, other);
             }
         }
+
         Ok(key
             .into_iter()
             .collect::<Option<Row>>()
@@ -252,6 +261,7 @@ impl AccessPlanner<'_> {
                 &mut self.meter.borrow_mut(),
             ),
         };
+
         match value.map_err(|error| error.at(expression.place))? {
             Value::Null => reject_at(
                 expression.place,
@@ -278,6 +288,7 @@ impl AccessPlanner<'_> {
         )
         .ok()
         .and_then(|time| time.as_i64());
+
         let size = if name == WINDOWSTART {
             Some(0)
         } else {
@@ -286,6 +297,7 @@ impl AccessPlanner<'_> {
         let Some(start) = time.zip(size).map(|(time, size)| time.saturating_sub(size)) else {
             return (first, last);
         };
+
         match operator {
             ComparisonOperator::Equal => (first.max(start), last.min(start)),
             ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => {
@@ -311,6 +323,7 @@ fn is_ordering(operator: ComparisonOperator) -> bool {
 /// Matches a column-to-constant comparison, normalized so that the column is on the left.
 fn as_column_comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)> {
     use ComparisonOperator::{GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual};
+
     let ExprKind::Comparison {
         operator,
         left,
@@ -319,6 +332,7 @@ fn as_column_comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)
     else {
         return None;
     };
+
     let is_constant = |side: &Expr| side.walk().all(|node| column_name(node).is_none());
     match (column_name(left), column_name(right)) {
         (Some(name), _) if is_constant(right) => Some((name, *operator, right)),
@@ -348,6 +362,7 @@ fn to_disjunctive_form(condition: &Expr) -> Option<Vec<Conjunction>> {
             right.place,
         )
     };
+
     let size = |alternatives: &[Conjunction]| alternatives.iter().map(Vec::len).sum::<usize>();
     Some(match &condition.kind {
         ExprKind::In { value, list } if column_name(value).is_some() => list
@@ -371,6 +386,7 @@ fn to_disjunctive_form(condition: &Expr) -> Option<Vec<Conjunction>> {
                 left.extend(right);
                 return (size(&left) <= MAX_COMPARISONS).then_some(left);
             }
+
             let nodes = |alternatives: &[Conjunction]| {
                 alternatives
                     .iter()
@@ -378,6 +394,7 @@ fn to_disjunctive_form(condition: &Expr) -> Option<Vec<Conjunction>> {
                     .map(|term| term.walk().count())
                     .sum::<usize>()
             };
+
             if nodes(&left)
                 .saturating_mul(right.len())
                 .saturating_add(nodes(&right).saturating_mul(left.len()))
@@ -385,6 +402,7 @@ fn to_disjunctive_form(condition: &Expr) -> Option<Vec<Conjunction>> {
             {
                 return None;
             }
+
             left.iter()
                 .flat_map(|a| right.iter().map(move |b| [&a[..], &b[..]].concat()))
                 .collect()

@@ -113,6 +113,7 @@ impl PullQuery {
             meter: Default::default(),
         }
         .access(condition.as_ref())?;
+
         if let Access::Keys(keys) = &access {
             // Meter the serialized keys: each may repeat a large shared value.
             let mut meter = Meter::default();
@@ -120,6 +121,7 @@ impl PullQuery {
                 .flat_map(|(key, _)| key)
                 .try_for_each(|part| meter.keep(&settings.functions.budget, part, None))?;
         }
+
         let filter = condition
             .map(|condition| compile_term(&compiler, &condition, "Predicate"))
             .transpose()?;
@@ -165,6 +167,7 @@ impl PullQuery {
                         Column::value(alias.clone(), sql_type)
                     })
                 };
+
                 (
                     selected.iter().map(column).collect::<SqlResult<_>>()?,
                     selected,
@@ -172,6 +175,7 @@ impl PullQuery {
             }
         };
         check_distinct(&schema, false, analysis.place)?;
+
         let selects: Vec<(Name, CompiledTerm)> = selected
             .iter()
             .map(|(alias, expression)| {
@@ -195,6 +199,7 @@ impl PullQuery {
             );
             return reject_at(statement.from.source.place, problem + PULL_HELP);
         };
+
         // Byte order matches SQL order only for ASCII strings in the KAFKA format. SQL compares
         // BYTES as signed, a store as unsigned.
         let is_plain = |bound: &Bound<Value>| !matches!(bound, Bound::Included(value) if !value.as_str().is_some_and(str::is_ascii));
@@ -202,6 +207,7 @@ impl PullQuery {
         {
             access = Access::Scan;
         }
+
         let key_bytes = key_bytes(&access, query, store)?;
         let only_key = point_lookup_key(statement, &access, store);
         let is_plain = are_simple_exprs(
@@ -211,6 +217,7 @@ impl PullQuery {
                 .chain(&filter)
                 .chain(rows::terms_after_store(&query.step)),
         );
+
         let typed_store = records::store(store);
         let shared = Arc::new(SharedLookup {
             query: query.clone(),
@@ -219,6 +226,7 @@ impl PullQuery {
             typed_store,
             selects,
         });
+
         let lookup = Lookup {
             shared,
             access,
@@ -227,6 +235,7 @@ impl PullQuery {
         };
         let schema = Arc::new(schema);
         let limit = statement.limit;
+
         Ok(PullQuery {
             schema,
             query: query.clone(),
@@ -322,6 +331,7 @@ fn are_simple_exprs<'a>(terms: impl Iterator<Item = &'a CompiledTerm>) -> bool {
     use ExprKind::{
         Between, Column, Comparison, Dereference, In, IsNotNull, IsNull, Literal, Logical, Not,
     };
+
     terms
         .flat_map(|term| term.expression.walk())
         .enumerate()
@@ -379,9 +389,11 @@ fn key_bytes(
             _ => step.inputs.first().is_some_and(is_partitioned_by_query),
         }
     }
+
     let (Access::Keys(keys), true) = (access, is_partitioned_by_query(&query.step)) else {
         return Ok(None);
     };
+
     let topic = query.topic_of(store, "changelog").name;
     let bytes = |key: &Row| {
         store
@@ -390,6 +402,7 @@ fn key_bytes(
             .map(Option::unwrap_or_default)
             .map_err(|error| SqlError::new(error.message))
     };
+
     keys.iter()
         .map(|(key, _)| bytes(key))
         .collect::<SqlResult<_>>()
@@ -407,6 +420,7 @@ impl Lookup {
             window: None,
         };
         let plain = |entry: Entry<Key, Values>| (entry.key, entry.value.0, entry.timestamp);
+
         let entries = match (&self.access, self.shared.source.window) {
             (Access::Keys(keys), None) => {
                 return Box::new(
@@ -441,6 +455,7 @@ impl Lookup {
                 })
             }
         };
+
         entries.unwrap_or_else(|error| Box::new(std::iter::once(Err(error))))
     }
 

@@ -21,12 +21,14 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
         ("PARTITION BY", first(&query.partition_by)),
         ("HAVING", first(query.having.as_slice())),
     ];
+
     if let Some((clause, Some(place))) = clauses.into_iter().find(|(_, place)| place.is_some()) {
         return refuse_with_help(
             place,
             format!("Pull queries don't support {clause} clauses."),
         );
     }
+
     if query.limit.is_some() && !settings.is_on(PULL_LIMIT) {
         let problem = format!(
             "LIMIT clause in pull queries is currently disabled. You can enable them by setting \
@@ -35,6 +37,7 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
         );
         return refuse_with_help(analysis.place, problem);
     }
+
     let selected: Vec<_> = analysis
         .selected_exprs()
         .map(|(expression, _)| expression)
@@ -51,6 +54,7 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
             .flat_map(Expr::walk)
             .filter(is_unknown)
             .collect();
+
         if let Some(first) = unknown.first() {
             let names = join_commas(
                 unknown
@@ -59,6 +63,7 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
                     .filter_map(column_name)
                     .map(|name| quoted(name)),
             );
+
             return refuse_with_help(
                 first.place,
                 format!(
@@ -68,6 +73,7 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
             );
         }
     }
+
     if !settings.is_on(PULL_QUERIES) {
         return reject_at(
             analysis.place,
@@ -78,6 +84,7 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
             ),
         );
     }
+
     if analysis.scope.first().source.kind == SourceKind::Stream && !settings.is_on(STREAM_PULLS) {
         return reject_at(
             analysis.place,
@@ -89,5 +96,6 @@ pub(crate) fn check(query: &Query, analysis: &Analysis, settings: &Settings) -> 
             ),
         );
     }
+
     Ok(())
 }

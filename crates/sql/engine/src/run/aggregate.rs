@@ -76,6 +76,7 @@ pub(super) fn add_aggregation(
     if may_be_large {
         store = store.value_format(records::large_state_format(&aggregation.store, &log));
     }
+
     let folder = StateUpdater {
         aggregation: aggregation.clone(),
         room: room.filter(|_| may_be_large),
@@ -112,14 +113,17 @@ pub(super) fn add_aggregation(
             .filter(Option::is_some)
             .key_by(move |row| row.as_ref().and_then(&group)),
     };
+
     if let Some(topic) = &aggregation.repartition {
         stream = repartition_through(&stream, topic, &log);
     }
+
     let groups = stream.group_by_key();
     let update = update(true);
     let add = move |key: &Option<Key>, state: &mut Values, row: &Option<Values>| {
         row.iter().try_for_each(|row| update(key, state, row))
     };
+
     let Some(window) = aggregation.window else {
         return Flow::Table(
             groups
@@ -131,6 +135,7 @@ pub(super) fn add_aggregation(
     if let Some(retention) = window.retention {
         store = store.retention(duration(retention));
     }
+
     let size = duration(window.size);
     let grace = duration(window.grace);
     let states = match window.advance {
@@ -143,6 +148,7 @@ pub(super) fn add_aggregation(
                 folder.merge(key.as_ref(), state, &other)
             }),
     };
+
     let states = if window.is_final {
         states.when_closed()
     } else {

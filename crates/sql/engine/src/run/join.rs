@@ -53,6 +53,7 @@ pub(super) fn add_join(
                         &row.0,
                     )
                 };
+
                 Some(unwrap_or_unwind(key.code.evaluate(
                     &row.0,
                     &mut Meter::default(),
@@ -61,6 +62,7 @@ pub(super) fn add_join(
                 .filter(|value| !value.is_null())
                 .map(|value| Some(Key::from_row(vec![value])))
             };
+
             Flow::Table(match is_inner {
                 true => left.join_by(name, &right, foreign_key, move |a, b| {
                     widths.join(Some(a), Some(b))
@@ -82,6 +84,7 @@ pub(super) fn add_join(
         ) => {
             let left = with_formats(&left.into_stream(), &stores[0], &log);
             let right = with_formats(&right.into_stream(), &stores[1], &log);
+
             let within = Within::between(duration(*before), duration(*after));
             let within = within.store_names(
                 &stores[0].layout.name,
@@ -97,6 +100,7 @@ pub(super) fn add_join(
                     ))
                     .eager(),
             };
+
             let join = move |a: Option<&Option<Values>>, b: Option<&Option<Values>>| {
                 Some(widths.join(a.and_then(Option::as_ref), b.and_then(Option::as_ref)))
             };
@@ -128,6 +132,7 @@ pub(super) fn add_join(
     let Some(position) = joining.copies_key_to else {
         return joined;
     };
+
     let copy = move |key: &Option<Key>, mut row: Values| {
         row.0.resize(row.0.len().max(position + 1), Value::Null);
         row.0[position] = key
@@ -137,6 +142,7 @@ pub(super) fn add_join(
             .unwrap_or_default();
         row
     };
+
     match joined {
         Flow::Stream(stream) => {
             Flow::Stream(stream.map_with_key(move |key, row| row.map(|row| copy(key, row))))

@@ -47,6 +47,7 @@ impl Builder<'_> {
             .into_stream();
         let Some(sink) = sink else { return };
         let log = self.log.step_logger(&sink.source.name);
+
         if let Some(time) = sink.time.clone() {
             let log = log.clone();
             stream = stream.transform(move |cx, key, row| {
@@ -63,6 +64,7 @@ impl Builder<'_> {
                 Ok(())
             });
         }
+
         let key = records::key_format(&sink.channel, Some(&log));
         let value = records::value_format(&sink.channel.value, Some(&log));
         stream.to(Topic::with(
@@ -191,6 +193,7 @@ impl Builder<'_> {
                     mark_used(left.to_vec(), [foreign_key]),
                     false,
                 );
+
                 join::add_join(
                     step,
                     joining,

@@ -51,6 +51,7 @@ fn format<T: 'static>(
             })
         })
     };
+
     let read = move |topic: &str, bytes: Option<&[u8]>| {
         let Some(bytes) = bytes else { return Ok(None) };
         serde
@@ -67,6 +68,7 @@ fn format<T: 'static>(
                 })
             })
     };
+
     Format::with_nulls(write, read)
 }
 
@@ -108,6 +110,7 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
     if limited.is_empty() {
         return plain;
     }
+
     let log = log.clone();
     let held = move |whole: &T| {
         let mut whole = whole.clone();
@@ -124,8 +127,10 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
                 row[*index] = Value::Null;
             }
         }
+
         whole
     };
+
     plain.map(|read| read, held)
 }
 
@@ -138,6 +143,7 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
         log,
         |key| &mut key.columns,
     );
+
     let types: Vec<_> = layout
         .schema
         .key()
@@ -146,6 +152,7 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
     if !types.iter().any(has_decimals) {
         return keys;
     }
+
     // Normalize decimal keys: a source key has its record's scale, but a lookup uses the column's.
     let scaled = move |key: &Key| {
         let mut key = key.clone();

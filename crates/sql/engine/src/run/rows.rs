@@ -143,6 +143,7 @@ pub(crate) fn rekey(
             )
         })
     };
+
     let column = |part: &KeyPart| match (row.as_deref(), &part.from_key) {
         (Some(row), _) => evaluate(part, row),
         (None, None) => Ok(Value::Null),
@@ -157,6 +158,7 @@ pub(crate) fn rekey(
             evaluate(part, &row)
         }
     };
+
     let columns: Row = parts.iter().map(column).collect::<Result<_, _>>()?;
     if let Some(row) = row {
         row.extend(
@@ -167,6 +169,7 @@ pub(crate) fn rekey(
                 .map(|(_, value)| value.clone()),
         );
     }
+
     Ok((!parts.is_empty()).then(|| Key {
         columns,
         window: old.and_then(|old| old.window),
@@ -189,6 +192,7 @@ pub(crate) fn explode(
             )
         })
     };
+
     let lists: Vec<_> = functions.iter().map(apply).collect::<Result<_, _>>()?;
     let longest = lists.iter().map(Vec::len).max().unwrap_or(0);
     Ok((0..longest).map(move |index| {
@@ -223,6 +227,7 @@ impl Aggregation {
     /// Returns a row's group key, or `None` if it has a NULL or cannot be stored.
     pub(crate) fn group(&self, row: &[Value], log: &Logger) -> Result<Option<Key>, OverBudget> {
         const ROW_EXCLUDED: &str = "The source row will be excluded from the table.";
+
         let layout = &self.store.layout;
         let mut meter = Meter::default();
         let mut columns = Vec::with_capacity(self.by.len());
@@ -236,11 +241,13 @@ impl Aggregation {
                     row,
                 );
             };
+
             let mut has_failed = false;
             let value = term.code.evaluate(row, &mut meter, &mut |failure| {
                 has_failed = true;
                 report(&failure);
             })?;
+
             if value.is_null() && !has_failed {
                 log.failed(
                     format_args!(
@@ -249,6 +256,7 @@ impl Aggregation {
                     row,
                 );
             }
+
             if capacity::check_representable(layout.key_format.format, &value, &column.sql_type)
                 .map_err(|cause| report(&cause))
                 .is_err()
@@ -258,6 +266,7 @@ impl Aggregation {
             }
             columns.push(value);
         }
+
         Ok(Some(Key::from_row(columns)))
     }
 
@@ -282,12 +291,14 @@ impl Aggregation {
         for (slot, &index) in kept.iter_mut().zip(&self.kept) {
             *slot = row[index].clone();
         }
+
         let format = self.store.layout.value_format.format;
         let mut meter = Meter::default();
         let mut outcome = Ok(());
         for (state, (expression, call)) in states.iter_mut().zip(&self.calls) {
             let before = capacity::has_unrepresentable_values(format, call.state_type())
                 .then(|| state.clone());
+
             let report =
                 &mut |failure| log_aggregate_failure(failure, expression, row, log, &mut outcome);
             if adds {
@@ -295,6 +306,7 @@ impl Aggregation {
             } else {
                 call.undo(state, row, &mut meter, report)?
             }
+
             if let Some(before) = before
                 && let Err(cause) = self.check(call, state)
             {
@@ -305,6 +317,7 @@ impl Aggregation {
                 *state = before;
             }
         }
+
         outcome
     }
 

@@ -67,12 +67,14 @@ impl JsonFastPath {
         let Op::Project(selects) = &step.op else {
             return None;
         };
+
         let reading = step
             .source_steps()
             .next()
             .filter(|_| is_only_filtered(&step.inputs[0]) && step.kind == SourceKind::Stream)?;
         let from = &reading.channel;
         let to = &sink.channel;
+
         // With the registry down, a record would wait twice: here and in the fallback.
         let has_registry = [from, to]
             .iter()
@@ -84,6 +86,7 @@ impl JsonFastPath {
                 .copied()
                 .chain(selects.iter().map(|(_, term)| term))
         };
+
         if has_registry
             || reading.needs_key
             || sink.time.is_some()
@@ -98,6 +101,7 @@ impl JsonFastPath {
             .iter()
             .map(|(_, term)| term)
             .filter(|term| copy_of(term).is_none());
+
         let mut looked_at = mark_used(
             vec![false; width],
             conditions
@@ -106,9 +110,11 @@ impl JsonFastPath {
                 .chain(computed)
                 .map(|term| term.code.columns()),
         );
+
         if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
             looked_at[time.index] = true;
         }
+
         let widening =
             (looked_at.len() > width).then(|| ColumnAppender::new(&reading.source, &looked_at));
         let copies: Vec<_> = selects.iter().map(|(_, term)| copy_of(term)).collect();
@@ -166,6 +172,7 @@ impl JsonFastPath {
                 .as_ref()
                 .is_some_and(|serde| serde.is_canonical(bytes))
         });
+
         let key = match keeps_key && !self.keys.needs_decoding {
             true => None,
             false => self
@@ -174,6 +181,7 @@ impl JsonFastPath {
                 .decode(&self.topic, key_bytes)
                 .or(Err(EarlyExit::Declined))?,
         };
+
         fall_back_unless(self.values.read(value, draft))?;
         let timestamp = match &self.time {
             Some(time) => time
@@ -185,6 +193,7 @@ impl JsonFastPath {
         if let Some(widening) = &self.widening {
             widening.apply(key.as_ref(), &mut draft.row, passage.record());
         }
+
         for condition in &self.conditions {
             let mut has_failed = false;
             let holds = condition.holds(&draft.row, &mut Meter::default(), &mut |_| {
@@ -195,6 +204,7 @@ impl JsonFastPath {
                 return Ok(());
             }
         }
+
         self.compute(value, draft)?;
         let encoded = match key.filter(|_| !keeps_key) {
             Some(key) => self
@@ -204,6 +214,7 @@ impl JsonFastPath {
                 .or(Err(EarlyExit::Declined))?,
             None => None,
         };
+
         let key_bytes = if keeps_key {
             key_bytes
         } else {
@@ -224,6 +235,7 @@ impl JsonFastPath {
             );
             return Ok(());
         }
+
         let mut meter = Meter::default();
         for (code, copy) in &self.selects {
             if let Some(text_bytes) = copy.and_then(|column| draft.copied_text_bytes(value, column))
@@ -239,6 +251,7 @@ impl JsonFastPath {
                 draft.computed.push(result);
             }
         }
+
         Ok(())
     }
 }

@@ -141,6 +141,7 @@ mod tests {
     fn a_large_state_is_not_decoded_again_and_encoded_only_if_it_has_changed() {
         static ENCODED: AtomicUsize = AtomicUsize::new(0);
         static DECODED: AtomicUsize = AtomicUsize::new(0);
+
         let plain = Format::new(
             |_, state: &Values, out: &mut Vec<u8>| {
                 ENCODED.fetch_add(1, Ordering::Relaxed);
@@ -152,6 +153,7 @@ mod tests {
                 Ok(Values(vec![str::from_utf8(bytes)?.into()]))
             },
         );
+
         let format = with_cache(plain, vec![Column::value("A", SqlType::String)]);
         let counts = || {
             (
@@ -166,6 +168,7 @@ mod tests {
         for state in &states {
             format.encode("t", state).unwrap();
         }
+
         for (text, state) in texts.iter().zip(&states).cycle().take(6) {
             assert_eq!(
                 format.decode("t", Some(text.as_bytes())).unwrap().as_ref(),
@@ -173,7 +176,9 @@ mod tests {
             );
             assert_eq!(format.encode("t", state).unwrap().unwrap(), text.as_bytes());
         }
+
         assert_eq!(counts(), (2, 0));
+
         // After a rollback the store still has the old bytes.
         format.decode("t", Some(texts[0].as_bytes())).unwrap();
         assert_eq!(

@@ -127,6 +127,7 @@ impl StateLimit {
             let Some(largest) = changed.max_by_key(size) else {
                 return;
             };
+
             state[largest] = before[largest].clone();
             report(format!(
                 "Error computing {}, which leaves out the row: its group is full, because it must \

@@ -82,15 +82,18 @@ impl CatalogChange {
             }
             metastore.sources.insert(source.name.clone(), source);
         }
+
         if let Some(source) = self.dropped {
             metastore.sources.remove(&source.name);
             metastore.origins.remove(&source.name);
         }
+
         match self.custom_type {
             Some((name, Some(sql_type))) => drop(metastore.types.insert(name, sql_type)),
             Some((name, None)) => drop(metastore.types.remove(&name)),
             None => {}
         }
+
         catalog.next_number += u64::from(self.takes_number);
         catalog.queries.extend(
             self.started
@@ -100,12 +103,15 @@ impl CatalogChange {
         for query in &self.terminated {
             catalog.queries.shift_remove(&query.id);
         }
+
         for query in self.terminated.iter().chain(&self.resumed) {
             catalog.paused.remove(&query.id);
         }
+
         catalog
             .paused
             .extend(self.paused.iter().map(|query| query.id.clone()));
+
         let CatalogChange {
             message,
             warnings,
@@ -115,6 +121,7 @@ impl CatalogChange {
             resumed,
             ..
         } = self;
+
         AppliedCommand {
             message,
             warnings,

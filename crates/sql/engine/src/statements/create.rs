@@ -33,9 +33,11 @@ pub(crate) fn plan_create(
     )? {
         return Ok(needless);
     }
+
     if create.or_replace && create.is_source {
         return Err(read_only_error(&create.name, create.kind));
     }
+
     let source =
         Arc::new(build_source(create, situation).map_err(|error| error.at(create.name.place))?);
     let mut change = CatalogChange {
@@ -43,6 +45,7 @@ pub(crate) fn plan_create(
         put: Some(source.clone()),
         ..CatalogChange::with_message(format!("{} created", capitalized_kind(create.kind)))
     };
+
     if let Some(old) = situation.catalog.metastore.sources.get(&source.name) {
         upgrade::check_source(old, &source)?;
         if let Some(creating_query) = situation.catalog.creating_query(&source.name) {
@@ -54,6 +57,7 @@ pub(crate) fn plan_create(
             return reject_at(create.name.place, message);
         }
     }
+
     if create.is_source && create.kind == SourceKind::Table {
         let context = Context::new(
             situation.settings,
@@ -76,12 +80,14 @@ pub(crate) fn plan_create(
             source.schema.key().cloned().collect(),
             &selects,
         )?;
+
         let id = format!(
             "CST_{}_{}",
             source.name.to_uppercase(),
             situation.catalog.next_number
         );
         change.message = format!("Created query with ID {id}");
+
         let identity = QueryIdentity {
             id,
             statement: situation.statement,
@@ -96,6 +102,7 @@ pub(crate) fn plan_create(
         )?));
         change.takes_number = true;
     }
+
     Ok(change)
 }
 
@@ -114,6 +121,7 @@ pub(crate) fn check_name(
         "A {} with the same name already exists",
         lowercase_kind(old.kind)
     );
+
     match (or_replace, if_not_exists) {
         (true, _) if old.is_source => Err(read_only_error(name, kind)),
         (true, _) => Ok(None),
@@ -213,6 +221,7 @@ fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalS
     if facts.key.is_none() && facts.value.is_none() {
         return Ok(stated);
     }
+
     let mut columns: Vec<_> = stated.headers().cloned().collect();
     for (namespace, inferred) in [
         (Namespace::Key, &facts.key),
@@ -226,6 +235,7 @@ fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalS
                 .filter(|column| column.namespace == namespace && inferred.is_none())
                 .cloned(),
         );
+
         for (name, sql_type) in inferred.iter().flat_map(|inferred| &inferred.columns) {
             if columns.iter().any(|column| *column.name == **name) {
                 return Err(SqlError::new(format!(
@@ -240,6 +250,7 @@ fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalS
             });
         }
     }
+
     Ok(LogicalSchema::new(columns))
 }
 
@@ -258,6 +269,7 @@ fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult
         declared_format(create, with, Part::Value, settings)?,
         facts.value.as_ref(),
     );
+
     let schema = columns(create, facts)?;
     if schema.columns.is_empty() {
         return Err(SqlError::new(
@@ -265,6 +277,7 @@ fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult
              schema to take them from.",
         ));
     }
+
     if let Some(column) = schema
         .columns
         .iter()
@@ -283,8 +296,10 @@ fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult
             ),
         );
     }
+
     let keys = schema.key().count();
     let values = schema.value().count();
+
     if keys == 0 && create.kind == SourceKind::Table {
         let mut message = "Tables require a PRIMARY KEY. Please define the PRIMARY KEY.".to_owned();
         if facts.value.is_some() {
@@ -297,14 +312,17 @@ fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult
         }
         return Err(SqlError::new(message));
     }
+
     if let Some(timestamp) = &timestamp {
         time_column(&schema, timestamp).map_err(|error| error.at(with.place("TIMESTAMP")))?;
     }
+
     let key_wrapping = key_format.format.key_wrapping(keys);
     let value_wrapping =
         value_format
             .format
             .value_wrapping(values, with.wraps()?, settings.flag(WRAP_SINGLES));
+
     let source = Source {
         name: create.name.name.clone(),
         kind: create.kind,
@@ -321,11 +339,13 @@ fn build_source(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult
         is_derived: false,
     };
     new_channel(source.layout(), situation.registry)?;
+
     if keys == 0 && window.is_some() {
         return reject_at(
             with.place("WINDOW_TYPE"),
             "Windowed sources require a key column.",
         );
     }
+
     Ok(source)
 }

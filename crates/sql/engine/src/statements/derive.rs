@@ -30,6 +30,7 @@ pub(crate) fn create(
 ) -> SqlResult<CatalogChange> {
     let name = &create.name.name;
     let catalog = situation.catalog;
+
     if let Some(needless) = check_name(
         &create.name,
         create.kind,
@@ -39,12 +40,14 @@ pub(crate) fn create(
     )? {
         return Ok(needless);
     }
+
     let with = WithClause::from_create(&create.properties, false)?;
     let loses_nulls = with
         .format(Part::Value)?
         .is_none_or(|format| matches!(format, Format::Protobuf | Format::ProtobufNoSr))
         && !with.has("VALUE_PROTOBUF_NULLABLE_REPRESENTATION")
         && !with.has("VALUE_SCHEMA_ID");
+
     let planned = plan(
         &create.query,
         SinkTarget {
@@ -56,6 +59,7 @@ pub(crate) fn create(
         &format!("CREATE {} AS SELECT", create.kind.keyword()),
         situation,
     )?;
+
     if planned.step.kind != create.kind {
         let actual = planned.step.kind.keyword();
         let message = format!(
@@ -64,6 +68,7 @@ pub(crate) fn create(
         );
         return reject_at(create.name.place, message);
     }
+
     // The analysis has checked the aliases, but `struct->*` takes its names from the fields.
     if let Some(column) = planned
         .step
@@ -77,6 +82,7 @@ pub(crate) fn create(
         );
         return reject_at(create.query.at.0, message);
     }
+
     let source = Arc::new(build_sink(create, with, &planned.step, situation)?);
     let time = source
         .timestamp
@@ -102,12 +108,15 @@ pub(crate) fn create(
             ),
         );
     }
+
     if let Some(old) = catalog.metastore.sources.get(name) {
         upgrade::check_source(old, &source)?;
     }
+
     if let Some(old) = writers.first() {
         upgrade::check_query(&old.step, &planned.step)?;
     }
+
     let prefix = if create.kind == SourceKind::Table {
         "CTAS"
     } else {
@@ -136,24 +145,28 @@ pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlRes
         error.message += &metastore.did_you_mean(name, None);
         return Err(error);
     };
+
     if target.kind == SourceKind::Table {
         return reject_at(
             place,
             format!("INSERT INTO can only be used to insert into a stream. {name} is a table."),
         );
     }
+
     if target.schema.headers().next().is_some() {
         return reject_at(
             place,
             format!("Cannot insert into {name} because it has header columns"),
         );
     }
+
     if target.is_source {
         return reject_at(
             place,
             format!("Cannot insert into read-only stream: {name}"),
         );
     }
+
     let planned = plan(
         &insert.query,
         SinkTarget {
@@ -165,6 +178,7 @@ pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlRes
         "INSERT INTO",
         situation,
     )?;
+
     let step = &planned.step;
     if step.kind == SourceKind::Table {
         return reject_at(
@@ -175,6 +189,7 @@ pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlRes
             ),
         );
     }
+
     if !is_compatible(&step.schema, &target.schema) {
         return reject_at(
             place,
@@ -185,6 +200,7 @@ pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlRes
             ),
         );
     }
+
     if step.key.window != target.window {
         return reject_at(
             place,
@@ -194,6 +210,7 @@ pub(crate) fn insert(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlRes
             ),
         );
     }
+
     let layout = target.layout();
     let sink = Sink {
         source: target.clone(),
@@ -222,6 +239,7 @@ fn plan(
             format!("{statement} statements don't support LIMIT clause."),
         );
     }
+
     let analysis =
         Analysis::from_query(query, QueryKind::Persistent, &situation.catalog.metastore)?;
     if target.existing.is_none()
@@ -239,6 +257,7 @@ fn plan(
             ),
         );
     }
+
     let is_dependent = |name: &&Name| {
         target.existing.is_none()
             && situation
@@ -246,6 +265,7 @@ fn plan(
                 .metastore
                 .is_derived_from(name, target.name)
     };
+
     if let Some(dependent) = analysis
         .scope
         .sources
@@ -259,6 +279,7 @@ fn plan(
         );
         return reject_at(query.from.source.place, message);
     }
+
     let mut context = Context::new(
         situation.settings,
         QueryKind::Persistent,
@@ -313,6 +334,7 @@ fn build_sink(
         .ok_or_else(|| SqlError::new("The query has no source."))?;
     let keys = schema.key().count();
     let values = schema.value().count();
+
     let drops_key = create
         .query
         .partition_by
@@ -330,6 +352,7 @@ fn build_sink(
         None if first.key_format.format == Format::None && keys > 0 => settings.key_format(),
         None => first.key_format.format,
     };
+
     let spec = |part: Part, format: Format, origin: &FormatSpec| {
         let mut spec = FormatSpec::new(format);
         spec.properties = origin.properties.clone();
@@ -337,6 +360,7 @@ fn build_sink(
             .retain(|property, _| origin.format == format && format.inherits(property));
         with.spec(part, spec, name)
     };
+
     let key = with_registered_name(
         spec(Part::Key, key_format, &first.key_format)?,
         situation.facts.key.as_ref(),
@@ -349,6 +373,7 @@ fn build_sink(
         situation.facts.value.as_ref(),
     );
     let wrapping = value_format.value_wrapping(values, with.wraps()?, settings.flag(WRAP_SINGLES));
+
     Ok(Source {
         name: name.clone(),
         kind: create.kind,
@@ -391,6 +416,7 @@ fn explicit_query_id(
     let Some(id) = with.text("QUERY_ID")?.map(str::to_uppercase) else {
         return Ok(None);
     };
+
     let problem = if RESERVED_IDS.iter().any(|prefix| id.starts_with(prefix)) {
         format!(
             "Query IDs must not start with a reserved query ID prefix ({}). Got '{id}'.",
@@ -407,5 +433,6 @@ fn explicit_query_id(
     } else {
         return Ok(Some(id));
     };
+
     reject_at(with.place("QUERY_ID"), problem)
 }

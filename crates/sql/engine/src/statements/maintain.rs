@@ -42,6 +42,7 @@ pub(crate) fn drop_source(
             );
         }
     };
+
     if source.kind != kind {
         return reject_at(
             place,
@@ -52,12 +53,14 @@ pub(crate) fn drop_source(
             ),
         );
     }
+
     if delete_topic && source.is_source {
         return reject_at(
             place,
             format!("Cannot delete topic for read-only source: {name}"),
         );
     }
+
     let sharing = join_commas(
         metastore
             .sources
@@ -65,6 +68,7 @@ pub(crate) fn drop_source(
             .filter(|other| other.topic == source.topic && other.name != *name)
             .map(|other| &other.name),
     );
+
     if delete_topic && !sharing.is_empty() {
         return reject_at(
             place,
@@ -74,6 +78,7 @@ pub(crate) fn drop_source(
             ),
         );
     }
+
     let inserts = |test: &dyn Fn(&PersistentQuery) -> bool| {
         let mut ids: Vec<_> = catalog
             .queries
@@ -84,6 +89,7 @@ pub(crate) fn drop_source(
         ids.shared_sort();
         join_commas(ids)
     };
+
     let readers = inserts(&|query| query.sources.iter().any(|read| read.name == *name));
     let writers = inserts(&|query| query.sink.as_ref().is_some_and(|sink| sink.name == *name));
     if !readers.is_empty() || !writers.is_empty() {
@@ -96,6 +102,7 @@ pub(crate) fn drop_source(
             ),
         );
     }
+
     let dependents = join_commas(metastore.dependents(name));
     if !dependents.is_empty() {
         let uses =
@@ -105,6 +112,7 @@ pub(crate) fn drop_source(
             format!("Cannot drop {name}.\n{uses}\nYou need to drop them before dropping {name}."),
         );
     }
+
     let message = format!(
         "Source {} (topic: {}) was dropped.",
         quoted(name),
@@ -136,6 +144,7 @@ pub(crate) fn alter(
             ),
         );
     };
+
     if old.is_source {
         return reject_at(
             place,
@@ -145,6 +154,7 @@ pub(crate) fn alter(
             ),
         );
     }
+
     if old.kind != kind {
         return reject_at(
             place,
@@ -155,12 +165,14 @@ pub(crate) fn alter(
             ),
         );
     }
+
     if old.is_derived {
         return reject_at(
             place,
             "ALTER command is not supported for CREATE ... AS statements.",
         );
     }
+
     let mut source = Source {
         statement: format!("{}\n{}", old.statement, situation.statement),
         ..Source::clone(old)
@@ -175,6 +187,7 @@ pub(crate) fn alter(
                 ),
             );
         }
+
         if is_system_column(&column.name) {
             return reject_at(
                 column.place,
@@ -184,14 +197,17 @@ pub(crate) fn alter(
                 ),
             );
         }
+
         source
             .schema
             .columns
             .push(Column::value(column.name.clone(), sql_type.clone()));
     }
+
     if !source.value_format.is_unwrapped() {
         source.value_format.wrapping = None;
     }
+
     new_channel(source.layout(), situation.registry).map_err(|error| error.at(place))?;
     Ok(CatalogChange {
         put: Some(Arc::new(source)),
@@ -283,6 +299,7 @@ pub(crate) fn control_queries(
         }
         Some((_, Some(query))) => vec![query.clone()],
     };
+
     Ok(match control {
         QueryAction::Terminate => CatalogChange {
             terminated: queries,

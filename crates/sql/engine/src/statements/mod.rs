@@ -84,5 +84,6 @@ pub(crate) fn command_id(statement: &Statement) -> String {
         Statement::Terminate(id) => ("terminate", query(id), "execute"),
         _ => ("cluster", String::new(), "execute"),
     };
+
     format!("{kind}/{entity}/{action}")
 }

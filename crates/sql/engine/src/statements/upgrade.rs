@@ -20,6 +20,7 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
                 )
             })
             .unwrap_or_default();
+
         format!(
             "{} (key {}{window}, value {})",
             source.topic,
@@ -27,6 +28,7 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
             format_text(&source.value_format)
         )
     };
+
     let time = |source: &Source| {
         source.timestamp.as_ref().map_or("none".to_owned(), |time| {
             join_commas([&*time.column].into_iter().chain(time.format.as_deref()))
@@ -38,6 +40,7 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
             quoted(&new.name)
         )
     };
+
     let pairs = [
         (
             "type",
@@ -47,6 +50,7 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
         ("topic", topic(old), topic(new)),
         ("timestampColumn", time(old), time(new)),
     ];
+
     let mut issues: Vec<_> = pairs
         .iter()
         .filter(|(_, old, new)| old != new)
@@ -73,12 +77,14 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
             )
         })
     };
+
     issues.extend(reason.map(|reason| {
         format!(
             "{}. ({reason})",
             issue("schema", &old.schema.to_string(), &new.schema.to_string())
         )
     }));
+
     if issues.is_empty() {
         Ok(())
     } else {
@@ -114,6 +120,7 @@ fn format_text(spec: &FormatSpec) -> String {
 pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
     let old = last_immutable_step(old);
     let new = last_immutable_step(new);
+
     let unsupported = match &old.op {
         Op::Join(joining) => Some(match joining.how {
             JoinStrategy::Streams { .. } => "StreamStreamJoin",
@@ -127,11 +134,13 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
         Op::Aggregate(_) if old.inputs[0].store().is_some() => Some("TableAggregate"),
         _ => None,
     };
+
     if let Some(step) = unsupported {
         return Err(SqlError::new(format!(
             "Upgrades not yet supported for {step}"
         )));
     }
+
     let must_match = |step: &str, what: &str, old: String, new: String| match old == new {
         true => Ok(()),
         false => Err(SqlError::new(format!(
@@ -139,6 +148,7 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
              differ: [{old}] vs. [{new}]"
         ))),
     };
+
     match (&old.op, &new.op) {
         (Op::Read(a), Op::Read(b)) => {
             let step = format!("{}Source", crate::wording::capitalized_kind(a.source.kind));
@@ -148,6 +158,7 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
                 a.source.topic.clone(),
                 b.source.topic.clone(),
             )?;
+
             let formats = |source: &Source| {
                 join_commas([
                     format_text(&source.key_format),
@@ -217,6 +228,7 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
                 },
         )?,
     }
+
     old.inputs
         .iter()
         .zip(&new.inputs)

@@ -70,6 +70,7 @@ impl<'a> WithClause<'a> {
             );
             return reject_at(with.place(other), message);
         }
+
         if with.has("VALUE_AVRO_SCHEMA_FULL_NAME") && with.has("VALUE_SCHEMA_FULL_NAME") {
             return reject_at(
                 with.place("VALUE_AVRO_SCHEMA_FULL_NAME"),
@@ -77,6 +78,7 @@ impl<'a> WithClause<'a> {
                  properties. Please only set 'VALUE_SCHEMA_FULL_NAME'.",
             );
         }
+
         Ok(with)
     }
 
@@ -228,14 +230,17 @@ impl<'a> WithClause<'a> {
         if let Some(full_name) = self.schema_name(part)?.map(str::to_owned).or(default_name) {
             spec = spec.with(property::FULL_SCHEMA_NAME, full_name);
         }
+
         let delimiter_name = prefixed_property(part, "DELIMITER");
         if let Some(delimiter) = self.text(&delimiter_name)? {
             parse_delimiter(delimiter).map_err(|error| self.unreadable(&delimiter_name, error))?;
             spec = spec.with(property::DELIMITER, delimiter);
         }
+
         if format == Format::Protobuf {
             spec = spec.with(property::UNWRAP_PRIMITIVES, "true");
         }
+
         let nullable_name = prefixed_property(part, "PROTOBUF_NULLABLE_REPRESENTATION");
         if let Some(representation) = self.text(&nullable_name)?.map(str::to_ascii_lowercase) {
             if !matches!(&*representation, "optional" | "wrapper") {
@@ -252,6 +257,7 @@ impl<'a> WithClause<'a> {
             }
             spec = spec.with(property::NULLABLE_REPRESENTATION, representation);
         }
+
         let id_name = prefixed_property(part, "SCHEMA_ID");
         if let Some(id) = self.number::<i32>(&id_name, 0)? {
             if !format.uses_registry() {
@@ -264,6 +270,7 @@ impl<'a> WithClause<'a> {
             }
             spec = spec.with(property::SCHEMA_ID, id.to_string());
         }
+
         spec.validate_properties()
             .map_err(|error| error.at(self.place(&self.format_property(part))))?;
         Ok(spec)
@@ -277,6 +284,7 @@ impl<'a> WithClause<'a> {
                 format!("Invalid datetime format for config:TIMESTAMP_FORMAT, reason:{failure}"),
             );
         }
+
         let Some(text) = self.text("TIMESTAMP")? else {
             return match format {
                 Some(_) => reject_at(
@@ -287,6 +295,7 @@ impl<'a> WithClause<'a> {
                 None => Ok(None),
             };
         };
+
         let parsed: Option<Name> = parse_expression(text)
             .ok()
             .and_then(|expression| column_name(&expression).cloned());
@@ -312,6 +321,7 @@ impl<'a> WithClause<'a> {
                 )
             })
         };
+
         let size = |text: &str| {
             parse_duration_ms(text).map_err(|reason| {
                 self.unreadable(
@@ -322,6 +332,7 @@ impl<'a> WithClause<'a> {
                 )
             })
         };
+
         match (
             self.text("WINDOW_TYPE")?.map(kind).transpose()?,
             self.text("WINDOW_SIZE")?.map(size).transpose()?,
@@ -353,6 +364,7 @@ fn parse_duration_ms(text: &str) -> Result<i64, String> {
     let [amount, unit] = parts[..] else {
         return Err(format!("Expected 2 tokens, got: {}", parts.len()));
     };
+
     let amount: i64 = amount
         .parse()
         .map_err(|_| format!("Not numeric: '{amount}'"))?;

@@ -75,6 +75,7 @@ fn equal_keys_are_copartitioned_and_null_keys_never_join() {
             "items",
             pairs(|code| code, |code| 10 + code),
         );
+
         let expected: Vec<_> = (0..8).map(|code| format!("{code}={}", 10 + code)).collect();
         assert_eq!(
             insert(&rig, &mut run, "sales", pairs(|_| 1, |item| item)),
@@ -124,6 +125,7 @@ fn a_foreign_key_finds_a_row_that_was_written_with_another_schema() {
         "items",
         pairs(|code| code, |code| 10 + code),
     );
+
     let expected: Vec<_> = (0..8)
         .map(|code| format!("{}={}", 20 + code, 10 + code))
         .collect();
@@ -157,6 +159,7 @@ fn pull_query_nulls_match_the_sink_topic() {
         insert(&rig, &mut run, "items", ["1, 10"]);
         assert_eq!(run.pull(&rig.pull("SELECT * FROM o")), [row], "{with}");
     }
+
     let rig = join_fixture(
         "KAFKA",
         "PROTOBUF",
@@ -165,6 +168,7 @@ fn pull_query_nulls_match_the_sink_topic() {
             select.replace("LEFT ", "")
         ),
     );
+
     let mut run = rig.start("O");
     insert(&rig, &mut run, "items", ["1, 10"]);
     insert(&rig, &mut run, "shelves", ["1, 5"]);
@@ -314,12 +318,14 @@ fn a_decimal_key_is_found_whatever_scale_its_record_has() {
         with("prices"),
         with("prices"),
     ));
+
     let mut run = rig.start("O");
     insert(&rig, &mut run, "short", ["1.5, 7"]);
     assert_eq!(
         run.pull(&rig.pull("SELECT n FROM o WHERE k = 1.5")),
         ["[7]"]
     );
+
     insert(&rig, &mut run, "prices", ["1.5, 8"]);
     assert_eq!(run.pull(&rig.pull("SELECT n FROM o")), ["[8]"]);
 }

@@ -35,11 +35,13 @@ fn group_at_the_record_size_limit_skips_rows() {
         for number in 0..30 {
             run.send(&format!(r#"j busy={{"v":"{number:03000}"}}"#));
         }
+
         assert_eq!(
             run.pull(&rig.pull("SELECT n FROM o")),
             ["[30]"],
             "{selected}"
         );
+
         for topic in run
             .driver
             .topics()
@@ -53,6 +55,7 @@ fn group_at_the_record_size_limit_skips_rows() {
                 .filter_map(|record| Some(record.value.as_ref()?.len()));
             assert!(sizes.max().unwrap() < LIMIT, "{selected} in {topic}");
         }
+
         let incidents = run.incidents();
         assert!(
             (10..25).contains(&incidents.len()),

@@ -70,6 +70,7 @@ fn comparing_a_time_column_with_an_invalid_string_is_rejected() {
             .err()
             .map(|error| error.message)
     };
+
     for rest in [
         "seen > '2026-03-07 14:30:00'",
         "'x' = seen EMIT CHANGES",
@@ -80,6 +81,7 @@ fn comparing_a_time_column_with_an_invalid_string_is_rejected() {
             "{rest}"
         );
     }
+
     assert!(
         refusal("FROM_UNIXTIME(ROWTIME) > '2026-03-07 14:30:00'")
             .unwrap()
@@ -112,6 +114,7 @@ fn condition(windowed: bool) -> impl Strategy<Value = String> {
         (number, operator(), 0..4)
             .prop_map(|(column, operator, tens)| format!("{tens}0 {operator} {column}")),
     ];
+
     leaf.prop_recursive(2, 4, 2, |inner| {
         (
             inner.clone(),
@@ -134,6 +137,7 @@ fn key_lookup_matches_table_scan() {
         ));
         let mut run = rig.start_on("O", 2);
         run.send("e _=a,10@0 _=b,20@10 _=a,10@20 _=bb,30@20 _=é,5@30 _=b,1@30");
+
         let mut runner = proptest::test_runner::TestRunner::deterministic();
         for _ in 0..60 {
             let condition = proptest::strategy::ValueTree::current(

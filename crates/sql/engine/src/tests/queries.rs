@@ -17,6 +17,7 @@ fn bad_record_is_skipped_failed_expression_is_null_and_both_are_logged() {
     ))
     .start("O");
     assert_eq!(run.send("s k=2,x k=two,y k=0,z"), ["k=x,3", "k=z,"]);
+
     let incidents = run.incidents();
     assert_eq!(
         incidents[0].kind,
@@ -208,6 +209,7 @@ fn max_sources_is_accepted_and_one_more_is_rejected() {
             )
         })
         .collect();
+
     let create = |count: usize| {
         let joins: String = (0..count)
             .map(|n| format!(" LEFT JOIN t{n} ON s.k = t{n}.id"))
@@ -217,6 +219,7 @@ fn max_sources_is_accepted_and_one_more_is_rejected() {
     let mut rig = TestEngine::from_sql(&format!("{SOURCES} {tables}"));
     rig.assert_rejects(&create(crate::MAX_SOURCES), "at most 32 sources");
     rig.run(&create(crate::MAX_SOURCES - 1));
+
     let mut run = rig.start("O");
     run.send("t30 k=9");
     assert_eq!(run.send("s k=1,x"), ["k=1,9"]);
@@ -243,6 +246,7 @@ fn no_record_is_skipped_while_the_registry_is_down() {
     let Ok(Statement::InsertValues(insert)) = rig.engine.parse("INSERT INTO s VALUES (7);") else {
         panic!("no INSERT")
     };
+
     let record = rig.engine.insert_values(&insert, &rig.session, 0).unwrap();
     let mut run = rig.start("O");
     *rig.registry.is_down.lock() = true;

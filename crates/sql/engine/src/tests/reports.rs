@@ -56,6 +56,7 @@ fn a_left_join_without_grace_warns_and_gives_null_before_the_match() {
                 .any(|warning| warning.contains("a second row when the match arrives")),
             grace.is_empty()
         );
+
         let mut run = rig.start("O");
         assert_eq!(
             [run.send("e a=1@0"), run.send("r a=2@2")].concat(),
@@ -79,6 +80,7 @@ fn a_join_warns_if_the_stream_can_overtake_its_table() {
         let mut rig = TestEngine::from_sql(&format!("{EVENTS} {table}"));
         rig.session
             .insert("max.task.idle.ms".to_owned(), idle_ms.to_owned());
+
         let applied = rig
             .execute("CREATE STREAM o AS SELECT k, v, w FROM e JOIN t ON k = id;")
             .unwrap();
@@ -136,12 +138,14 @@ fn a_join_warns_of_a_table_that_another_partitioner_has_written() {
         (run.send("e k=a"), run.driver.warnings().len()),
         (vec!["a=1".to_owned()], 0)
     );
+
     let mut run = rig.start_on("O", 4);
     for key in ["a", "b", "c", "d", "e", "f"] {
         let mut record = RawRecord::new(Some(key.into()), Some("1".into()), 0);
         record.partition = Some(3);
         run.driver.pipe("t", record).unwrap();
     }
+
     assert!(run.send("e k=a k=b k=c k=d k=e k=f").len() < 6);
     assert!(
         run.driver

@@ -146,6 +146,7 @@ impl TestEngine {
             .as_ref()
             .map(|sink| sink.topic.clone())
             .unwrap_or_default();
+
         QueryRun {
             driver,
             sink,
@@ -282,6 +283,7 @@ impl QueryRun {
             Some((key, start)) => format!("{}[{}]", text(Some(key)), i64::from_be_bytes(*start)),
             None => text(key),
         };
+
         records[start..]
             .iter()
             .map(|record| {

@@ -94,9 +94,11 @@ fn any_value(random: &mut Random) -> Option<Bytes> {
             _ => members.push(format!("\"{name}\":{value}")),
         }
     }
+
     if random.one_in(5) {
         random.shuffle(&mut members);
     }
+
     let mut value = format!("{{{}}}", members.join(",")).into_bytes();
     match random.below(30) {
         0 => return None,
@@ -105,6 +107,7 @@ fn any_value(random: &mut Random) -> Option<Bytes> {
         3 => value.extend(b"\xff"),
         _ => {}
     }
+
     Some(value.into())
 }
 
@@ -138,6 +141,7 @@ fn run_query(query: &PersistentQuery, has_shortcut: bool, seed: u64) -> Outcome 
             drop(query.build_operators(app, &log))
         }
     });
+
     let mut driver = driver
         .partitions(3)
         .property("errors.dead.letter.queue.topic.name", "dead");
@@ -149,6 +153,7 @@ fn run_query(query: &PersistentQuery, has_shortcut: bool, seed: u64) -> Outcome 
             )
             .unwrap();
     }
+
     let random = &mut Random::new(seed);
     let error = (0..150)
         .find_map(|_| driver.pipe("i", any_record(random)).err())
@@ -194,6 +199,7 @@ fn fast_path_matches_the_operators() {
                 } else {
                     text.replace(" k,", "")
                 };
+
                 if is_strict {
                     // Vary the limit, so that for some seeds only rows with long strings exceed it.
                     let budget =
@@ -202,6 +208,7 @@ fn fast_path_matches_the_operators() {
                     rig.session
                         .insert("ksql.timestamp.throw.on.invalid".into(), "true".into());
                 }
+
                 rig.run(&format!("CREATE STREAM o {text};"));
                 let query = rig.engine.queries().next().unwrap();
                 assert!(has_shortcut(query), "{source:?} {text}");
@@ -220,6 +227,7 @@ fn fast_path_matches_the_operators() {
             }
         }
     }
+
     assert!(over_budget > 0);
 }
 

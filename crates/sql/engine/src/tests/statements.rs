@@ -25,6 +25,7 @@ fn invalid_statement_reports_its_position_and_changes_nothing() {
             rig.engine.queries().count(),
         )
     };
+
     let (before, mut misplaced) = (state(&rig), Vec::new());
     for (statement, word, reason) in [
         (
@@ -128,6 +129,7 @@ fn invalid_statement_reports_its_position_and_changes_nothing() {
         }
         assert_eq!(state(&rig), before, "{statement}");
     }
+
     assert_eq!(misplaced, [""; 0]);
 }
 
@@ -181,11 +183,13 @@ fn a_replay_needs_no_cluster_and_ignores_the_other_servers_defaults() {
          CREATE TABLE sums AS SELECT b, SUM(a) n, CAST(NULL AS pair) p FROM again GROUP BY b; TERMINATE CTAS_SUMS_0; DROP TABLE sums;
          CREATE TABLE sums WITH (KAFKA_TOPIC='other') AS SELECT b, MAX(a) n FROM again GROUP BY b; PAUSE ALL;",
     );
+
     let others = [
         ("ksql.persistence.default.format.key", "JSON"),
         ("ksql.output.topic.name.prefix", "x"),
         ("ksql.persistence.wrap.single.values", "false"),
     ];
+
     let mut replayed = Engine::new(
         &others
             .iter()
@@ -194,11 +198,13 @@ fn a_replay_needs_no_cluster_and_ignores_the_other_servers_defaults() {
         None,
     )
     .unwrap();
+
     for command in &rig.commands {
         replayed
             .apply(&serde_json::from_str(&serde_json::to_string(command).unwrap()).unwrap())
             .unwrap();
     }
+
     assert!(replayed.sources().eq(rig.engine.sources()));
     assert_eq!(
         replayed.query("CTAS_SUMS_1").unwrap().topics(),
@@ -217,6 +223,7 @@ fn a_stored_command_keeps_its_names_and_bytes() {
         ))
         .unwrap()
     };
+
     let mut rig = TestEngine::from_sql("");
     rig.engine
         .apply(&command(
@@ -229,16 +236,19 @@ fn a_stored_command_keeps_its_names_and_bytes() {
             "CREATE TABLE o AS SELECT g, AS_VALUE(g) h, COUNT(*) c, AVG(n) FROM e GROUP BY g;",
         ))
         .unwrap();
+
     let mut run = rig.start("O");
     assert_eq!(
         run.send(r#"e k={"g":"x","n":4}"#),
         [r#"x={"H":"x","C":1,"KSQL_COL_0":4.0}"#]
     );
+
     let internal = |name: &str| format!("_confluent-ksql-shop_query_CTAS_O_0-Aggregate-{name}");
     assert_eq!(
         run.read(&internal("GroupBy-repartition")),
         [r#"x={"G":"x","N":4}"#]
     );
+
     let state = r#"x={"G":"x","KSQL_AGG_VARIABLE_0":1,"KSQL_AGG_VARIABLE_1":{"SUM":4,"COUNT":1}}"#;
     assert_eq!(
         run.read(&internal("Aggregate-Materialize-changelog")),
@@ -278,6 +288,7 @@ fn dry_run_sees_its_own_topics_and_schemas_but_creates_none() {
             )
             .unwrap();
     }
+
     assert_eq!(
         engine.source("P").unwrap().schema.to_string(),
         "`A` INTEGER"
@@ -312,10 +323,12 @@ fn dry_run_can_insert_into_a_source_it_created() {
                 )
                 .unwrap();
         }
+
         let Ok(Statement::InsertValues(insert)) = engine.parse("INSERT INTO a VALUES (1, 2);")
         else {
             panic!("it is an INSERT")
         };
+
         assert_eq!(
             engine
                 .insert_values(&insert, &Properties::new(), 0)
@@ -352,6 +365,7 @@ fn a_source_is_dropped_only_when_nothing_uses_it() {
             .id,
         "CSAS_O_0"
     );
+
     assert_eq!(
         (rig.topics.describe("O"), rig.registry.latest("O-value")),
         (Ok(None), Ok(None))
@@ -371,6 +385,7 @@ fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
         ))
         .unwrap();
     assert_eq!(upgraded.started.unwrap().id, "CTAS_O_0");
+
     rig.assert_rejects(
         &replace("b, SUM(a) n FROM s GROUP BY b"),
         "missing or reordered: [`TWICE` INTEGER]",
@@ -389,6 +404,7 @@ fn an_upgrade_may_change_filters_and_add_columns_but_not_state() {
          VALUE_FORMAT='AVRO');",
         "[`A` INTEGER]",
     );
+
     let windowed = "TABLE w AS SELECT k, SUM(a) n FROM s WINDOW SESSION (1 SECOND) GROUP BY k;";
     rig.run(&format!("CREATE {windowed}"));
     rig.assert_rejects(
@@ -424,6 +440,7 @@ fn property_is_applied_or_rejected_by_name() {
     ] {
         check_property(name, value).unwrap();
     }
+
     for (name, value) in [
         ("auto.offset.reset", "soon"),
         ("ksql.service.id", "x"),
@@ -440,6 +457,7 @@ fn property_is_applied_or_rejected_by_name() {
             "{name}"
         );
     }
+
     for name in [
         "bootstrap.servers",
         "ksql.streams.state.dir",
@@ -448,6 +466,7 @@ fn property_is_applied_or_rejected_by_name() {
     ] {
         assert!(check_property(name, "elsewhere").is_err(), "{name}");
     }
+
     let mut rig = TestEngine::from_sql(S);
     rig.session
         .insert("ksql.lambdas.enabled".into(), "false".into());
@@ -468,6 +487,7 @@ fn the_statement_that_describe_prints_makes_the_same_source_again() {
          CREATE TABLE sums AS SELECT b, SUM(a) n FROM s GROUP BY b;
          CREATE TABLE hourly AS SELECT b, SUM(a) n FROM s WINDOW TUMBLING (SIZE 1 HOUR, RETENTION 30 DAYS) GROUP BY b;"
     ));
+
     let engine = Engine::new(&Properties::new(), Some(first.registry.clone())).unwrap();
     let mut second = TestEngine {
         engine,
@@ -479,6 +499,7 @@ fn the_statement_that_describe_prints_makes_the_same_source_again() {
         .iter()
         .for_each(|command| second.run(&command.statement));
     assert!(second.engine.sources().eq(first.engine.sources()));
+
     second.assert_rejects(
         "CREATE STREAM x WITH (CLEANUP_POLICY='compact') AS SELECT * FROM s;",
         "Here it is 'delete'",
@@ -487,6 +508,7 @@ fn the_statement_that_describe_prints_makes_the_same_source_again() {
         "CREATE TABLE x WITH (RETENTION_MS=5) AS SELECT * FROM sums;",
         "do not support retention",
     );
+
     let other_columns = format!(
         "(z INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={id}, \
          CLEANUP_POLICY='delete')"
@@ -506,11 +528,13 @@ fn an_upgrade_may_copy_the_key_of_an_aggregation_also_into_its_old_rows() {
     let mut run = rig.start("O");
     let topics = rig.engine.query("CTAS_O_0").unwrap().internal_topics();
     run.send("e null=p,q null=x,y");
+
     for copies in ["AS_VALUE(b) c", "AS_VALUE(b) c, UCASE(a) d"] {
         rig.run(&format!(
             "CREATE OR REPLACE TABLE o AS SELECT a, b, COUNT(*) n, {copies} FROM e GROUP BY a, b;"
         ));
     }
+
     let upgraded = rig.engine.query("CTAS_O_0").unwrap();
     let log: ProcessingLog = Arc::new(|incident| panic!("{incident:?}"));
     assert_eq!(upgraded.internal_topics(), topics);
@@ -533,6 +557,7 @@ fn a_query_has_the_stored_guarantee_unless_one_is_set() {
             )
         });
         let mut engine = Engine::new(&properties.into_iter().collect(), None).unwrap();
+
         for command in &rig.commands {
             let start = stored.map(|is_exactly_once| QueryStartParams {
                 is_exactly_once,
@@ -546,10 +571,12 @@ fn a_query_has_the_stored_guarantee_unless_one_is_set() {
             .unwrap();
             engine.apply(&serde_json::from_str(&text).unwrap()).unwrap();
         }
+
         let query = engine.query("CSAS_O_0").unwrap();
         assert_eq!(query.streams_properties()["commit.interval.ms"], "100");
         query.is_exactly_once()
     };
+
     assert_eq!(
         [None, Some(false), Some(true)].map(|stored| is_exactly_once(stored, None)),
         [false, false, true]

@@ -48,6 +48,7 @@ impl Mapper<'_> {
                     .chain(former)
                     .filter(|name| expansion.spend(name))
                     .collect();
+
                 Node::record(
                     Form::Fields,
                     names,
@@ -87,11 +88,13 @@ impl Mapper<'_> {
             .copied()
             .filter(|id| !matches!(self.types[*id].kind, Kind::Null))
             .collect();
+
         if branches.len() < 2 {
             return branches
                 .first()
                 .map_or(Node::Open, |only| self.node(*only, expansion));
         }
+
         let mut taken: HashSet<&str> = branches
             .iter()
             .map(|id| self.types[*id].full_name())
@@ -104,6 +107,7 @@ impl Mapper<'_> {
             expansion.spend(full);
             (full.to_owned(), Field::new(name, self.node(id, expansion)))
         };
+
         Node::record(
             Form::Tagged,
             Vec::new(),
@@ -122,6 +126,7 @@ fn scalar(own: &avro::Node) -> Node {
         )
         .unwrap_or(plain)
     };
+
     Node::scalar(
         match (
             &own.kind,

@@ -98,6 +98,7 @@ fn resolve_fields(writer: &mut Record, reader: &Record) {
             .map(|name| name.to_uppercase());
         Vec::from_iter(names.chain(field.number.map(|number| format!("#{number}"))))
     };
+
     let unmatched = writer
         .fields
         .iter()
@@ -107,6 +108,7 @@ fn resolve_fields(writer: &mut Record, reader: &Record) {
         .flat_map(|(index, (_, field))| keys(field).into_iter().map(move |key| (key, index)))
         .collect();
     let mut taken = HashSet::new();
+
     for (name, newer) in &reader.fields {
         let former = || {
             keys(newer)
@@ -114,6 +116,7 @@ fn resolve_fields(writer: &mut Record, reader: &Record) {
                 .filter_map(|key| renamed.get(key).copied())
                 .find(|index| taken.insert(*index))
         };
+
         match writer.fields.get_index_of(name).or_else(former) {
             Some(index) => {
                 let own = &mut writer.fields[index];

@@ -68,6 +68,7 @@ impl<'a> Mapper<'a> {
             if types.is_empty() {
                 types.extend(implied_type(schema));
             }
+
             let own = choice(
                 types
                     .into_iter()
@@ -123,6 +124,7 @@ impl<'a> Mapper<'a> {
                 .filter(|values| *values != Node::Open)
                 .map_or(Node::Open, |values| Node::Map(values.into()));
         }
+
         properties.shared_sort_by_key(|(place, (_, property))| {
             property["connect.index"].as_long().unwrap_or(*place)
         });
@@ -132,6 +134,7 @@ impl<'a> Mapper<'a> {
                 .filter(|title| expansion.spend(title))
                 .map(str::to_owned),
         );
+
         let fields = properties.into_iter().map(|(_, (name, property))| {
             let referred = self.follow(property).map(|(_, target)| target);
             let default = [property]
@@ -143,6 +146,7 @@ impl<'a> Mapper<'a> {
             let default = default
                 .filter(|json| has_room && !json.is_null() && expansion.spend(&json.to_string()))
                 .map(|json| json.clone().into_owned());
+
             (
                 name.to_string(),
                 Field {
@@ -152,6 +156,7 @@ impl<'a> Mapper<'a> {
                 },
             )
         });
+
         Node::record(Form::Fields, title, fields.collect())
     }
 }

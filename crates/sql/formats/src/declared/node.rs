@@ -202,6 +202,7 @@ impl Record {
                 .into_iter()
                 .flat_map(|branch| branch.fields.values().enumerate());
             let mut seen = BTreeSet::new();
+
             for (name, inner) in own.chain(inner.map(|(place, field)| (&field.name, Some(place)))) {
                 let upper = name.to_uppercase();
                 if wanted.contains(&upper) && !taken.contains(&upper) && seen.insert(upper) {
@@ -228,6 +229,7 @@ impl Record {
             ),
             None => (&field.name, field.node.to_type(), false),
         });
+
         let aliases = self.aliases.iter().map(|alias| {
             let node = &self.fields[alias.field].node;
             (
@@ -240,6 +242,7 @@ impl Record {
                 true,
             )
         });
+
         for (name, kind, is_alias) in own.chain(aliases).filter(|(name, ..)| !name.is_empty()) {
             let member = members.entry(name).or_insert_with(|| Member {
                 is_alias,
@@ -247,6 +250,7 @@ impl Record {
             });
             member.kind = std::mem::replace(&mut member.kind, InferredType::Unknown).merge(kind);
         }
+
         InferredType::Struct(assign_names(members.into_values().collect(), false))
     }
 }

@@ -24,6 +24,7 @@ fn item(types: &Types, kind: Kind, params: &[(String, String)], expansion: &mut 
         Kind::Scalar(Scalar::Bytes) => return Node::scalar(SqlType::Bytes),
         Kind::Scalar(_) => return Node::scalar(SqlType::BigInt),
     };
+
     let message = &types.messages[index];
     let param = |key: &str| params.iter().find(|param| param.0 == key)?.1.parse().ok();
     expansion.enter(index, |expansion| {
@@ -50,6 +51,7 @@ fn item(types: &Types, kind: Kind, params: &[(String, String)], expansion: &mut 
                 members.shared_sort_by_key(|member| {
                     (member.oneof.unwrap_or(usize::MAX), member.position)
                 });
+
                 let groups = members
                     .chunk_by(|one, next| one.oneof == next.oneof)
                     .enumerate();
@@ -68,6 +70,7 @@ fn item(types: &Types, kind: Kind, params: &[(String, String)], expansion: &mut 
                             },
                         )
                     });
+
                 Node::record(
                     if name == "google.protobuf.Any" {
                         Form::Any
@@ -94,6 +97,7 @@ fn field(types: &Types, member: &Member, expansion: &mut Expansion) -> Field {
         }
         _ => None,
     };
+
     let (node, default) = match entry {
         Some((value, true)) => (Node::Map(value), Some(Json::Object(Default::default()))),
         Some((value, false)) => (Node::Entries(value), Some(Json::Array(Vec::new()))),
@@ -104,6 +108,7 @@ fn field(types: &Types, member: &Member, expansion: &mut Expansion) -> Field {
             zero(types, member.kind).filter(|_| member.presence == Presence::Implicit),
         ),
     };
+
     Field {
         other_names: vec![member.json_name.clone()],
         number: Some(member.number),

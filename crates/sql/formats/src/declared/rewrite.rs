@@ -120,6 +120,7 @@ fn fields<'a>(
             None => member(&field.name, &field.node, value, out),
         }
     }
+
     for (alias, value) in record
         .aliases
         .iter()
@@ -212,6 +213,7 @@ fn convert(value: &Json<'_>, sql_type: &SqlType) -> Option<Json<'static>> {
             else {
                 return None;
             };
+
             return Some(Json::Number(
                 format!(
                     "{}e{}",
@@ -222,5 +224,6 @@ fn convert(value: &Json<'_>, sql_type: &SqlType) -> Option<Json<'static>> {
             ));
         }
     };
+
     Some(Json::String(text.into()))
 }

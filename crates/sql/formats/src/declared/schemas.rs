@@ -170,6 +170,7 @@ impl TopicSchemas {
                 "The topic has more than {MAX_SCHEMAS} schemas; declare it with CREATE STREAM"
             ))
         };
+
         let known = match self.by_id.entry(frame.id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(_) if !has_room => return Err(too_many()),
@@ -182,6 +183,7 @@ impl TopicSchemas {
                 new.insert(schema.map(|schema| (schema, Vec::new())))
             }
         };
+
         let (schema, indexes) = known.as_mut().ok_or_else(|| {
             RecordError::bad_record(format!("The Schema Registry has no schema {}", frame.id))
         })?;
@@ -192,6 +194,7 @@ impl TopicSchemas {
         {
             return Ok(*index);
         }
+
         let node = has_room
             .then(|| schema.describe(message).unwrap_or_default())
             .ok_or_else(too_many)?;
@@ -219,6 +222,7 @@ impl TopicSchemas {
             .chain(order.iter().map(|index| &self.writers[*index].written))
             .cloned()
             .collect();
+
         let newest = self.readers.iter().filter(|own| {
             self.reader_of(own)
                 .is_none_or(|reader| Arc::ptr_eq(&reader.node, &own.node))
@@ -227,6 +231,7 @@ impl TopicSchemas {
             .filter_map(|reader| reader.node.as_record())
             .flat_map(|record| record.shown_names());
         self.top_level_names = columns.chain(self.requested.iter().cloned()).collect();
+
         let mut kinds: Vec<InferredType> = latest
             .iter()
             .map(|own| self.resolved(own).0.to_type())
@@ -241,6 +246,7 @@ impl TopicSchemas {
                     .is_some_and(|before| before != resolved),
             );
         }
+
         // A stray scalar must not turn the columns of the other records into one string.
         if kinds
             .iter()
@@ -248,6 +254,7 @@ impl TopicSchemas {
         {
             kinds.retain(|kind| matches!(kind, InferredType::Struct(_)));
         }
+
         Some((
             self.readers.first()?.schema.parsed.schema_type(),
             kinds.into_iter().reduce(InferredType::merge)?,
@@ -268,6 +275,7 @@ impl TopicSchemas {
             .map(|own| own.message.clone())
             .chain(self.is_empty().then_some(None))
             .collect();
+
         let describe = |message: Option<String>| {
             Some(RecordType {
                 node: schema.describe(message.as_deref())?.into(),
@@ -308,6 +316,7 @@ impl TopicSchemas {
     ) -> Result<bool, RecordError> {
         let index = self.add(frame)?;
         out.clear();
+
         let decoded = self.writers[index]
             .written
             .schema
@@ -321,6 +330,7 @@ impl TopicSchemas {
         {
             self.notices.warn(&unknown_fields_notice(self.part));
         }
+
         self.notices
             .take()
             .iter()
@@ -329,11 +339,13 @@ impl TopicSchemas {
         if is_new {
             self.writers[index].resolved = Some(self.resolved(&self.writers[index].written));
         }
+
         if let Some((node, true)) = &self.writers[index].resolved {
             let text = str::from_utf8(out)
                 .map_err(RecordError::bad_record)?
                 .to_owned();
             out.clear();
+
             rewrite::write(
                 node,
                 &json::read(
@@ -346,6 +358,7 @@ impl TopicSchemas {
                 .map_err(RecordError::bad_record)?,
                 out,
             );
+
             if out.len() > rewrite::MAX_BYTES {
                 return Err(RecordError::bad_record(format!(
                     "With its defaults, the record exceeds {} MiB",
@@ -353,6 +366,7 @@ impl TopicSchemas {
                 )));
             }
         }
+
         Ok(is_new)
     }
 }

@@ -100,6 +100,7 @@ pub fn guess(
 ) -> SqlResult<SchemaGuess> {
     let part = sample.part;
     let frames = std::mem::take(&mut sample.frames);
+
     // A topic that has moved to a schema still has its older JSON objects.
     let has_schemas = sample.counts.framed > 0
         && (sample.counts.framed + sample.counts.objects) * 2 > sample.counts.all;
@@ -113,6 +114,7 @@ pub fn guess(
                 subject(topic, part)
             ))
         };
+
         match registered::guess(topic, sample, &frames, registry).map_err(failed)? {
             registered::Outcome::Found(guess) => return Ok(*guess),
             registered::Outcome::Unrelated => {}
@@ -122,9 +124,11 @@ pub fn guess(
             registered::Outcome::Undecodable => advice = None,
         }
     }
+
     // JSON with its schema id in a header is readable without the schema.
     frames.iter().for_each(|(_, bytes)| sample.add_plain(bytes));
     let counts = &sample.counts;
+
     // The integer 0x0000_0001_0000_0000 also starts like the Confluent wire format.
     match advice.filter(|_| {
         sample.is_framed() && counts.of_eight_bytes < counts.all && counts.documents < counts.framed

@@ -131,6 +131,7 @@ impl Projection {
                 )
             })
         };
+
         let root = match guess.spec.is_unwrapped() {
             true => Root::Bare(guess.columns[0].name.to_string(), node(0)),
             false => Root::Columns(Fields::new(
@@ -139,6 +140,7 @@ impl Projection {
                 |place, _| node(place),
             )),
         };
+
         let context = Context {
             interest: interest.clone(),
             has_schemas: guess.schemas.is_some(),
@@ -146,6 +148,7 @@ impl Projection {
             texts: vec![None; INTERNED_STRINGS],
             surprise: SchemaDrift::default(),
         };
+
         Projection {
             part: guess.part,
             schemas: guess.schemas.clone(),
@@ -166,6 +169,7 @@ impl Projection {
         self.wanted
             .iter()
             .for_each(|place| row[*place] = Value::Null);
+
         let outcome = match self
             .schemas
             .as_mut()
@@ -183,6 +187,7 @@ impl Projection {
             }
             None => self.root.read(self.part, bytes, row, &mut self.context),
         };
+
         let surprise = std::mem::take(&mut self.context.surprise);
         outcome.map(|()| surprise)
     }
@@ -269,6 +274,7 @@ impl Fields {
             .map(|member| member.spelling.to_uppercase())
             .zip(0..)
             .collect();
+
         Fields {
             upper_places,
             places: list
@@ -293,6 +299,7 @@ impl Fields {
         let mut expected = 0;
         while !is_closed {
             let name = cursor.name()?;
+
             // Try the expected position before hashing: field order rarely varies between records.
             let place = match self.list.get(expected) {
                 Some((spelling, _)) if **spelling == *name => Some(expected),
@@ -306,6 +313,7 @@ impl Fields {
                     })
                     .copied(),
             };
+
             match place {
                 Some(place) => {
                     expected = place + 1;
@@ -328,8 +336,10 @@ impl Fields {
                     cursor.skip_value(depth + 1)?;
                 }
             }
+
             is_closed = closes(cursor, b'}')?;
         }
+
         Some(())
     }
 }
@@ -403,11 +413,13 @@ impl Node {
                 {
                     return Some(Value::BigInt(number));
                 }
+
                 if matches!(first, Some(b'{' | b'[')) {
                     // Check the depth from the record's root; the tree parser would count only from
                     // here.
                     Cursor::clone(cursor).skip_value(depth)?;
                 }
+
                 let json = cursor
                     .plain_text()
                     .map(|text| Json::String(text.into()))

@@ -45,16 +45,19 @@ pub(super) fn guess(
         .schemas
         .clone()
         .map_or_else(|| TopicSchemas::new(Arc::clone(registry), topic, part), Ok)?;
+
     // Values that decode are no coincidence. With a subject per event type, the topic has none.
     let is_doubtful = is_first && registry.is_discovered() && !schemas.has_subject();
     if is_doubtful && (part == Part::Key || sample.counts.of_eight_bytes == sample.counts.all) {
         return Ok(Outcome::Unrelated);
     }
+
     let frames = || {
         frames
             .iter()
             .filter_map(|(headers, bytes)| parse_frame(part, headers, bytes))
     };
+
     for frame in frames().rev() {
         match schemas.add(&frame) {
             Err(error) if !error.is_skippable() => return Err(error),
@@ -62,6 +65,7 @@ pub(super) fn guess(
             _ => {}
         }
     }
+
     let Some((schema_type, declared)) = (sample.is_empty() || !schemas.is_empty())
         .then(|| schemas.resolve())
         .flatten()
@@ -72,6 +76,7 @@ pub(super) fn guess(
             Outcome::UnknownIds
         });
     };
+
     let mut json = Vec::new();
     let mut has_decoded = !is_first || sample.is_empty();
     let has_columns = part == Part::Value || schema_type == SchemaType::Protobuf;
@@ -83,6 +88,7 @@ pub(super) fn guess(
         else {
             continue;
         };
+
         has_decoded = true;
         match undeclared(value, &declared, sample.rules.is_time) {
             Some(rest @ Json::Object(_)) if has_columns => {
@@ -94,6 +100,7 @@ pub(super) fn guess(
             None => {}
         }
     }
+
     if !has_decoded && (is_doubtful || part == Part::Key) {
         return Ok(if is_doubtful {
             Outcome::Unrelated
@@ -101,6 +108,7 @@ pub(super) fn guess(
             Outcome::Undecodable
         });
     }
+
     let format = match schema_type {
         SchemaType::Avro => Format::Avro,
         SchemaType::Json => Format::JsonSr,
@@ -115,6 +123,7 @@ pub(super) fn guess(
     if sample.truncates_times {
         restore_times(&mut merged, &declared);
     }
+
     let guess = match merged {
         InferredType::Struct(members) if has_columns && !members.is_empty() => {
             sample.build_guess(format, assign_names(members, true))
@@ -127,6 +136,7 @@ pub(super) fn guess(
             }
         }
     };
+
     sample.schemas = Some(schemas);
     Ok(Outcome::Found(
         SchemaGuess {
@@ -214,6 +224,7 @@ fn undeclared<'a>(
                     .into_iter()
                     .chain(fields)
                     .find(|field| field.spelling == *name);
+
                 match exact.or_else(|| {
                     fields
                         .iter()
@@ -226,6 +237,7 @@ fn undeclared<'a>(
                     None => rest.push((name, json)),
                 }
             }
+
             object(rest)
         }
         (_, json) => Some(json),

@@ -141,6 +141,7 @@ impl Sample {
                 .map(|unquoted| unquoted.matches(delimiter).count())
                 .sum::<usize>()
         };
+
         let likeliest = || {
             ['|', '\t', ';', ',']
                 .into_iter()
@@ -174,12 +175,14 @@ impl Sample {
                 self.build_guess(Format::Kafka, Vec::new())
             };
         }
+
         if counts.objects * 2 > counts.all {
             let guess = self.build_guess(Format::Json, self.shape.members(0, true));
             if !guess.members.is_empty() {
                 return guess;
             }
         }
+
         if counts.documents == counts.all {
             let kind = self.shape.kind(0);
             if is_value
@@ -194,6 +197,7 @@ impl Sample {
                 };
             }
         }
+
         let sql_type = match () {
             () if counts.texts == counts.all => SqlType::String,
             () if counts.of_four_bytes == counts.all => SqlType::Integer,
@@ -202,16 +206,19 @@ impl Sample {
             () if is_value && self.is_usual(counts.texts) => SqlType::String,
             () => SqlType::Bytes,
         };
+
         let mixture = if counts.numbers * 2 > counts.all {
             StringContent::Numbers
         } else {
             StringContent::Plain
         };
         let mut guess = self.bare(Format::Kafka, InferredType::Text(mixture));
+
         if sql_type != SqlType::String {
             guess.members.clear();
             guess.columns[0].sql_type = sql_type;
         }
+
         SchemaGuess {
             has_only_zeros: counts.zeros == counts.all,
             ..guess
@@ -252,6 +259,7 @@ impl Sample {
             is_strict: true,
             ..FormatSpec::new(format)
         };
+
         let columns = members.iter().map(column).collect();
         SchemaGuess {
             part: self.part,

@@ -146,6 +146,7 @@ impl Shape {
         if let Some(items) = other.items {
             self.items.get_or_insert_default().merge(*items);
         }
+
         // No limit is needed, because merging never adds members.
         let mut room = usize::MAX;
         match other.objects {

@@ -98,6 +98,7 @@ impl<'a> Cursor<'a> {
                 .wrapping_add(i64::from(digit - b'0'));
             count += 1;
         }
+
         if count == 0 || count > MAX_DIGITS || matches!(digits.get(count), Some(b'.' | b'e' | b'E'))
         {
             return None;
@@ -105,6 +106,7 @@ impl<'a> Cursor<'a> {
         if digits[0] == b'0' && (count > 1 || is_negative) {
             return None;
         }
+
         let number = T::try_from(if is_negative { -number } else { number }).ok()?;
         self.at += usize::from(is_negative) + count;
         Some(number)

@@ -42,6 +42,7 @@ impl Json {
             is_strict: spec.is_strict,
             keeps_microseconds: spec.keeps_microseconds,
         };
+
         Json {
             heads: fields
                 .iter()
@@ -117,11 +118,13 @@ impl Json {
                  JSON_SR, AVRO or PROTOBUF",
             ));
         }
+
         let text = decode_leading_text(input.bytes, |text| {
             document(text, self.reader.is_strict).is_ok()
         })
         .map_err(RecordError::bad_record)?;
         let document = document(&text, self.reader.is_strict)?;
+
         let row = match (&*self.fields, &document) {
             ([field], _) if self.is_unwrapped => self
                 .reader

@@ -115,6 +115,7 @@ impl Reader {
         {
             return Ok(time);
         }
+
         Ok(match (sql_type, node) {
             (_, Json::Null) => Value::Null,
             (SqlType::String, _) if !is_used => Value::Null,
@@ -247,6 +248,7 @@ impl Reader {
             .filter(|name| self.is_strict && upper(name) != *name)
             .collect();
         let is_free = |own: &str| !spelled.contains(&own);
+
         let index = (members.len().saturating_mul(fields.len()) > MAX_LINEAR_PAIRS).then(|| {
             let upper = members
                 .iter()
@@ -260,6 +262,7 @@ impl Reader {
                 )
                 .collect::<HashMap<_, _>>()
         });
+
         let is_ascii = index.is_none() && members.iter().all(|(name, _)| name.is_ascii());
         let mut values = Vec::with_capacity(fields.len());
         for (place, Field { name, sql_type }) in fields.iter().enumerate() {
@@ -273,6 +276,7 @@ impl Reader {
                 }
                 false => upper(own) == **name,
             };
+
             let node = match &index {
                 Some(index) => index.get(&**name).copied(),
                 None => {
@@ -286,11 +290,13 @@ impl Reader {
                         .map(|(_, node)| node)
                 }
             };
+
             let value = node.map_or(Ok(Value::Null), |node| {
                 self.value(node, sql_type, uses(place))
             });
             values.push(value.map_err(|unfit| unfit.prepend_path(format_args!(".{name}")))?);
         }
+
         Ok(values)
     }
 }

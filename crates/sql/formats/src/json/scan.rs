@@ -48,6 +48,7 @@ impl Slot {
                 0xff
             }
         };
+
         let word = |piece: &[u8], of: &dyn Fn(&u8) -> u8| {
             piece
                 .iter()
@@ -122,6 +123,7 @@ impl Scanner {
         if !cursor.sign(b'{') {
             return None;
         }
+
         let mut order = SeenFields::default();
         let mut is_closed = cursor.word("}");
         while !is_closed {
@@ -141,11 +143,13 @@ impl Scanner {
                     )?;
                 }
             }
+
             is_closed = !cursor.sign(b',');
             if is_closed && !cursor.word("}") {
                 return None;
             }
         }
+
         Some(())
     }
 

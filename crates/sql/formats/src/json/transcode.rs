@@ -88,6 +88,7 @@ impl Transcoder {
                 copy: *copy,
             });
         }
+
         wants
             .iter_mut()
             .zip(looked_at)
@@ -139,6 +140,7 @@ impl Transcoder {
                 write::write_value(value, sql_type, out).map_err(drop)
             },
         );
+
         written.is_ok()
     }
 }

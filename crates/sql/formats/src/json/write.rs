@@ -72,5 +72,6 @@ pub(super) fn write_value(
         }
         _ => return Err(type_mismatch(sql_type)),
     }
+
     Ok(())
 }

@@ -82,6 +82,7 @@ fn connect_schema(sql_type: &SqlType, avro_name: Option<&str>) -> Schema {
         schema.name = avro_name.map(str::to_owned);
         schema
     };
+
     let schema = match sql_type {
         SqlType::Boolean => Schema::new(Type::Boolean),
         SqlType::Integer => Schema::new(Type::Int32),
@@ -116,6 +117,7 @@ fn connect_schema(sql_type: &SqlType, avro_name: Option<&str>) -> Schema {
             ))
         }
     };
+
     schema.with_optional(true)
 }
 
@@ -155,6 +157,7 @@ pub(crate) fn generate_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResul
         ))
     };
     let root = root_type(columns, spec.is_unwrapped());
+
     let schema = match schema_type {
         SchemaType::Avro => {
             let default = format!("{AVRO_NAMESPACE}.KsqlDataSourceSchema");
@@ -177,7 +180,9 @@ pub(crate) fn generate_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResul
             schema
         }
     };
+
     let text = registry::text(schema_type, Some(&schema), options_of(spec));
+
     // Strip Connect's hint, which mentions a setting that SQL lacks.
     let text = text.map_err(|error| {
         refused(
@@ -186,6 +191,7 @@ pub(crate) fn generate_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResul
                 .trim_end_matches(", or set the converter's scrub.invalid.names"),
         )
     })?;
+
     let parsed = ottla_schema::parse(schema_type, &text, &[], Strictness::New)
         .map_err(|error| refused(&error))?;
     Ok(SchemaText {

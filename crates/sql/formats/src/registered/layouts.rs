@@ -157,6 +157,7 @@ impl RegistryCodec {
             .read()
             .get(topic, id)
             .map(|found| found.cloned());
+
         let found = known.unwrap_or_else(|| {
             let found = match self
                 .registry()
@@ -173,12 +174,14 @@ impl RegistryCodec {
                 Err(RegistryError::Unavailable(reason)) => Err(SerdesError::Unavailable(reason)),
                 Err(RegistryError::Refused(reason)) => Err(SerdesError::Config(reason)),
             };
+
             let weighed = found
                 .clone()
                 .map(|written| (written.clone(), written.stored.size()));
             self.written.write().put(topic, id, weighed);
             found
         });
+
         found.map_err(|error| match error {
             SerdesError::Record(reason) => RecordError::bad_record(reason),
             SerdesError::Unavailable(reason) => RegistryError::Unavailable(reason).into(),
@@ -209,6 +212,7 @@ impl RegistryCodec {
         if let Some(target) = self.targets.read().get(topic) {
             return Ok(target.clone());
         }
+
         let registry = self.registry()?;
         let subject = subject(topic, self.part);
         let stored = match self.spec.schema_id() {
@@ -229,6 +233,7 @@ impl RegistryCodec {
         if stored.schema.schema_type != self.own.schema_type {
             return Err(RecordError::bad_setup(self.wrong_type_message(&stored)));
         }
+
         registry.check_rules(&subject, stored.id)?;
         let physical = SchemaCodec::from_message_name(
             &stored,
@@ -272,6 +277,7 @@ impl RowCodec for RegistryCodec {
                 .map_err(RecordError::bad_record)?,
             _ => (&[][..], frame.data()),
         };
+
         match (self.source(&written, path), &self.plain) {
             (
                 Err(RecordError {

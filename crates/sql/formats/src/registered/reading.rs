@@ -37,6 +37,7 @@ impl ReadPlan {
             ReadPlan::new(sql_type, schema, spec, &format!("{path}->{step}"))
         };
         let is_decimal = schema.logical() == Some(Logical::Decimal);
+
         match (sql_type, &schema.ty) {
             (SqlType::Decimal { precision, scale }, _) if is_decimal && is_own_avro => {
                 ReadPlan::Fitted(*precision, *scale)
@@ -71,11 +72,13 @@ impl ReadPlan {
                         field.name.to_string()
                     }
                 };
+
                 let places: HashMap<String, usize> = fields
                     .iter()
                     .enumerate()
                     .map(|(place, field)| (name(field), place))
                     .collect();
+
                 let member = |member: &ottla_data::Field| {
                     let place = *places
                         .get(&member.name)
@@ -164,6 +167,7 @@ fn scalar(sql_type: &SqlType, value: Connect) -> Option<Value> {
         Connect::Timestamp(number) => Some(number),
         _ => value.as_i64(),
     };
+
     Some(match (sql_type, value) {
         (SqlType::String, Connect::String(text)) => text.into(),
         (SqlType::String, value) => integer

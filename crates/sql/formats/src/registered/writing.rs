@@ -51,6 +51,7 @@ impl WritePlan {
                     .chain(members.iter().map(|member| member.name.clone()).zip(0..))
                     .collect();
                 let mut filled = Vec::from_iter(members.iter().map(|_| None));
+
                 for (place, field) in fields.iter().enumerate() {
                     let index = indexes
                         .get(&*field.name)
@@ -69,6 +70,7 @@ impl WritePlan {
                         WritePlan::new(&field.sql_type, &members[index].schema, format)?,
                     ));
                 }
+
                 let is_needed = |schema: &SchemaRef| {
                     format == Format::Avro && !schema.optional && schema.default.is_none()
                 };
@@ -83,6 +85,7 @@ impl WritePlan {
                         member.name
                     )));
                 }
+
                 WritePlan::Struct(schema.clone(), filled)
             }
             (SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_), ty) => {

@@ -120,6 +120,7 @@ fn start_runtime() -> Result<(Handle, oneshot::Sender<()>), String> {
         }
         Err(error) => drop(sender.send(Err(error))),
     };
+
     std::thread::Builder::new()
         .name("sql-registry".to_owned())
         .spawn(run)
@@ -277,6 +278,7 @@ impl SchemaRegistry for HttpRegistry {
             let Some(verdict) = verdict.filter(|verdict| !verdict.is_compatible) else {
                 return Ok(None);
             };
+
             // A version that the subject already has is not checked again.
             let is_new =
                 not_found_to_none(registry.look_up(&subject, &schema, false).await)?.is_none();
@@ -288,6 +290,7 @@ impl SchemaRegistry for HttpRegistry {
                 )
             }))
         };
+
         self.call(Box::pin(request))
             .map_err(to_registry_error)?
             .map_or(Ok(()), |reason| Err(RegistryError::Refused(reason)))

@@ -76,6 +76,7 @@ impl State {
             .chain(self.schemas.values())
             .find(|stored| stored.schema == schema)
             .map(|stored| stored.id);
+
         let next = || {
             self.last_id = (self.last_id..i32::MAX)
                 .map(|id| id + 1)
@@ -86,6 +87,7 @@ impl State {
             .or(known)
             .or_else(next)
             .ok_or_else(|| RegistryError::Refused("schema ids are exhausted".to_owned()))?;
+
         if self
             .schemas
             .get(&id)
@@ -95,6 +97,7 @@ impl State {
                 "another schema has the id {id}"
             )));
         }
+
         self.schemas.insert(
             id,
             StoredSchema {
@@ -103,10 +106,12 @@ impl State {
                 dependencies,
             },
         );
+
         let versions = self.subjects.entry(subject.to_owned()).or_default();
         if !versions.contains(&id) {
             versions.push(id);
         }
+
         Ok(id)
     }
 
@@ -131,12 +136,14 @@ impl State {
                 name: reference.name.clone(),
                 text: stored.schema.text.clone(),
             };
+
             for dependency in stored.dependencies.iter().chain([&own]) {
                 if all.iter().all(|known| known.name != dependency.name) {
                     all.push(dependency.clone());
                 }
             }
         }
+
         Ok(all)
     }
 }

@@ -63,6 +63,7 @@ fn non_object_value_is_one_column() {
         (Part::Value, &[b"1\x0c"], "KAFKA [`ROWVAL` STRING]"),
         (Part::Value, &[&[0xff, 1, 2]], "KAFKA [`ROWVAL` BYTES]"),
     ];
+
     for (part, sample, expected) in cases {
         assert_eq!(guess_as_text(part, sample), expected);
     }
@@ -97,6 +98,7 @@ fn trailing_bytes_after_avro_are_not_ignored() {
             1,
         )
         .unwrap();
+
     let whole = &b"\0\0\0\0\x01\x06Ada"[..];
     let longer = &b"\0\0\0\0\x01\x06Ada\0\0\x01\x99\0\0\0\0"[..];
     let guessed = |part, bytes| guess("t", part, &[bytes], Some(registry.clone())).unwrap();
@@ -104,6 +106,7 @@ fn trailing_bytes_after_avro_are_not_ignored() {
         [whole, longer].map(|bytes| guessed(Part::Key, bytes).spec.format),
         [Format::Avro, Format::Kafka]
     );
+
     let found = guessed(Part::Value, whole);
     let mut projection = Projection::new(&found, &[true], &UsedFields::default(), is_time);
     let mut row = [Value::Null];
@@ -218,6 +221,7 @@ fn projection_checks_only_referenced_fields() {
             Value::Null
         ]
     );
+
     assert!(
         projection
             .read(&[], br#"{"a": {"x": 2.0}}"#, &mut row)

@@ -15,6 +15,7 @@ fn mock_registry(answers: &[(u16, &'static str)]) -> HttpRegistry {
     let answers = answers.to_vec();
     let registry =
         HttpRegistry::from_url(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
+
     std::thread::spawn(move || {
         for (status, body) in answers {
             let mut stream = BufReader::new(listener.accept().unwrap().0);
@@ -38,6 +39,7 @@ fn mock_registry(answers: &[(u16, &'static str)]) -> HttpRegistry {
             .unwrap();
         }
     });
+
     registry
 }
 
@@ -69,6 +71,7 @@ fn a_check_refuses_an_incompatible_schema_unless_the_subject_has_it() {
         ]),
         Ok(())
     );
+
     let refusal = check(&[
         incompatible,
         (
@@ -98,6 +101,7 @@ fn write_rule_stops_the_query_without_skipping_rows() {
         404,
         r#"{"error_code": 40403, "message": "Schema not found"}"#,
     );
+
     // The client fetches the config and latest version. If there is a rule, it looks the schema up
     // instead of registering. After registering, it fetches both again, then the id.
     for answers in [
@@ -144,6 +148,7 @@ fn uint64_sign_overflow_warns_once() {
         200,
         r#"{"id": 1, "version": 1, "schemaType": "PROTOBUF", "schema": "message M { optional uint64 n = 1; }"}"#,
     );
+
     // Expected requests: the schema by id (reader, then writer), followed by the rules.
     let client = mock_registry(&[version, version, (200, "{}"), version, version])
         .client()
@@ -157,6 +162,7 @@ fn uint64_sign_overflow_warns_once() {
         Some(registry.clone()),
     )
     .unwrap();
+
     let record = b"\0\0\0\0\x01\0\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01";
     for _ in 0..2 {
         assert_eq!(
@@ -164,6 +170,7 @@ fn uint64_sign_overflow_warns_once() {
             record
         );
     }
+
     let [read, written] = &registry.notices()[..] else {
         panic!("two notices")
     };

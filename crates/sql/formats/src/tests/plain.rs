@@ -51,6 +51,7 @@ fn json_is_coerced_as_jackson_does() {
             Value::Timestamp(-1),
         ),
     ];
+
     for (sql_type, json, value) in cases {
         assert_eq!(
             read_one_column(sql_type, false, json),
@@ -115,6 +116,7 @@ fn json_that_does_not_fit_is_refused_with_its_path() {
         ("STRING", "", "It is empty"),
         ("STRING", &"[".repeat(100_000), "limit of 200 levels"),
     ];
+
     for (sql_type, json, part) in cases {
         assert_refused(read_one_column(sql_type, false, json), part);
     }
@@ -134,12 +136,14 @@ fn inferred_column_rejects_lossy_values() {
             "does not fit the guessed type",
         );
     }
+
     for sql_type in ["BIGINT", "DOUBLE", "DECIMAL(38, 0)"] {
         assert_refused(
             read_one_column(sql_type, true, r#""00501""#),
             "does not fit the guessed type",
         );
     }
+
     assert_refused(read_one_column("BIGINT", true, "1 2"), "expected the end");
     assert_eq!(
         read_one_column("BIGINT", true, "2.0e1"),
@@ -181,6 +185,7 @@ fn an_exact_name_wins_over_one_in_another_case_in_narrow_and_wide_objects() {
             .replace('É', "`É`")
             .as_str(),
     );
+
     for padding in [0, 400] {
         let others: String = (0..padding)
             .map(|index| format!("\"x{index}\": 0,"))
@@ -255,6 +260,7 @@ fn a_line_is_quoted_as_commons_csv_does() {
             line
         );
     }
+
     assert_eq!(serialize_row(&serde, &[Value::Null, Value::Null]), b",");
     assert_eq!(
         serialize_row(
@@ -352,12 +358,14 @@ fn columns_that_a_format_cannot_hold_are_refused() {
             "Schema is not compatible with Protobuf",
         ),
     ];
+
     for (format, part, schema, message) in cases {
         assert_refused(
             validate(&FormatSpec::new(format), part, &columns(schema)),
             message,
         );
     }
+
     let delimited_json = FormatSpec::new(Format::Json).with(property::DELIMITER, ";");
     assert_refused(
         delimited_json.validate_properties(),

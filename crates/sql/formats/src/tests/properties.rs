@@ -75,6 +75,7 @@ fn value_of(sql_type: &SqlType, has_nulls: bool) -> BoxedStrategy<Value> {
             .prop_map(Value::structure)
             .boxed(),
     };
+
     if has_nulls {
         prop_oneof![1 => Just(Value::Null), 4 => present].boxed()
     } else {

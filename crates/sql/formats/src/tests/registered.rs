@@ -49,6 +49,7 @@ fn the_schemas_of_columns_have_ksqldbs_names() {
         &*own(&avro.with_wrapping(Some(Wrapping::Unwrap)), "A BIGINT"),
         "\"long\""
     );
+
     let optional =
         FormatSpec::new(Format::Protobuf).with(property::NULLABLE_REPRESENTATION, "optional");
     assert_eq!(
@@ -107,6 +108,7 @@ fn names_keep_their_case_only_with_a_schema_id() {
         infer_columns(&registry, &FormatSpec::new(Format::Protobuf)),
         "You may want to set VALUE_FORMAT to 'AVRO'",
     );
+
     let bare = registry_with(SchemaType::Avro, "\"string\"");
     assert_refused(infer_columns(&bare, &spec), "anonymous type");
     assert_eq!(
@@ -190,6 +192,7 @@ fn inserted_key_is_serialized_like_existing_keys() {
     registry
         .import("t-key", &text(SchemaType::Avro, r#"["null", "int"]"#), 3)
         .unwrap();
+
     let spec = FormatSpec::new(Format::Avro).with_wrapping(Some(Wrapping::Unwrap));
     let writer = |schema| {
         Serde::for_insert(
@@ -244,6 +247,7 @@ fn json_with_a_schema_may_be_followed_by_a_window() {
 fn error_cause_for_response(status: &'static str, body: &'static str) -> ErrorCause {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
+
     let server = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
         let mut request = Vec::new();
@@ -254,6 +258,7 @@ fn error_cause_for_response(status: &'static str, body: &'static str) -> ErrorCa
         }
         write!(stream, "HTTP/1.1 {status}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
     });
+
     let properties = [
         ("ksql.schema.registry.url", &*url),
         ("ksql.schema.registry.max.retries", "0"),
@@ -271,12 +276,14 @@ fn error_cause_for_response(status: &'static str, body: &'static str) -> ErrorCa
     );
     let serde = serde.unwrap();
     let fault = serde.read("t", &[0, 0, 0, 0, 1, 0]).unwrap_err().fault;
+
     server.join().unwrap();
     assert_eq!(
         serde.read("t", &[0, 0, 0, 0, 1, 0]).unwrap_err().fault,
         fault,
         "the answer is remembered as what it was"
     );
+
     fault
 }
 
@@ -301,6 +308,7 @@ fn record_is_skippable_only_if_its_schema_id_is_unknown() {
         error_cause_for_response("503 Service Unavailable", "{}"),
         ErrorCause::RegistryDown
     );
+
     let alone = Serde::new(
         &FormatSpec::new(Format::Avro),
         Part::Value,
@@ -333,6 +341,7 @@ fn the_registry_in_memory_gives_one_schema_one_id() {
         registry.import("v-value", &text(SchemaType::Avro, "\"long\""), 7),
         Err(RegistryError::Refused(_))
     ));
+
     registry.delete_subject("u-value", true).unwrap();
     assert_eq!(
         [7, 1].map(|id| registry

@@ -67,6 +67,7 @@ fn any_record(random: &mut Random, columns: &[Column]) -> Vec<u8> {
             4 | 5 => vec![column.name.to_lowercase()],
             _ => vec![column.name.to_string()],
         };
+
         for name in names {
             let [a, b, c, d] = [(); 4].map(|()| {
                 if random.one_in(5) {
@@ -81,9 +82,11 @@ fn any_record(random: &mut Random, columns: &[Column]) -> Vec<u8> {
             ));
         }
     }
+
     if random.one_in(4) {
         random.shuffle(&mut members);
     }
+
     let mut record = format!("{{{}}}", members.join(",")).into_bytes();
     let at = random.below(record.len() as u64) as usize;
     match random.below(30) {
@@ -97,6 +100,7 @@ fn any_record(random: &mut Random, columns: &[Column]) -> Vec<u8> {
         7 => record = ["\u{feff}".as_bytes(), &record].concat(),
         _ => {}
     }
+
     record
 }
 
@@ -134,6 +138,7 @@ fn scanner_agrees_with_tree_parser() {
             }
         }
     }
+
     assert!(
         scanned > 8_000 && refused > 8_000,
         "{scanned} were scanned and {refused} refused"
@@ -148,6 +153,7 @@ fn transcoder_agrees_with_row_writer() {
     let serde = |columns: &[Column]| {
         Serde::new(&FormatSpec::new(Format::Json), Part::Value, columns, None).unwrap()
     };
+
     for seed in 0..2_000 {
         let random = &mut Random::new(seed);
         let from = any_columns(random);
@@ -164,16 +170,19 @@ fn transcoder_agrees_with_row_writer() {
                 .map(|place| (!looked_at[*place] || random.one_in(2)).then_some(*place)),
         );
         let reader = json(&from);
+
         let writer = serde(&to);
         let Some(transcript) = serde(&from).transcript(&writer, &copies, &looked_at) else {
             continue;
         };
+
         for _ in 0..20 {
             let record = any_record(random, &from);
             let mut out = Vec::new();
             if !transcript.read(&record, &mut draft) {
                 continue;
             }
+
             let computed = places
                 .iter()
                 .zip(&copies)
@@ -182,6 +191,7 @@ fn transcoder_agrees_with_row_writer() {
                 .computed
                 .extend(computed.map(|(place, _)| draft.row[*place].clone()));
             assert!(transcript.write(&record, &draft, &mut out));
+
             let row = reader.read_tree(input(&record, &[])).unwrap();
             let expected = serialize_row(
                 &writer,
@@ -196,6 +206,7 @@ fn transcoder_agrees_with_row_writer() {
             transcribed += 1;
         }
     }
+
     assert!(transcribed > 8_000, "only {transcribed} were transcribed");
 }
 

@@ -20,6 +20,7 @@ pub(super) fn build_by_offset(setup: &AggregateSetup, is_latest: bool) -> SqlRes
             if is_latest { "latest" } else { "earliest" }
         )));
     }
+
     let skips_null = setup
         .literals
         .0
@@ -37,6 +38,7 @@ pub(super) fn build_by_offset(setup: &AggregateSetup, is_latest: bool) -> SqlRes
             item
         }
     };
+
     AggregateImpl::new(
         wrap(entry),
         wrap(setup.input.clone()),

@@ -50,6 +50,7 @@ fn hash(value: &Value) -> [u8; 16] {
             hashes.iter().flatten().for_each(|hash| digest.update(hash));
         }
     }
+
     digest.finalize().into()
 }
 

@@ -34,6 +34,7 @@ fn build_moments(
             SqlType::Double
         },
     );
+
     let fields = [sum, Field::new("COUNT", SqlType::BigInt)]
         .into_iter()
         .chain(of_variance.map(|_| Field::new("M2", SqlType::Double)));

@@ -38,6 +38,7 @@ pub(super) fn top_k(setup: &AggregateSetup, is_distinct: bool) -> SqlResult<Aggr
         .ok()
         .filter(|k| *k > 0)
         .ok_or_else(|| SqlError::new("k must be 1 or greater"))?;
+
     let others = setup
         .others
         .iter()
@@ -51,6 +52,7 @@ pub(super) fn top_k(setup: &AggregateSetup, is_distinct: bool) -> SqlResult<Aggr
                 .chain(others),
         )?,
     };
+
     AggregateImpl::new(
         SqlType::array(item.clone()),
         SqlType::array(item),

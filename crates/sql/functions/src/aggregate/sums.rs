@@ -71,6 +71,7 @@ impl Sum {
             }
             _ => return Err(Failure::wrong_type()),
         }
+
         Ok(())
     }
 

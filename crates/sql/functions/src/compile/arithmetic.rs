@@ -27,6 +27,7 @@ pub(super) fn compile_binary<'e>(
     let left = operand(left)?;
     let right = operand(right)?;
     let is_text = sql_type == SqlType::String;
+
     Ok(Node::new(expr, sql_type, move |context| {
         let before = context.held();
         match (left(context)?, right(context)?) {
@@ -67,6 +68,7 @@ fn result_type(
             type_text(right)
         )));
     };
+
     match (left, right) {
         (SqlType::String, SqlType::String) if operator == ArithmeticOperator::Add => {
             Ok(SqlType::String)

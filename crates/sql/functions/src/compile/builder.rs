@@ -75,6 +75,7 @@ impl Builder<'_> {
                 .nodes(expr.children())
                 .and_then(|operands| self.operation(expr, operands)),
         };
+
         // Like ksqlDB, preserve a decimal column's original scale.
         node.map(|node| {
             if keeps_scales {
@@ -107,6 +108,7 @@ impl Builder<'_> {
             }
             _ => {}
         }
+
         let mut operands = operands.into_iter();
         let mut next = || {
             operands
@@ -114,6 +116,7 @@ impl Builder<'_> {
                 .ok_or_else(|| SqlError::new(format!("Unknown column {expr}.")))
         };
         let first = next()?;
+
         match &expr.kind {
             ExprKind::Sign { negative, .. } => arithmetic::compile_unary(expr, *negative, first),
             ExprKind::Arithmetic { operator, .. } => {
@@ -278,6 +281,7 @@ impl Builder<'_> {
                 return Err(SqlError::new(message));
             }
         };
+
         let key = key.code;
         Ok(Node::new(
             expr,
@@ -349,6 +353,7 @@ impl Builder<'_> {
                 "Map constructor cannot be empty. Please supply at least one key value pair.",
             ));
         }
+
         let mut is_key = false;
         let (mut parts, values): (Vec<_>, Vec<_>) = entries.into_iter().partition(|_| {
             is_key = !is_key;
@@ -412,6 +417,7 @@ impl Builder<'_> {
             );
             typed.push(Field::new(name.clone(), sql_type));
         }
+
         compile_constructor(
             expr,
             SqlType::structure(typed)?,
@@ -452,6 +458,7 @@ fn literal<'e>(expr: &'e Expr, value: &Value) -> SqlResult<Node<'e>> {
             ));
         }
     };
+
     Ok(Node::constant(expr, Some(sql_type), value.clone()))
 }
 
@@ -489,6 +496,7 @@ fn compile_case<'e>(
             default = Some(when);
             break;
         };
+
         if let Some(operand) = &operand {
             let code: Code = Arc::new(move |context| {
                 Ok(context.variables.get(slot).cloned().unwrap_or_default())
@@ -502,6 +510,7 @@ fn compile_case<'e>(
                 &[(ComparisonOperator::Equal, when)],
             )?;
         }
+
         if when.sql_type != Some(SqlType::Boolean) {
             let message = format!(
                 "WHEN operand type should be boolean.\nType for '{}' is {}",
@@ -510,6 +519,7 @@ fn compile_case<'e>(
             );
             return Err(SqlError::new(message).at(when.expr.place));
         }
+
         if let Some((before, own)) = common
             .as_ref()
             .zip(then.sql_type.as_ref())
@@ -523,9 +533,11 @@ fn compile_case<'e>(
             );
             return Err(SqlError::new(message).at(then.expr.place));
         }
+
         common = common.or(then.sql_type);
         branches.push((when.code, then.code));
     }
+
     let sql_type = match (
         common,
         default
@@ -543,6 +555,7 @@ fn compile_case<'e>(
             SqlError::new("Invalid Case expression. All case branches have NULL type")
         })?,
     };
+
     let default = default.map(|default| default.code);
     let choose = Node::new(expr, sql_type.clone(), move |context| {
         for (when, then) in &branches {
@@ -557,6 +570,7 @@ fn compile_case<'e>(
     let Some(Node { code: operand, .. }) = operand else {
         return Ok(choose);
     };
+
     let choose = choose.code;
     Ok(Node::new(expr, sql_type, move |context| {
         operand(context).and_then(|operand| context.call(&choose, &[&operand]))
@@ -594,6 +608,7 @@ fn rescale_decimals(node: Node<'_>) -> Node<'_> {
             | ExprKind::Subscript { .. }
             | ExprKind::Call { .. }
     );
+
     let Some(sql_type) = node
         .sql_type
         .clone()
@@ -601,6 +616,7 @@ fn rescale_decimals(node: Node<'_>) -> Node<'_> {
     else {
         return node;
     };
+
     let code = node.code;
     let scaled = move |context: &mut Context| -> Outcome {
         let value = code(context)?;

@@ -82,6 +82,7 @@ impl Builder<'_> {
         };
         let mut nodes = Vec::new();
         let mut actuals = Vec::new();
+
         for argument in arguments {
             let node = if let ExprKind::Lambda { .. } = argument.kind {
                 type_only_node(argument, None)
@@ -95,6 +96,7 @@ impl Builder<'_> {
             });
             nodes.push(node);
         }
+
         self.bind(function, nodes, &actuals)
     }
 
@@ -117,6 +119,7 @@ impl Builder<'_> {
         let mut required = Vec::new();
         let mut lambdas = Vec::new();
         let mut literals = Vec::new();
+
         for (position, (formal, node)) in signature
             .formals_for(nodes.len())
             .into_iter()
@@ -159,6 +162,7 @@ impl Builder<'_> {
                         ) => self.null_on_error(node, name),
                         _ => node,
                     };
+
                     required.extend(
                         formal
                             .rejects_null
@@ -169,8 +173,10 @@ impl Builder<'_> {
                 }
             }
         }
+
         let result = signature.result.resolve(&bindings)?;
         check_type(&result)?;
+
         Ok(ResolvedCall {
             function,
             result,
@@ -199,8 +205,10 @@ impl Builder<'_> {
         let outer = self.variables.len();
         self.variables
             .extend(parameters.iter().cloned().zip(inputs.iter().cloned()));
+
         let body = self.node(body);
         self.variables.truncate(outer);
+
         let body = body?;
         if body
             .sql_type
@@ -209,6 +217,7 @@ impl Builder<'_> {
         {
             return Ok(body.code);
         }
+
         let actual = type_text(body.sql_type.as_ref());
         let given = format!("LAMBDA ({}) => {actual}", join_commas(&inputs));
         Err(SqlError::new(match (&**result, result.resolve(bindings)) {
@@ -234,6 +243,7 @@ impl ResolvedCall {
                 .or((self.function.name == "COUNT").then_some(SqlType::BigInt))
         });
         let types = types.collect::<Option<Vec<_>>>().unwrap_or_default();
+
         let (Body::Aggregate(set_up), Some((input, others))) =
             (self.function.body, types.split_first())
         else {
@@ -242,6 +252,7 @@ impl ResolvedCall {
                 self.function.name
             )));
         };
+
         set_up(&AggregateSetup {
             input,
             others,
@@ -280,11 +291,13 @@ fn compile_scalar_call(expr: &Expr, call: ResolvedCall) -> Node<'_> {
         lambdas,
         ..
     } = call;
+
     let prepared = if let Body::Prepared(prepare) = function.body {
         Some(prepare(&types))
     } else {
         None
     };
+
     Node::new(expr, result, move |context| {
         let before = context.held();
         with_evaluated_args(&values, context, |arguments, context| {
@@ -297,9 +310,11 @@ fn compile_scalar_call(expr: &Expr, call: ResolvedCall) -> Node<'_> {
                     function.name
                 );
             }
+
             if !function.accepts_null && arguments.0.iter().any(Value::is_null) {
                 return Ok(Value::Null);
             }
+
             let outcome = match (function.body, &prepared) {
                 (Body::Plain(body), _) => body(arguments),
                 (Body::Lambda(body), _) => body(arguments, &lambdas, context),

@@ -24,6 +24,7 @@ pub(super) fn unify<'e>(
     let Some(common) = common else {
         return Ok(None);
     };
+
     let convert = |item: &Node<'e>| match (&item.expr.kind, &item.sql_type) {
         (ExprKind::Literal(value), Some(from)) => {
             match cast::convert(value, from, &common, Mode::Exact) {
@@ -59,11 +60,13 @@ fn widen_to_include(item: &Node, own: &SqlType, common: &SqlType) -> Result<SqlT
         );
         Mismatch::Types(SqlError::new(message).at(item.expr.place))
     };
+
     let within =
         |parts: &[Node], common: &SqlType| match fold_common_type(parts, Some(common.clone())) {
             Err(Mismatch::Types(_)) => Err(mismatch()),
             other => other.map(|wider| wider.unwrap_or_else(|| common.clone())),
         };
+
     match (&item.expr.kind, common) {
         (ExprKind::Array(_), SqlType::Array(element)) => {
             within(&item.parts, element).map(SqlType::array)
@@ -85,6 +88,7 @@ fn widen_to_include(item: &Node, own: &SqlType, common: &SqlType) -> Result<SqlT
                         .map(|sql_type| Field::new(name.clone(), sql_type)),
                 );
             }
+
             all.extend(
                 known
                     .iter()

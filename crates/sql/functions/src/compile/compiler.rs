@@ -82,6 +82,7 @@ impl<'a> Compiler<'a> {
     pub fn compile(&self, expression: &Expr, role: &str) -> SqlResult<CompiledExpr> {
         let mut builder = self.builder(self.purpose);
         builder.keeps_scales = role == "Select";
+
         let node = builder.node(expression).map_err(|error| {
             let role = if self.purpose == CompileMode::Pulling {
                 "expression"
@@ -94,6 +95,7 @@ impl<'a> Compiler<'a> {
                 ..error
             }
         })?;
+
         Ok(CompiledExpr {
             sql_type: node.sql_type,
             code: node.code,
@@ -128,6 +130,7 @@ impl<'a> Compiler<'a> {
         let Body::Table(body) = function.body else {
             return Err(SqlError::new(format!("{call} is not a table function.")));
         };
+
         Ok(TableFunction {
             name: function.name,
             sql_type: result,
@@ -327,6 +330,7 @@ impl TableFunction {
                 (self.body)(arguments)
             }
         };
+
         let values = Context::run(row, (&self.budget, &mut *meter), report, |context| {
             let outcome = with_evaluated_args(&self.arguments, context, body);
             outcome.map_err(|failure| {
@@ -336,6 +340,7 @@ impl TableFunction {
                 ))
             })
         })?;
+
         values
             .iter()
             .try_for_each(|value| meter.keep(&self.budget, value, None))
@@ -363,6 +368,7 @@ pub fn resolve_constant(
             "Unsupported column reference in {operation}: {expression}"
         ));
     }
+
     let compiled =
         Compiler::new(&LogicalSchema::new(Vec::new()), settings).compile(expression, operation)?;
     let mut first_failure = None;
@@ -372,12 +378,14 @@ pub fn resolve_constant(
     if let Some(failure) = first_failure {
         return refuse(failure.to_string());
     }
+
     let Some(from) = compiled.sql_type() else {
         return Ok(Value::Null);
     };
     if let Some(fitted) = coerce(&value, from, to) {
         return Ok(fitted);
     }
+
     let hint = match (from, to) {
         (SqlType::String, SqlType::Timestamp) => {
             ". Timestamp format must be yyyy-mm-ddThh:mm:ss[.S]"
@@ -386,6 +394,7 @@ pub fn resolve_constant(
         (SqlType::String, SqlType::Date) => ". Date format must be yyyy-mm-dd",
         _ => "",
     };
+
     refuse(format!(
         "Expected type {to} for field {} but got {}({}){hint}",
         quoted(name),

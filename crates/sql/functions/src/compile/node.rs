@@ -57,6 +57,7 @@ impl<'e> Node<'e> {
                 ..*self
             });
         };
+
         cast::check(&from, to)?;
         if let Some(Ok(value)) = self
             .constant
@@ -65,6 +66,7 @@ impl<'e> Node<'e> {
         {
             return Ok(Node::constant(self.expr, Some(to.clone()), value));
         }
+
         let code = self.code.clone();
         let target = to.clone();
         Ok(Node::new(self.expr, to.clone(), move |context| {

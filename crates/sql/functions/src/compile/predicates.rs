@@ -77,6 +77,7 @@ impl Comparand {
             LessThanOrEqual, NotEqual,
         };
         use SqlType::{Array, Boolean, Date, Map, Struct, Timestamp};
+
         let (Some(left_type), Some(right_type)) = (&left.sql_type, &right.sql_type) else {
             let [left, right] = [&left.sql_type, &right.sql_type]
                 .map(|sql_type| sql_type.as_ref().map_or("NULL", SqlType::base_name));
@@ -86,6 +87,7 @@ impl Comparand {
                  NOT NULL' instead."
             )));
         };
+
         let is_alike = left_type.base_name() == right_type.base_name();
         let is_valid = match (left_type, right_type) {
             (Boolean | Array(_) | Map(..) | Struct(_), _) => {
@@ -99,6 +101,7 @@ impl Comparand {
             (SqlType::String, other) | (other, SqlType::String) => is_alike || other.is_time(),
             _ => is_alike || left_type.is_number() && right_type.is_number(),
         };
+
         if !is_valid {
             let name = match operator {
                 Equal => "EQUAL",
@@ -110,11 +113,13 @@ impl Comparand {
                 IsDistinctFrom => "IS_DISTINCT_FROM",
                 IsNotDistinctFrom => "IS_NOT_DISTINCT_FROM",
             };
+
             return Err(SqlError::new(format!(
                 "Cannot compare {} ({left_type}) to {} ({right_type}) with {name}.",
                 left.expr, right.expr
             )));
         }
+
         // Convert a constant at compile time when that cannot affect the result.
         let is_printed_double = |value: &Value| {
             double(value).and_then(|near| {
@@ -128,6 +133,7 @@ impl Comparand {
             }
             _ => false,
         };
+
         let time = [left_type, right_type]
             .into_iter()
             .find(|side| side.is_time())
@@ -155,7 +161,9 @@ impl Comparand {
                     ComparisonOperator::IsDistinctFrom
                 });
         }
+
         context.read(left)?;
+
         // Only NaN is unordered. Every comparison with it is false, even `<>`.
         Ok(self
             .order(left, right)?
@@ -233,6 +241,7 @@ pub(super) fn compile_in_list<'e>(
             guard(node)
         }
     });
+
     let wanted = converted.next().ok_or_else(Failure::wrong_type)?.code;
     let (constants, others): (Vec<Node>, Vec<Node>) =
         converted.partition(|item| item.constant.is_some());
@@ -242,6 +251,7 @@ pub(super) fn compile_in_list<'e>(
         .map(normalize_decimals)
         .collect();
     let others: Vec<Code> = others.into_iter().map(|item| item.code).collect();
+
     Ok(Node::new(expr, SqlType::Boolean, move |context| {
         let wanted = normalize_decimals(wanted(context)?);
         context.read(&wanted)?;
@@ -280,11 +290,13 @@ pub(super) fn like<'e>(
             .at(side.expr.place));
         }
     }
+
     let (value, pattern, patterns) = (
         value.code,
         pattern.code,
         Cache::new(move |pattern| like_regex(pattern, escape)),
     );
+
     Ok(Node::new(expr, SqlType::Boolean, move |context| {
         let value = value(context)?;
         let pattern = pattern(context)?;

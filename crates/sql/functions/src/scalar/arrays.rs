@@ -66,12 +66,14 @@ fn join(arguments: Arguments) -> Outcome {
     let Value::Array(items) = arguments.get(0) else {
         return Ok(Value::Null);
     };
+
     let delimiter = if arguments.0.len() == 1 {
         ","
     } else {
         arguments.text_or(1, "")
     };
     let mut out = String::new();
+
     for (index, item) in items.iter().enumerate() {
         use Value::{BigInt, Boolean, Decimal, Double, Integer, Null};
         if !matches!(
@@ -83,6 +85,7 @@ fn join(arguments: Arguments) -> Outcome {
         push_bounded(&mut out, if index == 0 { "" } else { delimiter })?;
         push_bounded(&mut out, &java::text(item, &SqlType::String)?)?;
     }
+
     Ok(out.into())
 }
 
@@ -128,14 +131,17 @@ fn generate_series(arguments: Arguments, _: &[Code], context: &mut Context) -> O
     if step == 0 {
         fail!("GENERATE_SERIES step cannot be zero");
     }
+
     if (end - start).signum() == -step.signum() {
         fail!("GENERATE_SERIES step has wrong sign");
     }
+
     let steps = (end - start) / step;
     let count = usize::try_from(steps + 1).unwrap_or(usize::MAX);
     limits::check_elements(count)?;
     context.ensure_capacity(count * limits::ELEMENT_BYTES)?;
     let is_int = matches!(arguments.get(0), Value::Integer(_));
+
     // A `usize` range has an exact length, so the array is allocated only once.
     let numbers = (0..count).map(|index| start + index as i128 * step);
     Ok(Value::array(numbers.map(|number| {

@@ -152,6 +152,7 @@ fn encode(arguments: Arguments) -> Outcome {
         }
         _ => text.to_owned(),
     };
+
     Ok(to.write(&from.read(&plain)?).into())
 }
 

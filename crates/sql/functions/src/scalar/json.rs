@@ -80,11 +80,13 @@ pub fn parse_json_path(path: &str) -> Option<Vec<String>> {
                 return None;
             }
         }
+
         if opening != '.' && (opening, characters.next()) != ('[', Some(']')) {
             return None;
         }
         steps.push(step);
     }
+
     Some(steps)
 }
 
@@ -116,6 +118,7 @@ fn concat(arguments: Arguments) -> Outcome {
             .map(str::len)
             .sum(),
     )?;
+
     let parsed = (0..arguments.0.len()).map(|index| parse(arguments.text(index)?));
     let Some(mut all) = parsed
         .collect::<Outcome<Option<Vec<Json>>>>()?
@@ -123,6 +126,7 @@ fn concat(arguments: Arguments) -> Outcome {
     else {
         return Ok(Value::Null);
     };
+
     let joined = if all.len() == 1 {
         all.remove(0)
     } else if all.iter().all(|json| matches!(json, Json::Object(_))) {
@@ -150,6 +154,7 @@ fn concat(arguments: Arguments) -> Outcome {
                 .collect(),
         )
     };
+
     to_compact_string(joined, true).map(Value::from)
 }
 
@@ -214,6 +219,7 @@ fn write(value: &Value, sql_type: &SqlType, out: &mut String) -> Outcome<()> {
         }
         _ => return push_bounded(out, &scalar(value, sql_type)?),
     }
+
     members.shared_sort_by(|left, right| java::compare_text(&left.0, &right.0));
     push_list(
         out,

@@ -38,6 +38,7 @@ pub(super) fn to_compact_string(mut json: Json<'_>, is_plain: bool) -> Outcome<S
         }
         check_bytes(bytes)
     };
+
     let mut outcome = Ok(());
     json.edit(&mut |json| {
         if outcome.is_ok() {

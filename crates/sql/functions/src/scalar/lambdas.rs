@@ -40,6 +40,7 @@ fn filter(arguments: Arguments, lambdas: &[Code], context: &mut Context) -> Outc
             .as_bool()
             .ok_or_else(|| Failure::new("The condition is NULL"))
     };
+
     if let Value::Map(entries) = arguments.get(0) {
         let mut kept = Entries::new();
         for (key, value) in entries.iter() {
@@ -49,12 +50,14 @@ fn filter(arguments: Arguments, lambdas: &[Code], context: &mut Context) -> Outc
         }
         return Ok(Value::Map(Arc::new(kept)));
     }
+
     let mut kept = Vec::new();
     for item in arguments.items(0) {
         if holds(&[item])? {
             kept.push(item.clone());
         }
     }
+
     Ok(Value::array(kept))
 }
 

@@ -92,9 +92,11 @@ fn character(arguments: Arguments) -> Outcome {
             .map(|code| char::from_u32(code).unwrap_or('?').to_string())
             .into());
     };
+
     if rest.len() < 6 || !rest.starts_with("\\u") {
         return Ok(Value::Null);
     }
+
     let mut units = Vec::new();
     while let Some((before, escape)) = rest.split_once("\\u") {
         let unit = escape
@@ -106,6 +108,7 @@ fn character(arguments: Arguments) -> Outcome {
         units.extend(before.encode_utf16().chain([unit]));
         rest = after;
     }
+
     Ok((from_utf16(units) + rest).into())
 }
 
@@ -130,6 +133,7 @@ fn build_concat(types: &[Option<SqlType>], has_separator: bool) -> ScalarClosure
                 .sum::<usize>()
                 .saturating_sub(separator.len()),
         )?;
+
         let joined = parts.join(separator);
         if is_binary {
             Ok(Bytes::from(joined).into())
@@ -167,12 +171,14 @@ fn position(arguments: Arguments) -> Outcome {
     let (Some(text), Some(part)) = (arguments.get(0).as_str(), arguments.get(1).as_str()) else {
         return Ok(0.into());
     };
+
     let from = arguments.integer_or(2, 1);
     let occurrence = arguments.integer_or(3, 1);
     let all = utf16_len(text) as i64;
     if from.abs() > all || occurrence < 1 {
         return Ok(0.into());
     }
+
     let (reversed_text, reversed_part): (String, String);
     let (text, part) = if from < 0 {
         reversed_text = text.chars().rev().collect();
@@ -181,6 +187,7 @@ fn position(arguments: Arguments) -> Outcome {
     } else {
         (text, part)
     };
+
     // As in ksqlDB, position 0 searches only the last character.
     let skipped = if from == 0 {
         (all - 1).max(0)
@@ -191,6 +198,7 @@ fn position(arguments: Arguments) -> Outcome {
     let Some(index) = nth_occurrence(&rest, part, occurrence) else {
         return Ok(0.into());
     };
+
     let index = utf16_len(&rest[..index]) as i64 + from.abs();
     Ok(Value::Integer(if from < 0 {
         all - index - utf16_len(part) as i64 + 2
@@ -204,6 +212,7 @@ fn nth_occurrence(text: &str, part: &str, mut occurrence: i64) -> Option<usize> 
     if occurrence == 1 || part.is_empty() {
         return text.find(part);
     }
+
     let part = part.as_bytes();
     let mut borders = vec![0];
     let mut matched = 0;
@@ -216,6 +225,7 @@ fn nth_occurrence(text: &str, part: &str, mut occurrence: i64) -> Option<usize> 
     for (index, byte) in part[1..].iter().enumerate() {
         borders.push(advance(&borders, borders[index], *byte));
     }
+
     let end = text.bytes().position(|byte| {
         matched = advance(&borders, matched, byte);
         occurrence -= i64::from(matched == part.len());
@@ -237,12 +247,14 @@ fn pad(arguments: Arguments, on_left: bool) -> Outcome {
             kept.chain(fill).copied().collect()
         }
     }
+
     let Some(target) = usize::try_from(arguments.integer(1)?)
         .ok()
         .filter(|_| !raw_bytes(arguments.get(2)).is_empty())
     else {
         return Ok(Value::Null);
     };
+
     check_bytes(target)?;
     let units = |index| {
         arguments
@@ -271,6 +283,7 @@ fn mask(
             .filter_map(|class| Regex::new(class).ok())
             .collect()
     });
+
     let mut masks = [Some('X'), Some('x'), Some('n'), Some('-')];
     for (mask, given) in masks.iter_mut().zip(arguments.0.iter().skip(first_mask)) {
         let invalid = |given| {
@@ -283,14 +296,17 @@ fn mask(
             .map(|given| given.parse().map_err(|_| invalid(given)))
             .transpose()?;
     }
+
     let Ok(some) = usize::try_from(arguments.integer_or(1, 0)) else {
         fail!("The number of characters must not be negative")
     };
+
     let Some(text) = arguments.get(0).as_str() else {
         return Ok(Value::Null);
     };
     let all = text.chars().count();
     let (start, end) = part(some.min(all), all);
+
     let class = |character: char| match character {
         'A'..='Z' => 0,
         'a'..='z' => 1,
@@ -301,6 +317,7 @@ fn mask(
             .position(|class| class.is_match(character.encode_utf8(&mut [0; 4])))
             .unwrap_or(3),
     };
+
     let masked = |(index, character)| {
         masks[class(character)]
             .filter(|_| (start..end).contains(&index))

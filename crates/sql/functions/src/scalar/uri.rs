@@ -40,6 +40,7 @@ impl<'a> Uri<'a> {
         if let Some((before, fragment)) = rest.split_once('#') {
             (rest, uri.fragment) = (before, Some(validate_component(fragment, RESERVED)?));
         }
+
         if let Some((scheme, after)) = rest
             .split_once(':')
             .filter(|(scheme, _)| !scheme.contains(['/', '?']))
@@ -55,9 +56,11 @@ impl<'a> Uri<'a> {
                     .map(|_| uri);
             }
         }
+
         if let Some((before, query)) = rest.split_once('?') {
             (rest, uri.query) = (before, Some(validate_component(query, RESERVED)?));
         }
+
         if let Some(after) = rest.strip_prefix("//") {
             let authority;
             (authority, rest) = after.split_at(after.find('/').unwrap_or(after.len()));
@@ -68,6 +71,7 @@ impl<'a> Uri<'a> {
                 None => _ = validate_component(authority, "$,;:@&=+")?,
             }
         }
+
         uri.path = Some(validate_component(rest, ":@&=+$,;/")?);
         Some(uri)
     }
@@ -76,6 +80,7 @@ impl<'a> Uri<'a> {
 fn parse_host_port(authority: &str) -> Option<(&str, Option<i32>)> {
     let (user, address) = authority.split_once('@').unwrap_or(("", authority));
     validate_component(user, ";:&=+$,")?;
+
     let end = if address.starts_with('[') {
         address.find(']')? + 1
     } else {
@@ -91,6 +96,7 @@ fn parse_host_port(authority: &str) -> Option<(&str, Option<i32>)> {
                 .ok()?,
         ),
     };
+
     let is_valid = match host.strip_prefix('[') {
         Some(inside) => inside.split([']', '%']).next()?.parse::<Ipv6Addr>().is_ok(),
         None => {

@@ -125,6 +125,7 @@ fn a_decimal_sum_that_overflows_is_fatal_and_keeps_its_state() {
         &mut |failure| fatal.push(failure.is_fatal()),
     )
     .unwrap();
+
     sum.add(
         &mut state,
         &[1.into()],

@@ -91,6 +91,7 @@ fn no_function_panics_on_edge_values() {
                 .map(|parameter| edge_values(&parameter.type_name))
                 .collect();
             let all: usize = choices.iter().map(|choice| choice.len()).product();
+
             // A stride coprime to the list lengths covers every value of every parameter.
             for mut index in (0..all.min(60)).map(|turn| turn * 9973 % all) {
                 let mut next = |choice: &&[&'static str]| {
@@ -103,6 +104,7 @@ fn no_function_panics_on_edge_values() {
                     function.name,
                     choices.iter().map(&mut next).collect::<Vec<_>>().join(", ")
                 );
+
                 if let Ok(call) =
                     compiler(&settings).compile(&parse_expression(&sql).unwrap(), "Select")
                 {
@@ -113,5 +115,6 @@ fn no_function_panics_on_edge_values() {
             }
         }
     }
+
     assert!(compiled > 2000, "{compiled}");
 }

@@ -30,12 +30,14 @@ fn the_manual_lists_every_function() {
     let mut all: Vec<&Function> = functions().iter().collect();
     assert!(all.windows(2).all(|pair| pair[0].name < pair[1].name));
     all.shared_sort_by_key(|function| function.category);
+
     let mut listed = String::new();
     for group in all.chunk_by(|left, right| left.category == right.category) {
         listed += &format!(
             "\n## {}\n\n| Call | Result |\n|---|---|\n",
             group[0].category
         );
+
         for function in group {
             assert!(
                 !function.variants().is_empty(),
@@ -49,17 +51,20 @@ fn the_manual_lists_every_function() {
             );
         }
     }
+
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../../docs/sql/functions.md"
     );
     let page = std::fs::read_to_string(path).unwrap();
     let (written, generated) = page.split_once(GENERATED_MARKER).unwrap();
+
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(path, [written, GENERATED_MARKER, &listed].concat()).unwrap();
     } else {
         assert!(generated == listed, "the page is stale; see its mark");
     }
+
     super::check(
         &written
             .lines()

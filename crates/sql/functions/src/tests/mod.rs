@@ -64,6 +64,7 @@ fn check(lines: &str) {
         };
         (!is_right).then(|| format!("{line}\n    but gives {actual}\n"))
     };
+
     let wrong: String = lines
         .lines()
         .map(str::trim)

@@ -189,6 +189,7 @@ fn an_error_points_at_the_innermost_expression_and_columns_are_listed() {
         error.place.map(|place| (place.start, place.end)),
         Some((13, 17))
     );
+
     let compiled = compiler(&settings)
         .compile(&parse_expression("LEN(S) + I + I").unwrap(), "Select")
         .unwrap();
@@ -275,6 +276,7 @@ fn decimals_of_one_value_are_equal_at_any_scale_and_depth() {
         &NoTypes,
     )
     .unwrap();
+
     let run = |sql: &str, role: &str, given: &str| {
         let number = Value::from(given.parse::<bigdecimal::BigDecimal>().unwrap());
         let row = [
@@ -285,6 +287,7 @@ fn decimals_of_one_value_are_equal_at_any_scale_and_depth() {
         let compiled = Compiler::new(&schema, &settings)
             .compile(&parse_expression(sql).unwrap(), role)
             .unwrap();
+
         text(
             &compiled
                 .evaluate(&row, &mut Meter::default(), &mut |failure| {
@@ -294,6 +297,7 @@ fn decimals_of_one_value_are_equal_at_any_scale_and_depth() {
             compiled.sql_type().unwrap(),
         )
     };
+
     for given in ["1.5", "1.50", "1.500"] {
         assert_eq!(
             ["N", "A", "S", "A[1]"].map(|sql| run(sql, "Group By", given)),
@@ -309,6 +313,7 @@ fn decimals_of_one_value_are_equal_at_any_scale_and_depth() {
             [given; 2]
         );
     }
+
     assert_eq!(
         ["1.505", "0.001", "0.000"].map(|given| run("N", "Group By", given)),
         ["1.505", "0.001", "0.00"]

@@ -99,6 +99,7 @@ fn regular_expressions_match_java() {
         REGEXP_SPLIT_TO_ARRAY('abc', '') ==> [a, b, c]
         REGEXP_EXTRACT('(', 'a') ==> null !Invalid regular expression",
     );
+
     for line in include_str!("../../../../../tests/golden/regex/cases.jsonl").lines() {
         let (regex, input, _, replacement, _, all): (String, String, bool, String, String, String) =
             serde_json::from_str(line).unwrap();
@@ -128,6 +129,7 @@ fn json_keeps_the_digits_of_numbers() {
             "{line}"
         );
     }
+
     check(
         r#"EXTRACTJSONFIELD('{"a":[1,{"b c":1.10}]}', '$.a[1]["b c"]') ==> 1.10
         EXTRACTJSONFIELD('{"a": {"n": 12345678901234567890123, "s": "\u001f"}}', '$.a') ==> {"n":12345678901234567890123,"s":"\u001F"}

@@ -97,6 +97,7 @@ fn patterns_match_java_reference_results() {
             "{line}"
         );
     }
+
     for line in include_str!("../../../../../tests/golden/dates/parse.jsonl").lines() {
         let (pattern, text, simple_ms, ms): (String, String, Option<i64>, Option<i64>) =
             serde_json::from_str(line).unwrap();
@@ -108,6 +109,7 @@ fn patterns_match_java_reference_results() {
             ms.map(|ms| ms.to_string()),
             "{line}"
         );
+
         let days = simple_ms
             .filter(|ms| ms % DAY_MS == 0)
             .map(|ms| (ms / DAY_MS).to_string());

@@ -75,6 +75,7 @@ impl<'a> Parser<'a> {
         if text.len() > MAX_STATEMENT_BYTES {
             return Err(too_long_error(text.len()));
         }
+
         let tokens: Vec<_> = tokens_from(text, origin)
             .filter(|token| !token.is_trivia())
             .collect();
@@ -89,6 +90,7 @@ impl<'a> Parser<'a> {
                 ..last.place
             }
         });
+
         Ok(Self {
             text,
             origin,
@@ -233,12 +235,14 @@ impl<'a> Parser<'a> {
         if !self.is_identifier(0) {
             return Err(self.expected_name("a name"));
         }
+
         let token = self.advance();
         let name = if token.kind == TokenKind::Word {
             token.text.to_ascii_uppercase()
         } else {
             token.unquoted()
         };
+
         if token.kind == TokenKind::Variable {
             self.refuse_variable(token);
         } else if name.is_empty() {
@@ -246,6 +250,7 @@ impl<'a> Parser<'a> {
         } else if name.trim_matches(|character| character <= ' ') != name {
             self.refuse(token.place, format!("name is not trimmed: '{name}'"));
         }
+
         Ok(Identifier {
             name: name.into(),
             place: token.place,
@@ -380,6 +385,7 @@ impl<'a> Parser<'a> {
                 None => detail.to_string(),
             },
         };
+
         let masked = mask_secrets(self.text);
         let line = masked
             .lines()

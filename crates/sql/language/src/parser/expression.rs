@@ -74,6 +74,7 @@ fn parse_and_or_chains(parser: &mut Parser<'_>, first: Box<Expr>) -> ExprResult 
     };
     let mut alternatives = Vec::new();
     let mut conditions = vec![operand(parser, first, Span::default())];
+
     loop {
         if !parser.peek().is("AND") {
             let operator = conditions[0].operator;
@@ -87,6 +88,7 @@ fn parse_and_or_chains(parser: &mut Parser<'_>, first: Box<Expr>) -> ExprResult 
                 return build_logical_chain(parser, LogicalOperator::Or, alternatives);
             }
         }
+
         let operator = parser.advance().place;
         let next = parse_negation(parser)?;
         conditions.push(operand(parser, next, operator));
@@ -114,6 +116,7 @@ fn combine_operands(
         parser.depths.push(only.depth);
         return Ok(only.expr);
     }
+
     let later = operands.split_off(if is_balanced {
         operands.len() / 2
     } else {
@@ -122,6 +125,7 @@ fn combine_operands(
     let place = later[0].operator;
     let left = combine_operands(parser, operator, operands, is_balanced)?;
     let right = combine_operands(parser, operator, later, is_balanced)?;
+
     node(
         parser,
         ExprKind::Logical {
@@ -263,6 +267,7 @@ fn parse_like(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResu
             );
         }
     }
+
     node_since(
         parser,
         ExprKind::Like {
@@ -325,6 +330,7 @@ fn binary(
             );
         }
     };
+
     node(
         parser,
         ExprKind::Arithmetic {
@@ -427,6 +433,7 @@ fn parse_leaf(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     if !parser.is_identifier(0) {
         return Err(parser.expected_name("an expression"));
     }
+
     let first = parser.identifier()?;
     let kind = if parser.eat(".") {
         let name = parser.identifier()?.name;
@@ -452,11 +459,13 @@ fn parse_leaf(parser: &mut Parser<'_>, start: Span) -> ExprResult {
                 ),
             );
         }
+
         ExprKind::Column {
             source: None,
             name: first.name,
         }
     };
+
     node_since(parser, kind, start)
 }
 
@@ -468,17 +477,20 @@ fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
         Some(value(parser)?)
     };
     parser.leave();
+
     let mut whens = Vec::new();
     while whens.is_empty() || parser.peek().is("WHEN") {
         parser.expect("WHEN")?;
         whens.push(parse_pair(parser, "THEN")?);
     }
+
     let default = if parser.eat("ELSE") {
         Some(boolean(parser)?)
     } else {
         None
     };
     parser.expect("END")?;
+
     node_since(
         parser,
         ExprKind::Case {
@@ -550,6 +562,7 @@ pub(super) fn time_unit(token: &Token<'_>) -> Option<TimeUnit> {
 fn parse_call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let name = parser.identifier()?.name;
     parser.advance();
+
     let mut is_first = true;
     let mut saw_lambda = false;
     let arguments = if parser.eat_all(&["*", ")"]) {
@@ -570,6 +583,7 @@ fn parse_call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
             .map(|boxed| *boxed)
         })?
     };
+
     node_since(parser, ExprKind::Call { name, arguments }, start)
 }
 

@@ -19,6 +19,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     if !parser.eat("FROM") {
         return Err(parser.expected("',' or FROM"));
     }
+
     let from = parse_relation(parser)?;
     let mut joins = Vec::new();
     while let Some(join) = parse_join(parser)? {
@@ -32,6 +33,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
         }
         joins.push(join);
     }
+
     let window = parser
         .eat("WINDOW")
         .then(|| parse_window(parser))
@@ -46,6 +48,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
         .eat("HAVING")
         .then(|| expression(parser))
         .transpose()?;
+
     let emit = match () {
         () if !parser.eat("EMIT") => is_persistent.then_some(Emit::Changes),
         () if parser.eat("CHANGES") => Some(Emit::Changes),
@@ -60,6 +63,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
             "Queries"
         },
     )?;
+
     if !parser.is_at_end() && !parser.peek().is(";") {
         // ksqlDB leaves the error's detail line empty here, and its test cases expect that.
         let mut error = parser.syntax_error("");
@@ -70,6 +74,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
         );
         return Err(error);
     }
+
     let relations: Vec<_> = std::iter::once(&from)
         .chain(joins.iter().take(MAX_JOINS).map(|join| &join.relation))
         .collect();
@@ -78,6 +83,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
             .iter()
             .any(|relation| relation.source == *qualifier || relation.alias == *qualifier)
     });
+
     Ok(Box::new(Query {
         select,
         from,
@@ -121,6 +127,7 @@ fn parse_select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
             at: NodeSpan(start),
         });
     }
+
     if parser.ahead(1).is(".") && parser.ahead(2).is("*") {
         let source = parser.identifier()?;
         parser.eat_all(&[".", "*"]);
@@ -130,10 +137,12 @@ fn parse_select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
             at: NodeSpan(parser.since(start)),
         });
     }
+
     let expression = expression(parser)?;
     if parser.eat_all(&["->", "*"]) {
         return Ok(SelectItem::StructAll { base: expression });
     }
+
     let alias = (parser.eat("AS") || parser.is_identifier(0))
         .then(|| parser.identifier())
         .transpose()?;
@@ -166,9 +175,11 @@ fn parse_join(parser: &mut Parser<'_>) -> SqlResult<Option<Join>> {
         () if parser.eat("FULL") => JoinKind::Outer,
         () => return Ok(None),
     };
+
     if kind != JoinKind::Inner {
         parser.eat("OUTER");
     }
+
     parser.expect("JOIN")?;
     let relation = parse_relation(parser)?;
     let within = parser
@@ -176,6 +187,7 @@ fn parse_join(parser: &mut Parser<'_>) -> SqlResult<Option<Join>> {
         .then(|| parse_within(parser))
         .transpose()?;
     parser.expect("ON")?;
+
     let on = expression(parser)?;
     Ok(Some(Join {
         kind,
@@ -228,6 +240,7 @@ pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
         .then(|| parser.identifier())
         .transpose()?;
     let start = parser.peek().place;
+
     let sized = |parser: &mut Parser<'_>, words: &[&str]| {
         words
             .iter()
@@ -247,6 +260,7 @@ pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
         },
         () => return Err(parser.expected("TUMBLING, HOPPING or SESSION")),
     };
+
     let retention = parser
         .eat_all(&[",", "RETENTION"])
         .then(|| parse_interval(parser))
@@ -258,6 +272,7 @@ pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
     if parser.eat(",") {
         return Err(parser.expected("RETENTION and then GRACE PERIOD, each at most once"));
     }
+
     parser.expect(")")?;
     Ok(Window {
         name,
@@ -274,24 +289,28 @@ fn parse_by_clause(parser: &mut Parser<'_>, word: &str) -> SqlResult<Vec<Expr>> 
     if !parser.eat(word) {
         return Ok(Vec::new());
     }
+
     parser.expect("BY")?;
     let expressions = if is_at_tuple(parser) && parser.eat("(") {
         parser.list_until(")", value_expression)?
     } else {
         parser.list(value_expression)?
     };
+
     if expressions.is_empty() {
         parser.refuse(
             parser.since(start),
             format!("{word} BY requires at least one expression"),
         );
     }
+
     if let Some(repeated) = first_repeated(expressions.iter()) {
         parser.refuse(
             repeated.place,
             format!("Duplicate {word} BY expression: {repeated}"),
         );
     }
+
     Ok(expressions)
 }
 

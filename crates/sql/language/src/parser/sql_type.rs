@@ -37,6 +37,7 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
         let depth = simple.depth();
         (simple, depth)
     };
+
     // `INT ARRAY` is another way to write `ARRAY<INT>`, and so is `INT[]` in an ad-hoc query.
     while depth <= MAX_DEPTH
         && (parser.eat("ARRAY") || (parser.is_standard && parser.eat_all(&["[", "]"])))
@@ -44,6 +45,7 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
         result = SqlType::array(result);
         depth = depth + 1;
     }
+
     parser.leave();
     if depth > MAX_DEPTH {
         Err(too_deep(start))
@@ -98,6 +100,7 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
     if parser.is_standard {
         return named_type(parser);
     }
+
     if parser.eat("DECIMAL") {
         parser.expect("(")?;
         let precision = integer(parser, "DECIMAL(PRECISION)")?;
@@ -110,9 +113,11 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
             SqlType::decimal(precision, scale),
         ));
     }
+
     if !parser.is_identifier(0) {
         return Err(parser.expected("a type"));
     }
+
     let name = parser.identifier()?.name;
     if parser.peek().is("(") {
         // Ignore a length, as in VARCHAR(20).
@@ -123,6 +128,7 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
             Ok(parser.advance())
         })?;
     }
+
     let known = SqlType::primitive(&name).or_else(|| parser.types.resolve(&name));
     Ok(type_or_placeholder(
         parser,
@@ -154,6 +160,7 @@ fn number(parser: &mut Parser<'_>) -> SqlResult<Value> {
     if !is_at_number(parser) {
         return Err(parser.expected("a number"));
     }
+
     let start = parser.peek().place;
     let sign = if parser.eat("-") { "-" } else { "" };
     let token = parser.advance();
@@ -177,6 +184,7 @@ fn number(parser: &mut Parser<'_>) -> SqlResult<Value> {
         ),
         _ => (decimal(&text), "Number has more digits than a DECIMAL"),
     };
+
     Ok(value.unwrap_or_else(|| {
         // Reproduce ksqlDB's off-by-one column number in this message.
         parser.refuse(

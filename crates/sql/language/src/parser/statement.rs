@@ -57,6 +57,7 @@ fn statement(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> 
     if grammar == Grammar::Script && parser.eat_all(&["RUN", "SCRIPT"]) {
         return Ok(Statement::RunScript(parser.string()?));
     }
+
     let Some(command) = COMMANDS
         .into_iter()
         .find(|command| parser.peek().is(command))
@@ -71,9 +72,11 @@ fn statement(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> 
             parser.shown_token()
         )));
     };
+
     if command == "SELECT" {
         return query(parser, false).map(Statement::Query);
     }
+
     parser.advance();
     Ok(match command {
         "CREATE" => parse_create(parser)?,
@@ -188,9 +191,11 @@ fn parse_listing(parser: &mut Parser<'_>) -> SqlResult<Listing> {
             extended: parser.eat("EXTENDED"),
         });
     }
+
     if let Some(kind) = connector_kind(parser, "CONNECTORS") {
         return Ok(Listing::Connectors(Some(kind)));
     }
+
     Ok(match () {
         () if parser.eat("TOPICS") => Listing::Topics {
             all: false,
@@ -261,16 +266,19 @@ fn parse_print(parser: &mut Parser<'_>) -> SqlResult<Print> {
             parser.expected("single quotes around a topic's name that has a hyphen or a dot")
         );
     }
+
     let from_beginning = parser.eat("FROM");
     if from_beginning {
         parser.expect("BEGINNING")?;
     }
+
     let start = parser.peek().place;
     let interval = if parser.eat("INTERVAL") || parser.eat("SAMPLE") {
         integer(parser, "INTERVAL")?
     } else {
         1
     };
+
     let interval = u32::try_from(interval)
         .ok()
         .filter(|interval| *interval > 0)
@@ -281,6 +289,7 @@ fn parse_print(parser: &mut Parser<'_>) -> SqlResult<Print> {
             );
             1
         });
+
     Ok(Print {
         topic,
         from_beginning,
@@ -356,6 +365,7 @@ fn parse_values(
     let start = parser.peek().place;
     parser.expect(keyword)?;
     parser.expect("(")?;
+
     let values = parser.list_until(")", value_expression)?;
     if values.is_empty() {
         parser.refuse(
@@ -372,6 +382,7 @@ fn parse_values(
             ),
         );
     }
+
     Ok(InsertValues {
         target,
         columns,
@@ -393,6 +404,7 @@ fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
             if_not_exists,
         });
     }
+
     if parser.eat("TYPE") {
         let if_not_exists = if_not_exists(parser);
         let name = parser.identifier()?;
@@ -403,6 +415,7 @@ fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
             if_not_exists,
         });
     }
+
     let or_replace = parser.eat_all(&["OR", "REPLACE"]);
     let is_source = parser.eat("SOURCE");
     let kind = source_kind(parser).ok_or_else(|| {
@@ -418,11 +431,13 @@ fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     if !parser.peek().is("AS") {
         return Ok(Statement::CreateSource(source));
     }
+
     if is_source || !source.elements.is_empty() {
         return Err(parser.expected(
             "';', because CREATE ... AS SELECT takes neither SOURCE nor a list of columns",
         ));
     }
+
     parser.advance();
     let query = query(parser, true)?;
     if query.limit.is_some() {
@@ -434,6 +449,7 @@ fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
             ),
         );
     }
+
     Ok(Statement::CreateAsSelect(CreateAsSelect {
         kind,
         name: source.name,
@@ -467,6 +483,7 @@ pub(super) fn table_element(parser: &mut Parser<'_>) -> SqlResult<TableElement> 
     let name = parser.identifier()?;
     let start = parser.peek().place;
     let sql_type = sql_type(parser)?;
+
     let constraint = match () {
         () if parser.eat("KEY") => Some(Constraint::Key),
         () if parser.eat_all(&["PRIMARY", "KEY"]) => Some(Constraint::PrimaryKey),
@@ -482,6 +499,7 @@ pub(super) fn table_element(parser: &mut Parser<'_>) -> SqlResult<TableElement> 
         }
         () => None,
     };
+
     let all_headers = || {
         SqlType::array(SqlType::Struct(
             [
@@ -491,17 +509,20 @@ pub(super) fn table_element(parser: &mut Parser<'_>) -> SqlResult<TableElement> 
             .into(),
         ))
     };
+
     let demanded = match &constraint {
         Some(Constraint::Header(key)) => Some((format!("HEADER('{key}')"), SqlType::Bytes)),
         Some(Constraint::Headers) => Some(("HEADERS".to_owned(), all_headers())),
         _ => None,
     };
+
     if let Some((what, expected)) = demanded.filter(|(_, expected)| *expected != sql_type) {
         parser.refuse(
             parser.since(start),
             format!("Invalid type for {what} column: expected {expected}, got {sql_type}"),
         );
     }
+
     Ok(TableElement {
         name,
         sql_type,
@@ -517,6 +538,7 @@ fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableEl
         .map(|element| &element.name)
         .filter(|name| !seen.insert(&name.name) && reported.insert(&name.name))
         .collect();
+
     if let Some(first) = repeated.first() {
         let names: Vec<_> = repeated.iter().map(|name| quoted(&name.name)).collect();
         parser.refuse(
@@ -524,6 +546,7 @@ fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableEl
             format!("Duplicate column names: {}", names.join(", ")),
         );
     }
+
     let (wrong, advice) = match kind {
         SourceKind::Stream => (
             Constraint::PrimaryKey,
@@ -534,6 +557,7 @@ fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableEl
             "is a 'KEY' column: please use 'PRIMARY KEY' for tables.",
         ),
     };
+
     let mut has_all_headers = false;
     let mut header_keys = HashSet::new();
     for TableElement {
@@ -574,6 +598,7 @@ fn parse_with_clause(parser: &mut Parser<'_>, ignores_case: bool) -> SqlResult<P
     if !parser.eat("WITH") {
         return Ok(Properties::default());
     }
+
     let mut seen = HashSet::new();
     let property = |parser: &mut Parser<'_>| {
         let start = parser.peek().place;
@@ -585,9 +610,11 @@ fn parse_with_clause(parser: &mut Parser<'_>, ignores_case: bool) -> SqlResult<P
         if ignores_case {
             name.make_ascii_uppercase();
         }
+
         if !seen.insert(name.clone()) {
             parser.refuse(start, format!("Multiple entries with same key: {name}"));
         }
+
         parser.expect("=")?;
         Ok(Property {
             name,
@@ -595,6 +622,7 @@ fn parse_with_clause(parser: &mut Parser<'_>, ignores_case: bool) -> SqlResult<P
             at: NodeSpan(parser.since(start)),
         })
     };
+
     parser.parenthesized(property).map(Properties)
 }
 
@@ -612,6 +640,7 @@ fn parse_assert(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statemen
             return parse_source(parser, kind).map(Statement::AssertSource);
         }
     }
+
     let exists = !parser.eat_all(&["NOT", "EXISTS"]);
     if parser.eat("TOPIC") {
         return Ok(Statement::AssertTopic {
@@ -621,14 +650,17 @@ fn parse_assert(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statemen
             timeout: parse_timeout(parser)?,
         });
     }
+
     let start = parser.peek().place;
     if !parser.eat("SCHEMA") {
         return Err(parser.expected("TOPIC or SCHEMA"));
     }
+
     let subject = parser
         .eat("SUBJECT")
         .then(|| resource_name(parser))
         .transpose()?;
+
     let id = match parser.eat("ID").then(|| literal(parser)).transpose()? {
         Some(Value::Integer(id)) => Some(id),
         Some(_) => {
@@ -637,12 +669,14 @@ fn parse_assert(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statemen
         }
         None => None,
     };
+
     if subject.is_none() && id.is_none() {
         parser.refuse(
             start,
             "ASSERT SCHEMA statements must include a subject name or an id",
         );
     }
+
     Ok(Statement::AssertSchema {
         subject,
         id,

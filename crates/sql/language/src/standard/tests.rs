@@ -176,6 +176,7 @@ fn special_syntax_desugars_as_documented() {
             ("1 LIMIT ALL", "1"),
         ],
     );
+
     assert!(
         matches!(expression("x'cafe'").kind, ExprKind::Literal(Value::Bytes(bytes)) if bytes[..] == [0xca, 0xfe])
     );
@@ -237,12 +238,14 @@ fn types_have_the_names_of_other_databases() {
             ),
         ],
     );
+
     struct CatchAllTypes;
     impl TypeRegistry for CatchAllTypes {
         fn resolve(&self, _: &str) -> Option<SqlType> {
             Some(SqlType::Bytes)
         }
     }
+
     let tree = format!(
         "{:?}",
         parse_query(
@@ -285,6 +288,7 @@ fn joins_and_set_operations_nest_as_in_postgresql() {
             ),
         ],
     );
+
     let query = parsed(
         "SELECT 1 UNION ALL SELECT 2 INTERSECT VALUES (3) EXCEPT (SELECT 4 LIMIT 1) ORDER BY 1 \
          DESC NULLS LAST LIMIT 2",
@@ -299,6 +303,7 @@ fn joins_and_set_operations_nest_as_in_postgresql() {
             }]
         ) && query.limit == Some(2)
     );
+
     let Body::Set {
         operator: SetOperator::Except,
         is_all: false,
@@ -308,6 +313,7 @@ fn joins_and_set_operations_nest_as_in_postgresql() {
     else {
         panic!()
     };
+
     let Body::Set {
         operator: SetOperator::Union,
         is_all: true,
@@ -317,6 +323,7 @@ fn joins_and_set_operations_nest_as_in_postgresql() {
     else {
         panic!()
     };
+
     assert!(matches!(
         *right,
         Body::Set {
@@ -348,6 +355,7 @@ fn named_window_is_inlined() {
             ),
         ],
     );
+
     let doubling: Vec<_> = (1..25)
         .map(|n| format!("w{n} AS (ORDER BY f() OVER w{0}, f() OVER w{0})", n - 1))
         .collect();
@@ -368,6 +376,7 @@ fn a_call_keeps_its_clauses() {
     let ExprKind::Call(call) = expression(text).kind else {
         panic!()
     };
+
     assert_eq!(
         (
             call.is_distinct,
@@ -446,6 +455,7 @@ fn tables_excludes_cte_names() {
         tables("SELECT * FROM (WITH a AS (SELECT 1) SELECT * FROM a), a"),
         ["A"]
     );
+
     let text = "SELECT (SELECT 1 FROM a) FROM b JOIN a ON EXISTS (SELECT 1 FROM c) ORDER BY f() \
                 OVER (ORDER BY x IN (SELECT 1 FROM d))";
     assert_eq!(tables(text), ["A", "B", "C", "D"]);
@@ -482,12 +492,14 @@ fn most_keywords_are_also_names() {
         "WITH # AS (SELECT sum(#) OVER (PARTITION BY # ORDER BY # ROWS 1 PRECEDING) FROM #) SELECT \
          #.* FROM # ORDER BY # OFFSET 1",
     ];
+
     let aliases = [
         "SELECT #.a FROM t # JOIN u # ON #.a = 1",
         "SELECT a FROM t # WHERE a",
         "SELECT a FROM t # EMIT CHANGES",
         "SELECT a FROM t #",
     ];
+
     for name in NAMES {
         let is_alias_in_ksqldb =
             |text: &&str| parse_statement(&text.replace('#', name), &NoTypes).is_ok();
@@ -504,6 +516,7 @@ fn most_keywords_are_also_names() {
             );
         }
     }
+
     assert_same(
         "SELECT",
         &[(
@@ -672,6 +685,7 @@ fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
         ("SELECT 1 FROM ", "(a CROSS JOIN ", ")", 1),
         ("SELECT 1 FROM ", "(SELECT 1 FROM ", ")", 3),
     ];
+
     let check = move || {
         for (start, before, after, levels) in shapes {
             let nested =
@@ -687,6 +701,7 @@ fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
                 );
             }
         }
+
         for (start, repeated) in [
             ("", "("),
             ("", "WITH a AS ("),
@@ -701,6 +716,7 @@ fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
                 "{start}{repeated}"
             );
         }
+
         // The depths of an operator chain and its nested operand add up.
         assert!(
             parse_error(&format!(
@@ -714,6 +730,7 @@ fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
         );
         parsed(&format!("SELECT a{}", " OR a".repeat(5_000)));
     };
+
     std::thread::Builder::new()
         .stack_size(1 << 20)
         .spawn(check)

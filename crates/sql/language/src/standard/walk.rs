@@ -78,6 +78,7 @@ impl NameCollector {
         if let Distinct::On(keys) = &select.distinct {
             self.expressions(keys);
         }
+
         for item in &select.items {
             match item {
                 SelectItem::All { .. } => {}
@@ -86,12 +87,15 @@ impl NameCollector {
                 }
             }
         }
+
         if let Some(from) = &select.from {
             self.relation(from);
         }
+
         if let GroupBy::Keys(keys) | GroupBy::Sets { keys, .. } = &select.group_by {
             self.expressions(keys);
         }
+
         self.expressions(
             select
                 .filter

@@ -42,11 +42,13 @@ pub(super) fn collect_set(call: &mut Call) -> SqlResult<Aggregate> {
 pub(super) fn by_offset(call: &mut Call, is_latest: bool) -> SqlResult<Aggregate> {
     let skips_null = call.capture(Value::as_bool).unwrap_or(true);
     let count = call.pop_count_arg()?;
+
     if call.arguments.len() > 1 {
         return Err(
             call.usage_error("takes only a constant count and a constant BOOLEAN after the value")
         );
     }
+
     match count {
         Some(limit) => list(
             call,
@@ -135,6 +137,7 @@ impl Accumulator for List {
         if (self.keep.skips_null && value.is_null()) || (is_full && !self.keep.is_latest) {
             return Ok(());
         }
+
         if self.keep.skips_repeats {
             let key = encode_key(value);
             let key_bytes = size_of::<Vec<u8>>() + key.capacity();
@@ -143,9 +146,11 @@ impl Accumulator for List {
             }
             self.held_bytes += key_bytes;
         }
+
         if is_full {
             self.held_bytes -= items.pop_front().as_ref().map_or(0, bytes_of);
         }
+
         items.push_back(value.clone());
         self.held_bytes += bytes_of(value);
         check_size(self.held_bytes)

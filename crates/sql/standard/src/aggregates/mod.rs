@@ -183,6 +183,7 @@ pub(crate) fn resolve(
         captured: Vec::new(),
         settings,
     };
+
     let mut aggregate = check(&mut call)?;
     if let Some((key, is_descending)) = call.within_group.take() {
         if !aggregate.follows_order {
@@ -193,6 +194,7 @@ pub(crate) fn resolve(
         call.captured
             .push(if is_descending { "DESC" } else { "ASC" }.to_owned());
     }
+
     aggregate.name = if call.captured.is_empty() {
         name.into()
     } else {

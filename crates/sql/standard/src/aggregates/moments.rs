@@ -160,6 +160,7 @@ impl Fold for Statistic {
             x,
             products,
         } = moments;
+
         let result = match self {
             Statistic::Variance(basis) => moments.divide_by_count(y.squares, basis),
             Statistic::Deviation(basis) => moments.divide_by_count(y.squares, basis).map(f64::sqrt),
@@ -172,6 +173,7 @@ impl Fold for Statistic {
                 .slope()
                 .map(|slope| y.mean(*count) - slope * x.mean(*count)),
         };
+
         match result {
             None => Ok(Value::Null),
             Some(result) if x.is_finite && y.is_finite => require_finite(result).map(Value::Double),

@@ -294,6 +294,7 @@ fn interpolate(from: &Value, to: &Value, ty: &Type, parts: i64) -> Outcome {
     let weighted = |from: i128, to: i128| {
         from * i128::from(FRACTION_DENOMINATOR - parts) + to * i128::from(parts)
     };
+
     // Cannot overflow: the result lies between two `i64` values.
     let between = |from: i64, to: i64| {
         rounded_quotient(
@@ -303,6 +304,7 @@ fn interpolate(from: &Value, to: &Value, ty: &Type, parts: i64) -> Outcome {
         .to_i64()
         .unwrap_or(from)
     };
+
     let share = || BigDecimal::new(BigInt::from(parts), FRACTION_PLACES.into());
     Ok(match (from, to) {
         (Value::Decimal(from), Value::Decimal(to)) => {

@@ -112,6 +112,7 @@ mod tests {
                 } else {
                     ranked.remove(&sorted.remove(random.below(sorted.len() as u64) as usize));
                 }
+
                 if step >= 500 {
                     let rank = random.below(sorted.len() as u64 + 1) as usize;
                     assert_eq!(

@@ -190,6 +190,7 @@ fn nulls_alone_give_null_except_in_counts_and_collections() {
     ] {
         assert_is(run_unary(name, Type::Integer, &[], &nulls), Value::Null);
     }
+
     assert_is(run_unary("COUNT", Type::Null, &[], &nulls), 0_i64);
     assert_is(run(call("COUNT", &[]), &[nulls.to_vec()]), 2_i64);
     assert_is(
@@ -225,6 +226,7 @@ fn sliding_frame_matches_recomputation() {
         f64::INFINITY,
         f64::NEG_INFINITY,
     ];
+
     let domains = [
         (Type::BigInt, values([1_i64, 2, 3, 5, -8])),
         (Type::Double, values(doubles)),
@@ -237,6 +239,7 @@ fn sliding_frame_matches_recomputation() {
             vec![array([1, 2]), array([Some(3), None])],
         ),
     ];
+
     let mut random = Random::new(1);
     for (ty, mut domain) in domains {
         domain.push(Value::Null);
@@ -250,6 +253,7 @@ fn sliding_frame_matches_recomputation() {
             let mut sliding = aggregate.start_sliding();
             let mut running = aggregate.start();
             let mut start = 0;
+
             let expected = |rows: std::ops::Range<usize>| {
                 run(
                     Ok((aggregate.clone(), arguments.clone())),
@@ -259,6 +263,7 @@ fn sliding_frame_matches_recomputation() {
                 )
                 .unwrap()
             };
+
             let check = |actual: Outcome, expected: Value| match (actual.unwrap(), expected) {
                 // Allow a tolerance relative to the largest value, since merge order affects
                 // rounding.
@@ -273,6 +278,7 @@ fn sliding_frame_matches_recomputation() {
                     "{aggregate:?} {actual:?} {expected:?}"
                 ),
             };
+
             for end in 1..=40 {
                 add(&mut *sliding, &arguments, &columns, end - 1).unwrap();
                 while start < end && (end - start > 5 || random.one_in(3)) {
@@ -285,6 +291,7 @@ fn sliding_frame_matches_recomputation() {
                     check(running.result(), expected(0..end));
                 }
             }
+
             (start..40).for_each(|_| sliding.remove_oldest().unwrap());
             assert_eq!(
                 sliding.bytes(),
@@ -334,6 +341,7 @@ fn sums_do_not_wrap_around() {
         ),
         interval(4, -2),
     );
+
     assert_is(
         run_unary(
             "SUM_LIST",
@@ -365,6 +373,7 @@ fn sums_do_not_wrap_around() {
         ),
         "too large for an INTERVAL",
     );
+
     let types =
         [Type::Integer, Type::BigInt, MONEY].map(|ty| call("SUM", &[column(0, ty)]).unwrap().0.ty);
     assert_eq!(
@@ -429,6 +438,7 @@ fn statistics_are_shift_invariant() {
         ] {
             assert_is(run_unary(name, Type::BigInt, &[], &x), expected);
         }
+
         for (name, expected) in [
             ("CORR", 0.9814999784305786),
             ("COVAR_SAMP", 28.0),
@@ -438,6 +448,7 @@ fn statistics_are_shift_invariant() {
             assert_is(run_binary(name, Type::BigInt, &y, &x), expected);
         }
     }
+
     assert_is(
         run_binary(
             "REGR_INTERCEPT",
@@ -482,6 +493,7 @@ fn statistics_that_are_not_defined_are_null() {
         run_unary("VAR_POP", Type::Double, &[], &values([f64::INFINITY])),
         f64::NAN,
     );
+
     let huge = values([1e200, -1e200, 0.0]);
     assert_fatal(run_unary("VAR_POP", Type::Double, &[], &huge), "too large");
     assert_fatal(
@@ -503,6 +515,7 @@ fn quantiles_are_exact() {
             expected,
         );
     }
+
     assert_is(
         run_unary("QUANTILE_CONT", Type::Integer, &[decimal("0.999")], &rows),
         99.901,
@@ -516,6 +529,7 @@ fn quantiles_are_exact() {
         ),
         array([Some(25.75), None]),
     );
+
     let descending = |name| {
         run(
             call_within_group(name, &[constant(0.25)], column(0, Type::Integer), true),
@@ -563,6 +577,7 @@ fn single_row_aggregates_pick_the_right_row() {
         run_binary("MIN_BY", Type::Integer, &rows, &values([0, 7, 6, 6, 0])),
         2,
     );
+
     for (name, expected) in [
         ("FIRST", None),
         ("LAST", None),
@@ -573,11 +588,13 @@ fn single_row_aggregates_pick_the_right_row() {
     ] {
         assert_is(run_unary(name, Type::Integer, &[], &rows), expected);
     }
+
     assert_is(run_unary("LAST", Type::Integer, &[], &rows[..3]), 2);
     assert_is(
         run_unary("ATTR", MONEY, &[], &["1.5", "1.50"].map(decimal)),
         decimal("1.5"),
     );
+
     let tie = values([3, 2, 1, 2, 3]);
     assert_is(run_unary("MODE", Type::Integer, &[], &tie), 2);
     assert_is(
@@ -630,6 +647,7 @@ fn string_agg_joins_strings() {
         ),
         "3a5b",
     );
+
     let columns = [
         values(["a", "b", "c", "d"]),
         values([Some(1), None, Some(2), Some(1)]),
@@ -784,6 +802,7 @@ fn invalid_call_error_shows_the_usage() {
             "LATEST_BY_OFFSET takes only a constant count",
         ),
     ];
+
     for (resolved, expected) in refusals {
         let message = resolved.unwrap_err().message;
         assert!(message.starts_with(expected), "{message}");

@@ -16,6 +16,7 @@ pub(super) fn top(call: &mut Call, skips_repeats: bool) -> SqlResult<Aggregate> 
     let k = call
         .pop_count_arg()?
         .ok_or_else(|| call.usage_error("needs a constant integer as its last argument"))?;
+
     let has_columns = call.arguments.len() > 1 && !skips_repeats;
     let item = if has_columns {
         let names = std::iter::once(Name::from("sort_col"))
@@ -28,6 +29,7 @@ pub(super) fn top(call: &mut Call, skips_repeats: bool) -> SqlResult<Aggregate> 
     } else {
         call.types().map(|[ty]| ty)?
     };
+
     let start = move || Top {
         k,
         skips_repeats,
@@ -68,6 +70,7 @@ impl Accumulator for Top {
         if value.is_null() || is_too_small {
             return Ok(());
         }
+
         let row = Reverse(if self.skips_repeats { 0 } else { self.rows });
         self.items
             .entry((self.key.clone(), row))
@@ -80,12 +83,14 @@ impl Accumulator for Top {
                 self.held_bytes += entry_bytes(&self.key, &item);
                 item
             });
+
         if self.items.len() > self.k {
             self.held_bytes -= self
                 .items
                 .pop_first()
                 .map_or(0, |((key, _), item)| entry_bytes(&key, &item));
         }
+
         check_size(self.held_bytes)
     }
 

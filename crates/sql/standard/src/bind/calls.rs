@@ -53,6 +53,7 @@ impl Binder<'_> {
         if name == "GROUPING" {
             return self.grouping_call(call, place);
         }
+
         if POSITIONAL_FUNCTIONS
             .iter()
             .any(|known| known.eq_ignore_ascii_case(name))
@@ -62,9 +63,11 @@ impl Binder<'_> {
                 format!("{name} needs a window, as in {name}(…) OVER (ORDER BY …)."),
             );
         }
+
         if let Some(result) = self.with_lambda(call, place)? {
             return Ok(result);
         }
+
         if !is_table_function(name) && !self.scalar_names.contains(name) {
             let names = crate::function_names();
             let near = closest(name, names.iter().map(String::as_str));
@@ -77,17 +80,20 @@ impl Binder<'_> {
                 format!("There is no function {name}. {advice}"),
             );
         }
+
         reject_aggregate_clauses(call, place)?;
         if let ("FLOOR" | "TRUNC", [only]) = (name, &call.arguments[..])
             && let ExprKind::Arithmetic { right, .. } = &only.kind
         {
             self.level.floored_divisor = Some(right.place);
         }
+
         let mut arguments = call
             .arguments
             .iter()
             .map(|argument| self.expression(argument))
             .collect::<SqlResult<Vec<_>>>()?;
+
         if let Some((text, value)) = call
             .arguments
             .last()
@@ -96,6 +102,7 @@ impl Binder<'_> {
         {
             *value = self.as_timestamp(text, value.clone())?;
         }
+
         match (name, &mut arguments[..]) {
             ("GREATEST" | "LEAST", values) => self.check_text_order(values),
             // The schema's unit applies, not the function's.
@@ -107,6 +114,7 @@ impl Binder<'_> {
             }
             _ => {}
         }
+
         let gives_rows =
             is_table_function(name) || name == "GENERATE_SERIES" && self.level.expands_series;
         if !gives_rows {
@@ -116,11 +124,13 @@ impl Binder<'_> {
                 ..value
             });
         }
+
         arguments.iter().try_for_each(|value| {
             self.level
                 .calls
                 .reject_from_stage(Stage::Table, value, "another", place)
         })?;
+
         let array = table_function(name, arguments, &self.context)?;
         self.count_constant(&array, place)?;
         let id = self.element_column(&array);
@@ -170,6 +180,7 @@ impl Binder<'_> {
             .transpose()?;
         let order = self.bind_sort_keys(&call.order_by)?;
         let mut within = self.bind_sort_keys(&call.within_group)?;
+
         for value in arguments
             .iter()
             .chain(&filter)
@@ -179,6 +190,7 @@ impl Binder<'_> {
                 .calls
                 .reject_from_stage(first_refused, value, &call.name.name, place)?;
         }
+
         let mut name = &*call.name.name;
         let joins_texts = matches!(name, "STRING_AGG" | "LISTAGG" | "ARRAY_AGG");
         let order = if joins_texts && order.is_empty() {
@@ -189,6 +201,7 @@ impl Binder<'_> {
         if within.len() > 1 {
             return reject_at(place, "WITHIN GROUP takes one expression.");
         }
+
         // These types are sorted and deduplicated by a derived key.
         match (name, &mut arguments[..]) {
             ("MIN" | "MAX", [value]) if sort_key(value.clone()) != *value => {
@@ -204,17 +217,21 @@ impl Binder<'_> {
             ("COUNT", [key]) if call.is_distinct => *key = sort_key(key.clone()),
             _ => {}
         }
+
         if let ("PERCENTILE_CONT" | "QUANTILE_CONT", [key]) = (name, &mut within[..]) {
             key.value = typed_time(key.value.clone(), name)?;
         }
+
         if let ("MIN" | "MAX" | "MIN_BY" | "MAX_BY" | "ARG_MIN" | "ARG_MAX", [.., key])
         | ("TOPK" | "TOPKDISTINCT", [key, ..]) = (name, &mut arguments[..])
         {
             self.check_text_order(std::slice::from_mut(key));
         }
+
         within
             .iter_mut()
             .for_each(|key| self.check_text_order(std::slice::from_mut(&mut key.value)));
+
         let within = within.pop().map(|key| (key.value, key.is_descending));
         let (aggregate, arguments) =
             aggregates::resolve(name, arguments, within, self.context.settings)?;
@@ -226,6 +243,7 @@ impl Binder<'_> {
                 "DISTINCT takes one value. Put several into a STRUCT.",
             );
         }
+
         Ok(PendingAggregate {
             aggregate,
             arguments,
@@ -263,6 +281,7 @@ impl Binder<'_> {
         let grouped = self.level.grouped.take();
         let pending = self.pending(call, Stage::Aggregate, place);
         self.level.grouped = grouped;
+
         let pending = pending?;
         let used: Vec<ColumnId> = pending
             .arguments
@@ -281,6 +300,7 @@ impl Binder<'_> {
                 "An aggregate cannot use the parameter of an enclosing lambda.",
             );
         }
+
         // In standard SQL, an aggregate of only outer columns belongs to the enclosing query.
         if !used.is_empty()
             && !self
@@ -295,6 +315,7 @@ impl Binder<'_> {
                  subquery of FROM.",
             );
         }
+
         let known = self
             .level
             .calls
@@ -302,6 +323,7 @@ impl Binder<'_> {
             .iter()
             .find(|(_, known)| *known == pending)
             .map(|(id, _)| *id);
+
         let id = known.unwrap_or_else(|| {
             self.result_column(
                 &call.name.name,
@@ -309,6 +331,7 @@ impl Binder<'_> {
                 &pending.arguments,
             )
         });
+
         if pending
             .arguments
             .iter()
@@ -317,6 +340,7 @@ impl Binder<'_> {
         {
             self.stream_columns.insert(id);
         }
+
         self.level
             .calls
             .aggregates
@@ -342,6 +366,7 @@ impl Binder<'_> {
             .collect();
         let mut columns = self.columns_for(rows, inputs).into_iter();
         let mut calls = Vec::new();
+
         for (
             id,
             PendingAggregate {
@@ -360,6 +385,7 @@ impl Binder<'_> {
             } else {
                 Vec::new()
             };
+
             calls.push((
                 id,
                 AggregateCall {
@@ -371,6 +397,7 @@ impl Binder<'_> {
                 },
             ));
         }
+
         Ok(calls)
     }
 
@@ -383,10 +410,12 @@ impl Binder<'_> {
         if tables.is_empty() {
             return Ok(());
         }
+
         let fields: Vec<(Name, Type)> = tables
             .iter()
             .map(|(id, _)| (id.0.to_string().into(), self.types[id.0].clone()))
             .collect();
+
         let (ids, arrays): (Vec<ColumnId>, Vec<Expr>) = tables.into_iter().unzip();
         let zipped = Function::new("ZIP", |arrays| {
             let lists: Vec<&[Value]> = arrays
@@ -399,6 +428,7 @@ impl Binder<'_> {
                     }
                 })
                 .collect();
+
             let length = lists.iter().map(|items| items.len()).max().unwrap_or(0);
             Ok(Value::array((0..length).map(|index| {
                 Value::structure(
@@ -408,6 +438,7 @@ impl Binder<'_> {
                 )
             })))
         });
+
         let (item, _) = self.add_unnest(
             rows,
             Expr::call(
@@ -417,6 +448,7 @@ impl Binder<'_> {
             ),
             false,
         );
+
         let columns = ids
             .into_iter()
             .map(|id| Ok((id, field(self.column(item), &id.0.to_string())?)))

@@ -39,6 +39,7 @@ impl Binder<'_> {
             }
             return self.bind_row_comparison(operator, lefts, rights);
         }
+
         let mut first = self.expression(left)?;
         let mut second = self.expression(right)?;
         if is_record_time(left, &first) {
@@ -48,10 +49,12 @@ impl Binder<'_> {
             let rounds_up = matches!(operator.symbol(), ">" | "<=");
             first = with_span(left.place, self.as_millis(first, rounds_up))?;
         }
+
         let mut sides = [first, second];
         if matches!(operator.symbol(), "<" | "<=" | ">" | ">=") {
             self.check_text_order(&mut sides);
         }
+
         let [first, second] = sides;
         self.check_base64(&first, &second);
         compare(operator, first, second)
@@ -83,6 +86,7 @@ impl Binder<'_> {
                 .map(|(left, right)| self.comparison(operator, left, right))
                 .collect::<SqlResult<Vec<_>>>()
         };
+
         let strict = match operator {
             ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => {
                 return Ok(Expr::predicate(Kind::And, each()?));
@@ -97,6 +101,7 @@ impl Binder<'_> {
                 ComparisonOperator::GreaterThan
             }
         };
+
         // Rows compare lexicographically.
         let mut ways = Vec::new();
         for (index, (left, right)) in lefts.iter().zip(rights).enumerate() {
@@ -115,6 +120,7 @@ impl Binder<'_> {
             )?);
             ways.push(Expr::predicate(Kind::And, tests));
         }
+
         Ok(Expr::predicate(Kind::Or, ways))
     }
 
@@ -128,12 +134,14 @@ impl Binder<'_> {
         {
             return Ok(Expr::constant(ms, Type::BigInt));
         }
+
         if !matches!(
             value.ty,
             Type::String | Type::TimeText(_) | Type::Date | Type::Timestamp
         ) {
             return Ok(value);
         }
+
         let is_constant = value.as_constant().is_some();
         let time = cast(value, &CastType::Sql(SqlType::Timestamp), false)?;
         if is_constant && time.as_constant().is_none() {
@@ -142,6 +150,7 @@ impl Binder<'_> {
                 "This is not a time. Write it as '2026-01-31 12:00:00', or as a start of that.",
             );
         }
+
         Ok(Expr::strict_call(
             if rounds_up {
                 "CEIL MILLISECONDS"

@@ -71,6 +71,7 @@ impl Binder<'_> {
         if let Some(key) = self.repeated_key(expression) {
             return Ok(key);
         }
+
         let expands_series = self.level.expands_series;
         self.level.expands_series = expands_series && takes_only_scalars(expression);
         let value = with_span(expression.place, self.bind_by_kind(expression))?;
@@ -80,12 +81,14 @@ impl Binder<'_> {
             ExprKind::Path(_) | ExprKind::Call(_) | ExprKind::Quantified { .. }
         );
         self.parts += if may_repeat { value.walk().count() } else { 1 };
+
         if self.parts > MAX_EXPR_NODES || may_repeat && expr_depth(&value) > MAX_EXPR_DEPTH {
             return reject_at(
                 expression.place,
                 "The expressions of the query are too large. Compute their parts in a WITH.",
             );
         }
+
         self.count_constant(&value, expression.place)
             .map(|()| value)
     }
@@ -274,6 +277,7 @@ impl Binder<'_> {
             });
             results.push(self.expression(then)?);
         }
+
         results.push(default.map_or_else(
             || Ok(operators::literal(Value::Null)),
             |default| self.expression(default),
@@ -284,6 +288,7 @@ impl Binder<'_> {
         for result in results {
             arguments.extend(conditions.next().into_iter().chain([result]));
         }
+
         Ok(Expr::new(Kind::Case, ty, arguments))
     }
 }
@@ -308,6 +313,7 @@ fn takes_only_scalars(expression: &syntax::Expr) -> bool {
         "COALESCE",
         "IF",
     ];
+
     match &expression.kind {
         ExprKind::Call(call) => {
             call.over.is_none()

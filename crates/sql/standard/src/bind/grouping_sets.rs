@@ -34,6 +34,7 @@ impl Binder<'_> {
                 format!("GROUPING takes 1 to {MAX_ARGUMENTS} keys of GROUP BY."),
             );
         }
+
         let arguments = self.scalars(&call.arguments, "GROUPING")?;
         if let Some(known) = self
             .level
@@ -44,6 +45,7 @@ impl Binder<'_> {
         {
             return Ok(self.column(known.id));
         }
+
         let id = self.new_column(Type::Integer);
         self.level.calls.groupings.push(PendingGrouping {
             id,
@@ -72,6 +74,7 @@ impl Binder<'_> {
                 "GROUPING takes only keys of GROUP BY, written exactly as in that clause.",
             );
         }
+
         // Map duplicate keys to their first occurrence.
         let first_like = |key: &Expr| keys.iter().position(|other| other == key).unwrap_or(0);
         let firsts: Vec<usize> = keys.iter().map(first_like).collect();
@@ -94,6 +97,7 @@ impl Binder<'_> {
             );
             table.push(row);
         }
+
         let set = self.new_column(Type::BigInt);
         let is_total = self.new_column(Type::Boolean);
         let has_keys: Vec<ColumnId> = keys
@@ -122,12 +126,14 @@ impl Binder<'_> {
             Kind::Or,
             vec![self.column(is_real), self.column(is_total)],
         )]);
+
         for (_, call) in &mut calls.aggregates {
             call.filter = Some(call.filter.take().map_or_else(
                 || self.column(is_real),
                 |own| null_unless(self.column(is_real), &own),
             ));
         }
+
         let masked = firsts
             .iter()
             .map(|first| null_unless(self.column(has_keys[*first]), &self.column(values[*first])))

@@ -41,6 +41,7 @@ impl Binder<'_> {
             }
             _ => return Ok(quotient),
         };
+
         let message = format!(
             "{problem}; cast the operands to DOUBLE for the fraction, or to BIGINT to truncate"
         );
@@ -62,12 +63,14 @@ impl Binder<'_> {
         {
             return;
         }
+
         let name = self.inferred_name(values);
         let first_width = OnceLock::new();
         let message = format!(
             "{name} has numbers in strings, which are ordered as text, so '9' is above '10'; cast \
              it to DECIMAL or to TEXT"
         );
+
         let check = self.context.warnings.when(message, move |values| {
             let text = text(&values[0]);
             let is_number = text

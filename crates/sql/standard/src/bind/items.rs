@@ -79,6 +79,7 @@ impl Binder<'_> {
                     });
                 }
             }
+
             if items.len() > MAX_COLUMNS {
                 return reject_at(
                     select.place,
@@ -89,6 +90,7 @@ impl Binder<'_> {
                 );
             }
         }
+
         if items.is_empty() {
             reject_at(select.place, "The query selects no column.")
         } else {
@@ -124,6 +126,7 @@ impl Binder<'_> {
             Some(column.id) == value.as_column()
                 && last.is_some_and(|last| equals_ignoring_case(&last.name, &column.name))
         };
+
         if let Some(column) = columns.iter().find(is_named) {
             let is_shared = is_pseudo_column(&column.name)
                 || columns
@@ -133,6 +136,7 @@ impl Binder<'_> {
                     })
                     .count()
                     > 1;
+
             let source = column
                 .source
                 .as_ref()
@@ -146,6 +150,7 @@ impl Binder<'_> {
                 ..Item::new(value, column.name.clone(), place)
             };
         }
+
         let heading = aliases.alias_for_field(last.map(|last| &*last.name));
         let name = last.map_or_else(|| heading.clone(), |last| last.name.clone());
         let function = if let ExprKind::Call(call) = &expression.kind {
@@ -153,6 +158,7 @@ impl Binder<'_> {
         } else {
             None
         };
+
         Item {
             value,
             name,
@@ -189,6 +195,7 @@ impl Binder<'_> {
         if !source.is_empty() && columns.is_empty() {
             return expand_struct_fields(self.path(source)?, place);
         }
+
         columns.retain(|column| column.role != Role::Pseudo);
         for name in except {
             if !columns
@@ -203,6 +210,7 @@ impl Binder<'_> {
             }
             columns.retain(|column| !equals_ignoring_case(&column.name, &name.name));
         }
+
         let is_join = self.is_join();
         let item = |column: &ScopeColumn| {
             let heading = column.source.as_ref().filter(|_| is_join).map_or_else(
@@ -222,6 +230,7 @@ impl Binder<'_> {
         if key.is_empty() {
             return Ok(all);
         }
+
         let mut aliases = Aliases::excluding_names(all.iter().map(|item| &*item.heading));
         let mut first = Vec::new();
         for expression in key
@@ -235,6 +244,7 @@ impl Binder<'_> {
                 |position| all.remove(position),
             ));
         }
+
         let is_old_key = |item: &Item| {
             self.level
                 .columns
@@ -244,6 +254,7 @@ impl Binder<'_> {
         if !self.is_join() {
             all.shared_sort_by_key(is_old_key);
         }
+
         first.append(&mut all);
         Ok(first)
     }

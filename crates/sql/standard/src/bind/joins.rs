@@ -24,6 +24,7 @@ impl Binder<'_> {
         if matches!(join.right, syntax::Relation::Function { .. }) {
             return self.join_function(left, join);
         }
+
         let is_lateral = matches!(
             join.right,
             syntax::Relation::Derived {
@@ -31,11 +32,13 @@ impl Binder<'_> {
                 ..
             }
         );
+
         let mut right = if is_lateral {
             self.within(&left.columns, |binder| binder.relation(&join.right))
         } else {
             self.relation(&join.right)
         }?;
+
         if let Some(twice) = right
             .columns
             .iter()
@@ -47,6 +50,7 @@ impl Binder<'_> {
                 format!("Two tables are called {twice}. Give each its own alias."),
             );
         }
+
         let mut conditions = Vec::new();
         let mut merged = Vec::new();
         for name in shared_names(&join.condition, &left, &right, join.place) {
@@ -64,12 +68,14 @@ impl Binder<'_> {
             )?);
             merged.push((name, sides));
         }
+
         let windows = if is_ksql_join(join) {
             self.same_window_conditions(&left, &right)?
         } else {
             Vec::new()
         };
         let left_width = left.columns.len();
+
         let mut columns = [left.columns, right.columns].concat();
         if let JoinCondition::On(condition) = &join.condition {
             conditions
@@ -79,12 +85,14 @@ impl Binder<'_> {
                 .any(|it| is_window_bound(&it.name) && conditions[0].columns().contains(&it.id));
             conditions.extend(windows.into_iter().filter(|_| !is_of_bounds));
         }
+
         if let Some(within) = join.within {
             conditions.extend(with_span(
                 join.place,
                 within_bounds(within, join.kind, &left.rows, &right.rows),
             )?);
         }
+
         let mut rows = if is_lateral
             && !right
                 .rows
@@ -105,6 +113,7 @@ impl Binder<'_> {
         } else {
             self.joined(join.kind, left.rows, right.rows, conditions)?
         };
+
         let mut first = Vec::from_iter(self.synthetic_key(join, &columns, &mut rows));
         for (name, [left, right]) in merged {
             let value = match join.kind {
@@ -119,6 +128,7 @@ impl Binder<'_> {
                 Role::Value,
             ));
         }
+
         first.append(&mut columns);
         Ok(Source {
             rows,
@@ -140,6 +150,7 @@ impl Binder<'_> {
                 own,
             ))
         });
+
         pairs
             .map(|(left, right)| {
                 compare(
@@ -162,6 +173,7 @@ impl Binder<'_> {
         if kind == JoinKind::Right {
             std::mem::swap(&mut left, &mut right);
         }
+
         let kind = if kind == JoinKind::Right {
             JoinKind::Left
         } else {
@@ -200,6 +212,7 @@ impl Binder<'_> {
                 );
             }
         };
+
         let mut source = self.unnest(left, &join.right, join.kind == JoinKind::Left)?;
         if let Some(condition) = condition {
             let condition = self.within(&source.columns, |binder| {
@@ -207,6 +220,7 @@ impl Binder<'_> {
             })?;
             source.rows.plan.filter(vec![condition]);
         }
+
         Ok(source)
     }
 
@@ -247,12 +261,14 @@ impl Binder<'_> {
         else {
             return None;
         };
+
         let is_column = |side: &syntax::Expr| matches!(side.kind, ExprKind::Path(_));
         if !matches!(join.right, syntax::Relation::Named { .. })
             || join.kind != JoinKind::Full && (is_column(left) || is_column(right))
         {
             return None;
         }
+
         let key = self
             .within(columns, |binder| {
                 coalesce_pair(binder.expression(left)?, binder.expression(right)?)
@@ -342,11 +358,13 @@ fn within_bounds(
             "WITHIN needs a stream on both sides. Compare their times after ON instead.",
         );
     };
+
     let (origin, other) = if kind == JoinKind::Right {
         (right, left)
     } else {
         (left, right)
     };
+
     let shifted = |ms: i64| {
         let arguments = vec![origin.clone(), Expr::constant(ms, Type::BigInt)];
         Expr::strict_call("WITHIN", Type::BigInt, arguments, |values| {
@@ -357,6 +375,7 @@ fn within_bounds(
                 .into())
         })
     };
+
     Ok([
         compare(
             ComparisonOperator::GreaterThanOrEqual,

@@ -18,6 +18,7 @@ impl Binder<'_> {
             .name
             .trim_start_matches("LIST_")
             .trim_start_matches("ARRAY_");
+
         let Some((collection, rest)) = text
             .arguments
             .split_first()
@@ -25,12 +26,14 @@ impl Binder<'_> {
         else {
             return Ok(None);
         };
+
         reject_aggregate_clauses(text, place)?;
         let mut array = self.expression(collection)?;
         let is_map = matches!(array.ty, Type::Map(..));
         if is_map {
             array = call("MAP_ENTRIES", vec![array], &self.context)?;
         }
+
         let item = match &array.ty {
             Type::Array(_) | Type::Null => self.element_column(&array),
             other => {
@@ -40,6 +43,7 @@ impl Binder<'_> {
                 );
             }
         };
+
         let seen = if is_map {
             vec![
                 field(self.column(item), "KEY")?,
@@ -48,6 +52,7 @@ impl Binder<'_> {
         } else {
             vec![self.column(item)]
         };
+
         let transformed = |array, body: Expr| {
             Expr::new(
                 Kind::Lambda(Iteration::Transform { item }),
@@ -55,6 +60,7 @@ impl Binder<'_> {
                 vec![array, body],
             )
         };
+
         let result = match (name, rest) {
             ("TRANSFORM", [lambda]) if !is_map => transformed(array, self.lambda(lambda, &seen)?),
             ("TRANSFORM", [of_key, of_value]) if is_map => {
@@ -90,6 +96,7 @@ impl Binder<'_> {
                         &ty,
                     ),
                 )?;
+
                 return Ok(Some(Expr::new(
                     Kind::Lambda(Iteration::Reduce { item, state }),
                     ty,
@@ -106,6 +113,7 @@ impl Binder<'_> {
                 );
             }
         };
+
         if is_map {
             call("MAP_FROM_ENTRIES", vec![result], &self.context).map(Some)
         } else {

@@ -26,10 +26,12 @@ impl Binder<'_> {
                  JOIN.",
             ));
         }
+
         let Source {
             mut rows,
             mut columns,
         } = right;
+
         // A subquery that only computes values adds them to each row.
         if let (JoinKind::Inner, Op::Compute(_), [input]) =
             (kind, &rows.plan.op, &rows.plan.inputs[..])
@@ -42,6 +44,7 @@ impl Binder<'_> {
                 columns,
             });
         }
+
         rows.plan.filter(conditions);
         let fields = columns
             .iter()
@@ -52,6 +55,7 @@ impl Binder<'_> {
         let (matches, mut call) = self.simple_call("ARRAY_AGG", row)?;
         call.order.clone_from(&rows.order);
         self.group(&mut rows, Vec::new(), vec![(matches, call)])?;
+
         let matches = self.register(SubqueryKind::Value, rows.plan, vec![matches], Vec::new());
         let (item, _) = self.add_unnest(&mut left, matches, kind == JoinKind::Left);
         let mut computed = Vec::new();
@@ -60,6 +64,7 @@ impl Binder<'_> {
                 self.new_column_with(self.origins[column.id.0], self.types[column.id.0].clone());
             computed.push((column.id, field(self.column(item), &index.to_string())?));
         }
+
         left.plan.push(Op::Compute(computed));
         Ok(Source {
             rows: left,

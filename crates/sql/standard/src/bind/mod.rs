@@ -122,6 +122,7 @@ pub(crate) fn bind(
         lacks_name: Cell::new(false),
         has_star: false,
     };
+
     let Relation { rows, outputs } = binder.query(query).map_err(|error| PlanError {
         error,
         lacks_name: binder.lacks_name.get(),
@@ -141,6 +142,7 @@ pub(crate) fn bind(
         .zip(&shown)
         .map(|(name, value)| Column::value(name, value.ty.to_sql()))
         .collect();
+
     let outputs = outputs.iter().map(|output| output.id).collect();
     let Binder {
         types,
@@ -150,6 +152,7 @@ pub(crate) fn bind(
         context,
         ..
     } = binder;
+
     Ok(BoundQuery {
         program: QueryPlan {
             root: rows.plan,
@@ -254,6 +257,7 @@ impl Binder<'_> {
                 with_span(*place, self.set(*operator, *is_all, sides))?
             }
         };
+
         if order_by.is_empty() {
             Ok(relation)
         } else {

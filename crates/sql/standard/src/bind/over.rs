@@ -43,6 +43,7 @@ impl Binder<'_> {
                      BY in a subquery.",
                 );
             }
+
             let ty = pending.aggregate.ty.clone();
             (
                 WindowFunction::Aggregate(pending.aggregate),
@@ -58,6 +59,7 @@ impl Binder<'_> {
                 ),
             );
         };
+
         let partition = over
             .partition_by
             .iter()
@@ -69,6 +71,7 @@ impl Binder<'_> {
             .as_ref()
             .map(|frame| self.frame(frame, over, &mut order, place))
             .transpose()?;
+
         let mut window = PendingWindow {
             id: self.result_column(name, ty, &arguments),
             function,
@@ -78,11 +81,13 @@ impl Binder<'_> {
             order,
             frame,
         };
+
         window.inputs().try_for_each(|value| {
             self.level
                 .calls
                 .reject_from_stage(Stage::Window, value, "a window", place)
         })?;
+
         let known = self
             .level
             .calls
@@ -90,6 +95,7 @@ impl Binder<'_> {
             .iter()
             .find(|known| known.is_same_call(&window))
             .map(|known| known.id);
+
         let id = known.unwrap_or(window.id);
         self.level
             .calls
@@ -117,6 +123,7 @@ impl Binder<'_> {
         {
             return reject_at(place, "The frame of the window ends before it starts.");
         }
+
         let typed_key = order.first().map(|key| key.value.clone());
         let mut offset = |text: &syntax::Expr| {
             let value = self.expression(text)?;
@@ -142,6 +149,7 @@ impl Binder<'_> {
                     .and_then(Value::as_i64)
                     .map(|count| count.to_string()),
             };
+
             let rule = "a constant that is not negative. ROWS takes an integer, and RANGE a number \
                         or an INTERVAL without months, to fit ORDER BY";
             number
@@ -151,6 +159,7 @@ impl Binder<'_> {
                     Ok,
                 )
         };
+
         let mut bound = |bound: &FrameBound<syntax::Expr>| -> SqlResult<FrameBound<String>> {
             Ok(match bound {
                 FrameBound::UnboundedPreceding => FrameBound::UnboundedPreceding,
@@ -160,6 +169,7 @@ impl Binder<'_> {
                 FrameBound::UnboundedFollowing => FrameBound::UnboundedFollowing,
             })
         };
+
         Ok(WindowFrame {
             unit: frame.unit,
             start: bound(&frame.start)?,
@@ -187,6 +197,7 @@ impl Binder<'_> {
                 .for_each(|key| *key = sort_key(key.clone()));
             inputs.extend(window.inputs().map(|value| value.clone()));
         }
+
         let mut columns = self.columns_for(rows, inputs).into_iter();
         let mut calls = Vec::new();
         for PendingWindow {
@@ -208,6 +219,7 @@ impl Binder<'_> {
                 nulls_first: key.nulls_first,
             };
             let order = order.into_iter().zip(columns.by_ref()).map(key).collect();
+
             let mut call = WindowCall {
                 function,
                 arguments,
@@ -219,6 +231,7 @@ impl Binder<'_> {
             break_ties(&mut call, &rows.order);
             calls.push((id, call));
         }
+
         if !calls.is_empty() {
             rows.plan.push(Op::Window(calls));
         }
@@ -231,6 +244,7 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
         .frame
         .as_ref()
         .is_some_and(|frame| frame.unit == FrameUnit::Rows);
+
     let follows_order = match &call.function {
         WindowFunction::Positional(name) => name.ends_with("_value"),
         WindowFunction::Aggregate(aggregate) => aggregate.follows_order,
@@ -243,6 +257,7 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
             end: FrameBound::UnboundedFollowing,
         });
     }
+
     let ranks = matches!(
         call.function,
         WindowFunction::Positional("rank" | "dense_rank" | "percent_rank" | "cume_dist")
@@ -254,6 +269,7 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
     if steps || !ranks && (counts_rows || sees_all) {
         call.order = append_tiebreakers(std::mem::take(&mut call.order), arrival);
     }
+
     if ranks || steps {
         call.frame = None;
     }
@@ -311,6 +327,7 @@ fn to_unscaled_integer(decimal: Expr, scale: u32) -> Expr {
                     .0
                     .to_i64()
             });
+
             let advice =
                 "Cast the ORDER BY expression to a DECIMAL of up to 18 digits, or to DOUBLE.";
             units.flatten().map(Value::BigInt).ok_or_else(|| {
@@ -360,6 +377,7 @@ fn bind_positional(
             .is_some_and(|count| count > 0)
     };
     let is_offset = |value: &Expr| value.ty.is_integer();
+
     let ty = match (name, &arguments[..]) {
         ("ROW_NUMBER" | "RANK" | "DENSE_RANK", []) => Type::BigInt,
         ("PERCENT_RANK" | "CUME_DIST", []) => Type::Double,
@@ -384,5 +402,6 @@ fn bind_positional(
             return reject_at(place, format!("{name} takes {takes}."));
         }
     };
+
     Ok((ty, arguments))
 }

@@ -150,6 +150,7 @@ impl PendingCalls {
                 "Join it instead: FROM topic, UNNEST(array) AS item.",
             ),
         };
+
         reject_at(
             place,
             format!("{what} is not allowed in {clause}. {advice}"),

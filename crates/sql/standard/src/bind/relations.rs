@@ -78,6 +78,7 @@ impl Binder<'_> {
         let Some(position) = tables.iter().position(|table| table.name == name.name) else {
             return reject_at(name.place, format!("{} does not exist.", name.name));
         };
+
         let table = &tables[position];
         let origin = |is_inferred| {
             if is_inferred {
@@ -86,6 +87,7 @@ impl Binder<'_> {
                 Origin::Plain
             }
         };
+
         let columns: Vec<ScopeColumn> = table
             .columns
             .iter()
@@ -98,6 +100,7 @@ impl Binder<'_> {
                 )
             })
             .collect();
+
         let sequence = self.new_column(Type::BigInt);
         let is_tombstone = self.new_column(Type::Boolean);
         let all = i64::MIN..=i64::MAX;
@@ -108,8 +111,10 @@ impl Binder<'_> {
             offsets: all,
             partitions: None,
         };
+
         let ids: Vec<ColumnId> = columns.iter().map(|column| column.id).collect();
         self.stream_columns.extend(&ids);
+
         let read = Read {
             scan,
             columns: ids,
@@ -118,11 +123,13 @@ impl Binder<'_> {
             steps: Vec::new(),
             outputs: Vec::new(),
         };
+
         let mut rows = Rows {
             plan: Plan::leaf(Op::Read(Box::new(read))),
             order: vec![SortKey::ascending(sequence)],
             time: None,
         };
+
         if table.kind == SourceKind::Stream {
             rows.time = columns
                 .iter()
@@ -130,6 +137,7 @@ impl Binder<'_> {
                 .map(|column| self.column(column.id));
             return Ok(Source { rows, columns });
         }
+
         let keys: Vec<ColumnId> = columns
             .iter()
             .filter(|column| column.role == Role::Key)
@@ -138,6 +146,7 @@ impl Binder<'_> {
         rows.order = vec![SortKey::ascending(
             self.add_partition_aggregate(&mut rows, "MIN", sequence, &keys)?,
         )];
+
         self.keep_first(
             &mut rows,
             &keys,
@@ -146,6 +155,7 @@ impl Binder<'_> {
                 ..SortKey::ascending(sequence)
             }],
         );
+
         rows.plan.filter(vec![self.column(is_tombstone).negated()]);
         Ok(Source { rows, columns })
     }
@@ -184,6 +194,7 @@ impl Binder<'_> {
         else {
             return Ok(left);
         };
+
         self.count_relation(name.place)?;
         let arguments = self.within(&left.columns, |binder| binder.scalars(arguments, "FROM"))?;
         let array = with_span(
@@ -191,6 +202,7 @@ impl Binder<'_> {
             table_function(&name.name, arguments, &self.context),
         )?;
         self.count_constant(&array, name.place)?;
+
         let (item, ordinal) = self.add_unnest(&mut left.rows, array, keeps_empty);
         let own_name = alias.as_ref().map_or(&name.name, |alias| &alias.name.name);
         let mut columns = vec![ScopeColumn::new(None, own_name.clone(), item, Role::Value)];
@@ -198,6 +210,7 @@ impl Binder<'_> {
             has_ordinality
                 .then(|| ScopeColumn::new(None, "ORDINALITY".into(), ordinal, Role::Value)),
         );
+
         // Expose a struct element's fields as columns.
         if let Type::Struct(fields) = self.types[item.0].clone() {
             let values = fields
@@ -220,6 +233,7 @@ impl Binder<'_> {
                 .collect();
             columns.extend(visible);
         }
+
         let mut own = apply_alias(
             Source {
                 rows: left.rows,
@@ -261,6 +275,7 @@ pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
         .iter()
         .map(|output| ScopeColumn::new(None, output.name.clone(), output.id, Role::Value))
         .collect();
+
     // Ambiguous join columns can also be referenced by their result headings.
     let headings = headings::deduplicate_names(
         outputs
@@ -268,6 +283,7 @@ pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
             .map(|output| output.heading.clone())
             .collect(),
     );
+
     for (output, heading) in outputs
         .iter()
         .zip(headings)
@@ -275,6 +291,7 @@ pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
     {
         columns.push(ScopeColumn::new(None, heading, output.id, Role::Pseudo));
     }
+
     for output in &outputs {
         if let Some(name) = output
             .implicit_name
@@ -287,6 +304,7 @@ pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
             });
         }
     }
+
     Source {
         rows: Rows { time: None, ..rows },
         columns,
@@ -300,6 +318,7 @@ fn apply_alias(mut source: Source, own: Option<&Name>, alias: Option<&Alias>) ->
         .columns
         .iter_mut()
         .for_each(|column| column.source = name.cloned());
+
     let mut shown = source
         .columns
         .iter_mut()
@@ -316,5 +335,6 @@ fn apply_alias(mut source: Source, own: Option<&Name>, alias: Option<&Alias>) ->
         };
         column.name = new.name.clone();
     }
+
     Ok(source)
 }

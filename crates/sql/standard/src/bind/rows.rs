@@ -59,9 +59,11 @@ impl Binder<'_> {
                 id
             }));
         }
+
         if !added.is_empty() {
             rows.plan.push(Op::Compute(added));
         }
+
         columns
     }
 
@@ -111,6 +113,7 @@ impl Binder<'_> {
     ) -> SqlResult<()> {
         let mut seen = std::collections::HashSet::new();
         keys.retain(|key| seen.insert(*key));
+
         // If several strings denote the same time, the group shows the smallest.
         for key in keys
             .iter()
@@ -119,6 +122,7 @@ impl Binder<'_> {
         {
             calls.push((*key, self.simple_call("MIN", *key)?.1));
         }
+
         let keys = self.keys_of(rows, &keys);
         let mut order = Vec::new();
         if let Some(first) = rows.order.first().filter(|_| !keys.is_empty()) {
@@ -129,9 +133,11 @@ impl Binder<'_> {
             calls.push((column, call));
             order.push(SortKey { column, ..*first });
         }
+
         if rows.order.len() != 1 {
             order.extend(keys.iter().copied().map(SortKey::ascending));
         }
+
         rows.plan.push(Op::Aggregate(Grouping { keys, calls }));
         rows.order = order;
         rows.time = None;

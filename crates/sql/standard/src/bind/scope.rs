@@ -125,6 +125,7 @@ pub(super) fn dotted_source_columns<'a>(
     }) {
         return Vec::new();
     }
+
     let is_named = |topic: &str| {
         let mut own = topic.rsplit('.');
         let mut wanted = qualifier
@@ -136,6 +137,7 @@ pub(super) fn dotted_source_columns<'a>(
                 .is_some_and(|own| equals_ignoring_case(own, part))
         })
     };
+
     columns
         .iter()
         .filter(|column| column.dotted_source.as_deref().is_some_and(is_named))
@@ -157,6 +159,7 @@ fn require_unambiguous<'a>(
     if found.iter().all(|column| column.id == found[0].id) {
         return Ok(found.first().copied());
     }
+
     let text = |column: &&ScopeColumn| {
         column
             .source
@@ -166,6 +169,7 @@ fn require_unambiguous<'a>(
             .collect::<Vec<_>>()
             .join(".")
     };
+
     let mut choices: Vec<String> = found.iter().map(text).collect();
     choices.shared_sort();
     choices.dedup();
@@ -238,6 +242,7 @@ impl Binder<'_> {
         if let Some(parameter) = last_called(&level.parameters) {
             return Ok(Some((parameter, rest)));
         }
+
         if let [name, fields @ ..] = rest {
             let columns = source_columns(&level.columns, &first.name);
             if let Some(column) = require_unambiguous(
@@ -247,6 +252,7 @@ impl Binder<'_> {
                 return Ok(Some((self.column(column.id), fields)));
             }
         }
+
         for (length, name) in path.iter().enumerate().skip(1) {
             let columns = dotted_source_columns(&level.columns, &self.types, &path[..length]);
             if let Some(column) = require_unambiguous(
@@ -256,6 +262,7 @@ impl Binder<'_> {
                 return Ok(Some((self.column(column.id), &path[length + 1..])));
             }
         }
+
         let column = resolve_unqualified(&level.columns, first)?.map(|column| column.id);
         let is_gone = |id: ColumnId| {
             level
@@ -298,6 +305,7 @@ impl Binder<'_> {
                 )
             }
         };
+
         let advice = match closest(&name.name.to_uppercase(), known) {
             Some(near) => format!(" Did you mean {}?", quoted_if_needed(near)),
             None if path.len() == 1 && name.name.contains(char::is_lowercase) => {
@@ -305,6 +313,7 @@ impl Binder<'_> {
             }
             None => String::new(),
         };
+
         let typed: Vec<&str> = path.iter().map(|part| &*part.name).collect();
         SqlError::new(format!(
             "Column '{}' cannot be resolved.{advice}",

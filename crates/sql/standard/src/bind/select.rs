@@ -72,6 +72,7 @@ impl Binder<'_> {
             rows = source.rows;
             self.level.columns = source.columns;
         }
+
         let bounds = select.window.as_ref().map(|_| self.declare_bounds());
         let items = self.items(select)?;
         let filter = select
@@ -79,6 +80,7 @@ impl Binder<'_> {
             .as_ref()
             .map(|filter| self.scalar_condition(filter, "WHERE"))
             .transpose()?;
+
         let mut keys = self.group_keys(&select.group_by, &items)?;
         let has_groups = !matches!(select.group_by, GroupBy::None)
             || select.having.is_some()
@@ -96,6 +98,7 @@ impl Binder<'_> {
                 .cloned()
                 .collect();
         }
+
         let mut bind_after_grouping = self.bind_after_grouping(select, items, order_by)?;
         let mut calls = std::mem::take(&mut self.level.calls);
 
@@ -112,10 +115,12 @@ impl Binder<'_> {
             .into_iter()
             .partition(uses_bounds);
         rows.plan.filter(before);
+
         if let Some((window, bounds)) = select.window.as_ref().zip(bounds) {
             self.add_bounds(&mut rows, window, &keys, bounds)?;
             keys.extend(bounds.map(|bound| self.column(bound)));
         }
+
         rows.plan.filter(after);
         if has_groups || calls.has_aggregates() {
             self.aggregate(
@@ -126,6 +131,7 @@ impl Binder<'_> {
                 select,
             )?;
         }
+
         rows.plan
             .filter(bind_after_grouping.having.take().into_iter().collect());
         self.add_windows(&mut rows, calls.windows);
@@ -149,12 +155,14 @@ impl Binder<'_> {
         let items: Vec<Item> = outputs.iter().map(item).collect();
         let mut source = to_derived_table(relation);
         self.level.columns = source.columns;
+
         let order = self.order(order_by, &items)?;
         order.iter().zip(order_by).try_for_each(|(key, item)| {
             self.level
                 .calls
                 .reject_calls_in(&key.value, "this ORDER BY", item.expression.place)
         })?;
+
         let keys = self.sort_keys(&mut source.rows, order);
         source.rows.sort(keys);
         Ok(Relation {
@@ -168,6 +176,7 @@ impl Binder<'_> {
             if binder.is_constant_key(key, items) {
                 return binder.expression(key);
             }
+
             let is_column = matches!(&key.kind, ExprKind::Path(path) if resolve_unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
             let value = if is_column {
                 binder.expression(key)?
@@ -180,6 +189,7 @@ impl Binder<'_> {
                 .reject_calls_in(&value, "GROUP BY", key.place)
                 .map(|()| value)
         };
+
         match group_by {
             GroupBy::None => Ok(Vec::new()),
             GroupBy::All => {
@@ -263,6 +273,7 @@ impl Binder<'_> {
         {
             item.function.clone_from(&item.cast_operand);
         }
+
         let mut condition = |condition: &Option<syntax::Expr>, clause| {
             condition
                 .as_ref()
@@ -271,6 +282,7 @@ impl Binder<'_> {
         };
         let having = condition(&select.having, "HAVING")?;
         let qualify = condition(&select.qualify, "QUALIFY")?;
+
         for (value, clause, text) in [
             (&having, "HAVING", &select.having),
             (&qualify, "QUALIFY", &select.qualify),
@@ -281,6 +293,7 @@ impl Binder<'_> {
                     .reject_later_stages(value, clause, text.place)?;
             }
         }
+
         let on = if let Distinct::On(keys) = &select.distinct {
             &keys[..]
         } else {
@@ -328,11 +341,13 @@ impl Binder<'_> {
                     name.name
                 ));
             }
+
             Ok(SortExpr {
                 item,
                 ..SortExpr::from_order_item(key, value)
             })
         };
+
         order_by.iter().map(&mut sorting).collect()
     }
 
@@ -390,6 +405,7 @@ impl Binder<'_> {
             GroupBy::Sets { sets, .. } => Some(sets.clone()),
             _ => (!calls.groupings.is_empty()).then(|| vec![(0..keys.len()).collect()]),
         };
+
         let repetition = sets
             .map(|sets| self.repeat_for_sets(rows, &keys, &sets, calls))
             .transpose()?;
@@ -410,10 +426,12 @@ impl Binder<'_> {
             }
             None => self.keys(rows, keys),
         };
+
         let items = bind_after_grouping
             .items
             .iter_mut()
             .map(|item| (&mut item.value, item.place));
+
         let others = (bind_after_grouping
             .having
             .iter_mut()
@@ -427,6 +445,7 @@ impl Binder<'_> {
         )
         .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
         .chain(calls.tables.iter_mut().map(|(_, array)| array));
+
         for (value, place) in items.chain(others.map(|value| (value, place))) {
             // A correlated subquery would still reference the column from before grouping.
             if repetition.is_some() && self.has_subquery_on(value, &keys.gone) {
@@ -436,6 +455,7 @@ impl Binder<'_> {
                      WITH.",
                 );
             }
+
             if let Err(gone) = keys.replace(value) {
                 let name = self.name_of(gone);
                 return reject_at(
@@ -447,6 +467,7 @@ impl Binder<'_> {
                 );
             }
         }
+
         let aggregates = self.aggregate_calls(rows, std::mem::take(&mut calls.aggregates))?;
         self.group(
             rows,
@@ -490,6 +511,7 @@ impl Binder<'_> {
                 .map(|item| item.value.clone())
                 .collect(),
         );
+
         let ids: Vec<ColumnId> = shown.columns.iter().map(|(_, id)| *id).collect();
         let is_distinct = matches!(distinct, Distinct::Rows);
         for key in &mut bind_after_grouping.order {
@@ -508,15 +530,18 @@ impl Binder<'_> {
                 );
             }
         }
+
         if is_distinct {
             self.group(&mut rows, ids.clone(), Vec::new())?;
         }
+
         let order = self.sort_keys(&mut rows, bind_after_grouping.order);
         if !bind_after_grouping.distinct_on.is_empty() {
             let partition = self.columns_for(&mut rows, bind_after_grouping.distinct_on);
             let order = append_tiebreakers(order.clone(), &rows.order);
             self.keep_first(&mut rows, &partition, order);
         }
+
         rows.sort(order);
         let outputs = bind_after_grouping
             .items
@@ -565,6 +590,7 @@ fn select_item_position(
             if found.is_empty() {
                 found = find_by_name(items.iter(), &path[0].name, |item| &item.name);
             }
+
             if found.is_empty() {
                 found = items
                     .iter()
@@ -575,6 +601,7 @@ fn select_item_position(
                     })
                     .collect();
             }
+
             if found
                 .iter()
                 .skip(1)
@@ -588,6 +615,7 @@ fn select_item_position(
                     ),
                 );
             }
+
             Ok(found
                 .first()
                 .and_then(|first| items.iter().position(|item| std::ptr::eq(item, *first))))

@@ -59,19 +59,23 @@ impl Binder<'_> {
                 .zip(pair)
                 .for_each(|(side, value)| side.push(value));
         }
+
         let [of_left, of_right] = values;
         let mut parts = [
             self.columns_for(&mut left.rows, of_left),
             self.columns_for(&mut right.rows, of_right),
         ];
         let outputs = self.outputs_like(&left.outputs, &types);
+
         for (index, output) in outputs.iter().enumerate() {
             self.origins[output.id.0] = Origin::derive(
                 &types[index],
                 &parts.each_ref().map(|part| self.column(part[index])),
             );
         }
+
         let mut columns: Vec<ColumnId> = outputs.iter().map(|output| output.id).collect();
+
         // SQLite lacks INTERSECT ALL and EXCEPT ALL, so number duplicates to make them distinct.
         let counts_rows = is_all && operator != SetOperator::Union;
         if counts_rows {
@@ -80,6 +84,7 @@ impl Binder<'_> {
             }
             columns.push(self.new_column(Type::BigInt));
         }
+
         let set = Set {
             operator,
             is_all: is_all && !counts_rows,
@@ -87,6 +92,7 @@ impl Binder<'_> {
             parts,
             working: None,
         };
+
         let rows = if set.is_all || !types.iter().any(needs_normalization) {
             combine_rows(set, [left.rows, right.rows])
         } else {
@@ -100,10 +106,12 @@ impl Binder<'_> {
         for ((side, part), is_right) in sides.iter_mut().zip(&mut set.parts).zip([false, true]) {
             part.push(self.column_for(side, literal(is_right.into())));
         }
+
         let operator = set.operator;
         let keys = set.columns.clone();
         let is_right = self.new_column(Type::Boolean);
         set.columns.push(is_right);
+
         let mut rows = combine_rows(
             Set {
                 operator: SetOperator::Union,
@@ -112,6 +120,7 @@ impl Binder<'_> {
             },
             sides,
         );
+
         let calls = vec![
             self.simple_call("MIN", is_right)?,
             self.simple_call("MAX", is_right)?,
@@ -148,6 +157,7 @@ impl Binder<'_> {
                 format!("Every row of VALUES needs {width} values, as the first has."),
             );
         }
+
         let mut bound = vec![Vec::new(); rows.len()];
         let mut outputs = Vec::new();
         for index in 0..width {
@@ -161,6 +171,7 @@ impl Binder<'_> {
                 .iter_mut()
                 .zip(values)
                 .for_each(|(row, value)| row.push(value));
+
             let name: Name = format!("COLUMN{}", index + 1).into();
             outputs.push(Output {
                 id,
@@ -169,11 +180,13 @@ impl Binder<'_> {
                 implicit_name: None,
             });
         }
+
         let position = self.new_column(Type::BigInt);
         bound
             .iter_mut()
             .zip(0_i64..)
             .for_each(|(row, number)| row.push(literal(number.into())));
+
         let plan = Plan::leaf(Op::Values {
             columns: outputs
                 .iter()
@@ -182,6 +195,7 @@ impl Binder<'_> {
                 .collect(),
             rows: bound,
         });
+
         Ok(Relation {
             rows: Rows {
                 plan,

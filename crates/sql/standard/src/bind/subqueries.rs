@@ -102,6 +102,7 @@ impl Binder<'_> {
             .map(|(value, output)| coerce_operands(value, self.column(output.id)));
         let (mut values, candidates): (Vec<Expr>, Vec<Expr>) = pairs.collect::<SqlResult<_>>()?;
         let outputs = self.columns_for(&mut relation.rows, candidates);
+
         let any = match (
             if is_all { opposite(operator) } else { operator },
             &outputs[..],
@@ -118,6 +119,7 @@ impl Binder<'_> {
                 ));
             }
         };
+
         Ok(if is_all { any.negated() } else { any })
     }
 
@@ -143,8 +145,10 @@ impl Binder<'_> {
             .map(|(name, (id, _))| (name.into(), self.column(*id)))
             .collect();
         self.group(&mut rows, Vec::new(), calls)?;
+
         let summary = self.column_for(&mut rows, structure(fields)?);
         let summary = self.register(SubqueryKind::Value, rows.plan, vec![summary], Vec::new());
+
         // Pass all fields to one call, because SQLite recompiles a subquery per reference.
         let any = Function::new(format!("{} ANY", operator.symbol()), move |values| {
             // HAS_NULL is NULL if the subquery is empty, in which case `ANY` is false.
@@ -158,6 +162,7 @@ impl Binder<'_> {
                 .then_some(is_found)
                 .into())
         });
+
         Ok(Expr::call(
             any.accepting_null(),
             Type::Boolean,

@@ -25,6 +25,7 @@ impl Binder<'_> {
             .filter_map(|column| column.source.clone())
             .collect();
         sources.dedup();
+
         [WINDOWSTART, WINDOWEND].map(|name| {
             let bound = ScopeColumn::new(
                 None,
@@ -59,6 +60,7 @@ impl Binder<'_> {
                  instead.",
             );
         };
+
         let (size, advance) = match window.kind {
             WindowKind::Tumbling { size } => (size.millis(), size.millis()),
             WindowKind::Hopping { size, advance } => (size.millis(), advance.millis()),
@@ -74,6 +76,7 @@ impl Binder<'_> {
                 return reject_at(place, "The gap of a session must be more than zero.");
             }
         };
+
         if advance <= 0 || advance > size {
             return reject_at(
                 place,
@@ -81,6 +84,7 @@ impl Binder<'_> {
                  size.",
             );
         }
+
         if size / advance > MAX_WINDOWS_PER_ROW {
             let count = size / advance;
             return reject_at(
@@ -91,6 +95,7 @@ impl Binder<'_> {
                 ),
             );
         }
+
         let first = if size == advance {
             time_function_call("TUMBLING", time, size, |time, size| {
                 time.saturating_sub(time.rem_euclid(size))
@@ -110,6 +115,7 @@ impl Binder<'_> {
             let (item, _) = self.add_unnest(rows, starts, false);
             self.column(item)
         };
+
         rows.plan.push(Op::Compute(vec![
             (
                 end,
@@ -117,6 +123,7 @@ impl Binder<'_> {
             ),
             (start, first),
         ]));
+
         Ok(())
     }
 
@@ -137,6 +144,7 @@ impl Binder<'_> {
             &partition,
             order.clone(),
         );
+
         let begins = Function::new(format!("SESSION {gap}"), move |times| {
             let continues = times[0]
                 .as_i64()
@@ -148,6 +156,7 @@ impl Binder<'_> {
                 times[0].clone()
             })
         });
+
         let begin = self.column_for(
             rows,
             Expr::call(
@@ -156,6 +165,7 @@ impl Binder<'_> {
                 vec![self.column(time), self.column(previous)],
             ),
         );
+
         let latest = WindowFunction::Aggregate(self.aggregate_of("MAX", begin)?);
         let first = self.add_window(rows, (latest, vec![begin]), &partition, order);
         partition.push(first);

@@ -39,6 +39,7 @@ impl Binder<'_> {
         };
         rename(&mut relation.outputs, table)?;
         self.shared.push(relation.rows.plan);
+
         let name = table.name.name.clone();
         let index = Some(self.shared.len() - 1);
         self.common.push(CommonTable {
@@ -48,6 +49,7 @@ impl Binder<'_> {
             index,
             is_used: false,
         });
+
         Ok(())
     }
 
@@ -72,6 +74,7 @@ impl Binder<'_> {
                  without LIMIT.",
             );
         };
+
         if !(table.query.with.is_empty() && table.query.order_by.is_empty()) {
             return reject_at(
                 table.name.place,
@@ -79,8 +82,10 @@ impl Binder<'_> {
                  uses it.",
             );
         }
+
         let mut first = self.body(left, &[])?;
         rename(&mut first.outputs, table)?;
+
         // Widen INT to BIGINT, so that a literal in the anchor does not limit the recursion.
         let wide = |ty: &Type| {
             if *ty == Type::Integer {
@@ -89,6 +94,7 @@ impl Binder<'_> {
                 ty.clone()
             }
         };
+
         let types: Vec<Type> = first
             .outputs
             .iter()
@@ -103,6 +109,7 @@ impl Binder<'_> {
             index: None,
             is_used: false,
         });
+
         let mut step = self.body(right, &[])?;
         self.common.pop();
         with_span(*place, super::sets::check_widths(&first, &step))?;
@@ -118,6 +125,7 @@ impl Binder<'_> {
             parts,
             working: Some(ids(&working)),
         };
+
         let plan = Plan {
             op: Op::Set(set),
             inputs: vec![first.rows.plan, step.rows.plan],
@@ -127,6 +135,7 @@ impl Binder<'_> {
                         around it";
             return reject_at(table.name.place, format!("A recursion must {rule}."));
         }
+
         Ok(Relation {
             rows: Rows {
                 plan,
@@ -177,9 +186,11 @@ impl Binder<'_> {
         else {
             return Ok(None);
         };
+
         let is_first = !std::mem::replace(&mut table.is_used, true);
         let mut outputs = table.outputs.clone();
         let mut order = table.order.clone();
+
         let Some(index) = table.index else {
             if !is_first {
                 return reject_at(
@@ -187,6 +198,7 @@ impl Binder<'_> {
                     "A recursive CTE can reference itself only once.",
                 );
             }
+
             let plan = Plan::leaf(Op::Working(
                 outputs.iter().map(|output| output.id).collect(),
             ));
@@ -198,6 +210,7 @@ impl Binder<'_> {
                 outputs,
             }));
         };
+
         let outer = Vec::from_iter(self.shared[index].outer());
         if !is_first && !outer.is_empty() {
             return reject_at(
@@ -208,6 +221,7 @@ impl Binder<'_> {
                 ),
             );
         }
+
         // The first reference keeps the column ids, so that a CTE used once can be inlined.
         let mut columns: Vec<(ColumnId, ColumnId)> = Vec::new();
         for id in outputs
@@ -225,11 +239,13 @@ impl Binder<'_> {
                     *id,
                 ));
             }
+
             *id = columns
                 .iter()
                 .find(|(_, shared)| shared == id)
                 .map_or(*id, |(own, _)| *own);
         }
+
         Ok(Some(Relation {
             rows: Rows {
                 plan: Plan::leaf(Op::Shared {

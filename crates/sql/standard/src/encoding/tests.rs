@@ -67,6 +67,7 @@ fn any_value(random: &mut Random, ty: &Type) -> Value {
         f64::NAN,
         f64::MIN_POSITIVE,
     ];
+
     let bits = random.next_u64();
     let long = pick(
         random,
@@ -87,6 +88,7 @@ fn any_value(random: &mut Random, ty: &Type) -> Value {
             bits as i64,
         ],
     );
+
     let short = pick(random, &[i32::MIN, -1, 0, 1, 256, i32::MAX]);
     let sign = pick(random, &[1_i32, -1]);
     let length = random.below(4);
@@ -158,6 +160,7 @@ fn sqlite_compares_values_as_we_do_and_returns_them() {
     connection
         .execute_batch("CREATE TABLE t (id INTEGER PRIMARY KEY, v)")
         .unwrap();
+
     let mut insert = connection.prepare("REPLACE INTO t VALUES (?, ?)").unwrap();
     let mut pairs = connection
         .prepare("SELECT a.id, b.id, (a.v > b.v) - (a.v < b.v), a.v FROM t a, t b")
@@ -166,6 +169,7 @@ fn sqlite_compares_values_as_we_do_and_returns_them() {
         for (id, value) in values.iter().enumerate() {
             insert.execute((id as i64, to_sqlite(value))).unwrap();
         }
+
         let mut rows = pairs.query([]).unwrap();
         let mut count = 0;
         while let Some(row) = rows.next().unwrap() {
@@ -178,6 +182,7 @@ fn sqlite_compares_values_as_we_do_and_returns_them() {
                 expected,
                 "{left:?} {right:?}"
             );
+
             let back = from_sqlite(row.get_ref(3).unwrap(), ty);
             assert_eq!(std::mem::discriminant(&back), std::mem::discriminant(left));
             assert!(
@@ -190,6 +195,7 @@ fn sqlite_compares_values_as_we_do_and_returns_them() {
             );
             count += 1;
         }
+
         assert_eq!(count, values.len() * values.len());
     });
 }

@@ -65,6 +65,7 @@ impl<'a> Call<'a> {
                 if count == "1" { "" } else { "s" }
             )));
         }
+
         let arguments = std::mem::take(&mut self.arguments)
             .into_iter()
             .zip(parameters)
@@ -92,6 +93,7 @@ impl<'a> Call<'a> {
         };
         let ty = &argument.ty;
         let is_null = argument.ty == Type::Null;
+
         let wanted = match takes {
             Param::Any => return Ok(argument),
             Param::Timestamp => return to_timestamp(argument, self.name),
@@ -115,6 +117,7 @@ impl<'a> Call<'a> {
             Param::Span => "an INTERVAL",
             Param::List => "an ARRAY",
         };
+
         let converter = if *ty == Type::Bytes {
             "FROM_BYTES(…, 'utf8')"
         } else {

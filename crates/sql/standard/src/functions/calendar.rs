@@ -248,6 +248,7 @@ fn extract_field(
     )?)?;
     let identity = format!("{} {}", call.identity, field.names[0]);
     let places = field.places;
+
     let source = match (&source.ty, field.of_interval) {
         (Type::Interval, Some(read)) => {
             return Ok(Expr::strict_call(
@@ -266,6 +267,7 @@ fn extract_field(
         }
         _ => to_timestamp(source, call.name)?,
     };
+
     Ok(Expr::strict_call(
         &identity,
         ty,
@@ -299,6 +301,7 @@ fn age(mut call: Call) -> SqlResult<Expr> {
         let today = days(call.context.now_ms * 1000);
         call.arguments.insert(0, literal(Value::Date(today as i32)));
     }
+
     call.takes(&[Timestamp, Timestamp])?
         .build(Type::Interval, |values| {
             let end = integer(&values[0]);
@@ -348,6 +351,7 @@ fn bucket_start(micros: i64, width: Interval, origin: i64) -> Outcome {
             ));
         }
     };
+
     Ok(timestamp_value(start))
 }
 
@@ -399,6 +403,7 @@ fn date_diff(call: Call) -> SqlResult<Expr> {
                 Ok((days(integer(&values[0])) - days(integer(&values[1]))).into())
             });
     }
+
     with_unit(
         call.takes(&[Text, Timestamp, Timestamp])?,
         Type::BigInt,

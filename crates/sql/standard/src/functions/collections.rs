@@ -216,7 +216,9 @@ pub(super) fn concatenation(mut call: Call) -> SqlResult<Expr> {
     {
         *element = array(vec![element.clone()])?;
     }
+
     let (ty, arrays) = unify(call.takes(&[List, List])?.arguments)?;
+
     // As in PostgreSQL, an array that is NULL counts as empty.
     let body = |arrays: &[Value]| {
         if arrays.iter().any(Value::is_null) {
@@ -225,6 +227,7 @@ pub(super) fn concatenation(mut call: Call) -> SqlResult<Expr> {
             concat_arrays(arrays)
         }
     };
+
     Ok(Expr::call(
         Function::new("ARRAY ||", body).accepting_null(),
         ty,
@@ -265,6 +268,7 @@ fn sort(call: Call) -> SqlResult<Expr> {
                 ));
             }
         };
+
         let mut keyed = items(&values[0])
             .iter()
             .map(|element| Ok((key_of(element, &item)?, element)))
@@ -277,6 +281,7 @@ fn sort(call: Call) -> SqlResult<Expr> {
                 compare(left, right)
             }
         });
+
         Ok(Value::array(
             keyed.into_iter().map(|(_, element)| element.clone()),
         ))
@@ -290,6 +295,7 @@ fn entries(call: Call) -> SqlResult<Expr> {
         Type::Null => (Type::Null, Type::Null),
         other => return Err(call.refusal(&format!("takes a MAP, not {other}"))),
     };
+
     call.build(
         Type::array(Type::Struct(Arc::new([
             ("KEY".into(), key),
@@ -314,6 +320,7 @@ fn from_entries(call: Call) -> SqlResult<Expr> {
         // Normalize scales, or 1.5 and 1.50 would be two keys.
         call.arguments = call.arguments.into_iter().map(to_display_expr).collect();
     }
+
     let ty = match item_type(call.ty(0)) {
         Type::Struct(fields) if fields.len() == 2 => {
             Type::Map(Arc::new(fields[0].1.clone()), Arc::new(fields[1].1.clone()))
@@ -323,6 +330,7 @@ fn from_entries(call: Call) -> SqlResult<Expr> {
             return Err(call.refusal(&format!("takes structs of a key and a value, not {other}")));
         }
     };
+
     call.build(ty, |values| {
         let mut entries = Entries::new();
         for entry in items(&values[0]) {

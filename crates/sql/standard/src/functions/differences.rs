@@ -30,6 +30,7 @@ pub(crate) fn checked_call(
             .map(|argument| check_cast(argument, &Type::String, context))
             .collect();
     }
+
     if matches!((name, &arguments[..]), ("FROM_UNIXTIME" | "EPOCH_MS", [count]) if count.ty.is_number())
     {
         // Any count of seconds until 2054 falls in that month. Zero is the same in both units.
@@ -42,9 +43,11 @@ pub(crate) fn checked_call(
         );
         return Ok(check.on_call(super::call(name, arguments.clone(), context)?, &arguments));
     }
+
     let Some((difference, test)) = difference(name, &arguments) else {
         return super::call(name, arguments, context);
     };
+
     let pattern = arguments
         .get(1)
         .filter(|_| name.starts_with("REGEXP"))
@@ -225,6 +228,7 @@ pub(crate) fn check_cast(value: Expr, to: &Type, context: &Context) -> Expr {
         ),
         _ => return value,
     };
+
     context
         .warnings
         .when(

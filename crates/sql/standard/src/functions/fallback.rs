@@ -20,8 +20,10 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
     else {
         return Err(call.refusal("is not a scalar function"));
     };
+
     let name = function.name;
     let variants = function.variants();
+
     let pattern = call.arguments.get(1).and_then(constant_text);
     if name.contains("_TIME") && pattern.is_some_and(|pattern| pattern.contains("SSSS")) {
         call.context.warnings.add(&format!(
@@ -48,6 +50,7 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
             },
         ));
     }
+
     let compile = |types: &[Type]| {
         stream_plan::compile(&to_ksql_call(name, types), types, call.context.settings)
     };
@@ -66,6 +69,7 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
             }
         }
     };
+
     let ty = compiled.sql_type().map_or(Type::Null, Type::from);
     let json_of = arguments
         .first()
@@ -77,6 +81,7 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
     })
     .accepting_null();
     let is_volatile = matches!(name, "RANDOM" | "UUID") && arguments.is_empty();
+
     Ok(Expr::call(
         if is_volatile {
             function.volatile()

@@ -81,6 +81,7 @@ fn by_keys(mut call: Call, output: Output) -> SqlResult<Expr> {
         .map(|key| cast_to(key, &Type::String))
         .collect::<SqlResult<Vec<_>>>()?;
     let is_document = !value.ty.is_nested();
+
     while value.ty.is_nested() && !keys.is_empty() {
         let key = keys.remove(0);
         value = match value.ty.clone() {
@@ -98,12 +99,14 @@ fn by_keys(mut call: Call, output: Output) -> SqlResult<Expr> {
             _ => subscript(value, key)?,
         };
     }
+
     if output == Output::Text && value.ty.contains(&|ty| matches!(ty, Type::Struct(_))) {
         call.context.warnings.add(
             "an object becomes JSON text with its field names in upper case; extract it from \
              ROWRAW for the original",
         );
     }
+
     let found = match value.ty {
         _ if is_document || !keys.is_empty() => {
             keys.insert(
@@ -127,6 +130,7 @@ fn by_keys(mut call: Call, output: Output) -> SqlResult<Expr> {
             super::call("NULLIF", vec![json, literal("null".into())], call.context)
         })?,
     };
+
     Ok(cast_to(found, &Type::String)?.with_origin(Origin::Inferred))
 }
 

@@ -62,11 +62,13 @@ impl Template {
         static PARTS: LazyLock<Regex> = LazyLock::new(|| {
             Regex::new(r#"^(FM|)([^A-Z0-9.,"]*)(S?)([09,]{0,99})(\.[09]{1,99}|)(S|MI|PR|)([^A-Z0-9.,"]*)$"#).expect("the pattern is valid")
         });
+
         let plain = template
             .to_ascii_uppercase()
             .replace('G', ",")
             .replace('D', ".")
             .replace('L', " ");
+
         let Some(parts) = PARTS
             .captures(&plain)
             .filter(|_| plain.contains(['0', '9']))
@@ -77,11 +79,13 @@ impl Template {
                 excerpt(template)
             ));
         };
+
         let [mode, prefix, sign, whole, fraction, trailing_sign, suffix] =
             parts.extract::<7>().1.map(str::to_owned);
         let is_unpadded = !mode.is_empty();
         let has_leading_sign = !sign.is_empty();
         let fraction = fraction.replace('.', "");
+
         Ok(Template {
             is_unpadded,
             prefix,
@@ -122,6 +126,7 @@ impl Template {
                 .len()
                 .max(self.fraction.trim_end_matches('9').len())];
         }
+
         let mut digits: Vec<char> = if fraction.is_empty() {
             whole
         } else {
@@ -129,6 +134,7 @@ impl Template {
         }
         .chars()
         .collect();
+
         let mut places = self.whole.clone();
         let mut shown = String::new();
         while !digits.is_empty() || places.contains('0') {
@@ -143,6 +149,7 @@ impl Template {
                 }
             }
         }
+
         (shown, fraction.to_owned())
     }
 

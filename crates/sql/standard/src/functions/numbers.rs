@@ -223,6 +223,7 @@ fn logarithm(call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 1 {
         return domain_checked_call(call, f64::ln, |number| number <= 0.0);
     }
+
     call.build(Type::Double, |values| {
         let base = double(&values[0]);
         let number = double(&values[1]);
@@ -233,6 +234,7 @@ fn logarithm(call: Call) -> SqlResult<Expr> {
                 double_text(number)
             ));
         }
+
         // Floating-point division can narrowly miss an integer result, as in LOG(10, 1000).
         let exponent = number.ln() / base.ln();
         Ok(if base.powf(exponent.round()) == number {

@@ -49,6 +49,7 @@ impl Like {
         let mut part = String::new();
         let mut regex = String::from(r"\A");
         let mut needs_regex = ignores_case;
+
         while let Some(character) = characters.next() {
             let literal = match character {
                 _ if Some(character) == escape => characters
@@ -69,10 +70,12 @@ impl Like {
             part.push(literal);
             regex += &regex::escape(literal.encode_utf8(&mut [0; 4]));
         }
+
         if !needs_regex {
             parts.push(part);
             return Ok(Like::Parts(parts));
         }
+
         let built = RegexBuilder::new(&(regex + r"\z"))
             .dot_matches_new_line(true)
             .case_insensitive(ignores_case)
@@ -133,6 +136,7 @@ fn compile_regex_arg(call: &Call, flags: &str) -> SqlResult<CompiledArg<Regex>> 
             "takes the flags c, g, i, m, n and s, not {unknown:?}"
         )));
     }
+
     // Of two conflicting flags, the last wins.
     let ignores_case = flags.rfind('i') > flags.rfind('c');
     let has_lines = flags.rfind(['m', 'n']) > flags.rfind('s');
@@ -142,6 +146,7 @@ fn compile_regex_arg(call: &Call, flags: &str) -> SqlResult<CompiledArg<Regex>> 
             .multi_line(has_lines)
             .dot_matches_new_line(!has_lines)
             .build();
+
         built.map_err(|error| {
             let explanation = error.to_string();
             let cause = explanation
@@ -243,6 +248,7 @@ fn replace(call: Call) -> SqlResult<Expr> {
     };
     let patterns = compile_regex_arg(&call, flags)?;
     let most = if flags.contains('g') { usize::MAX } else { 1 };
+
     call.build(Type::String, move |values| {
         patterns.with(&values[1], |pattern| {
             let whole = text(&values[0]);

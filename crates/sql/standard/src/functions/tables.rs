@@ -44,12 +44,14 @@ pub(crate) fn table_function(
             .warnings
             .add("unlike in PostgreSQL, UNNEST expands only the outer array; write EXPLODE");
     }
+
     let call = Call {
         name,
         identity: name,
         arguments,
         context,
     };
+
     match name {
         "UNNEST" | "EXPLODE" => call
             .takes(&[List])
@@ -96,11 +98,13 @@ fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
     if has_time_arguments(&call) {
         return time_series(call, includes_end);
     }
+
     let call = call.takes_at_least(1, &[Integer, Integer, Integer])?;
     let is_int = call
         .arguments
         .iter()
         .all(|argument| argument.ty == Type::Integer);
+
     call.build(
         Type::array(if is_int { Type::Integer } else { Type::BigInt }),
         move |values| {
@@ -114,6 +118,7 @@ fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
             if step == 0 {
                 return zero_step_error();
             }
+
             let distance = (end - start) * step.signum() - i128::from(!includes_end);
             let count = if distance < 0 {
                 0
@@ -121,6 +126,7 @@ fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
                 usize::try_from(distance / step.abs() + 1).unwrap_or(usize::MAX)
             };
             check_elements(count).map_err(series_too_long_error)?;
+
             let numbers = (0..count).map(|index| start + index as i128 * step);
             Ok(Value::array(numbers.map(|number| {
                 if is_int {
@@ -143,6 +149,7 @@ fn time_series(call: Call, includes_end: bool) -> SqlResult<Expr> {
             if step.length() == 0 {
                 return zero_step_error();
             }
+
             let is_within = |micros: &i64| {
                 if *micros == end {
                     includes_end
@@ -150,6 +157,7 @@ fn time_series(call: Call, includes_end: bool) -> SqlResult<Expr> {
                     (*micros < end) == (step.length() > 0)
                 }
             };
+
             let all = std::iter::successors(Some(start), |micros| step.added_to(*micros).ok());
             collect_array(
                 &mut all

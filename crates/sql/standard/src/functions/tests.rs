@@ -144,6 +144,7 @@ fn like_agrees_with_its_definition() {
             }
         }
     }
+
     let run = TestRunner::deterministic().run(
         &("[aé\n]{0,5}", "[aé%]{0,5}|[a.%_]{0,4}"),
         |(text, pattern)| {
@@ -310,6 +311,7 @@ fn every_function_accepts_a_null_typed_column() {
         "PI",
         "RANDOM",
     ];
+
     let has_lambda = |name: &str| matches!(name, "FILTER" | "REDUCE" | "TRANSFORM");
     for name in names()
         .into_iter()
@@ -347,6 +349,7 @@ fn the_manual_names_every_function() {
         ))
         .unwrap()
     };
+
     let (ours, of_streams) = (read("standard-functions.md"), read("functions.md"));
     let name = Regex::new(r"`([A-Z][A-Z0-9_]*)[(`]").unwrap();
     let listed = |tables: &str| -> BTreeSet<String> {
@@ -357,6 +360,7 @@ fn the_manual_names_every_function() {
             .flat_map(|calls| name.captures_iter(calls).map(|found| found[1].to_owned()))
             .collect()
     };
+
     let (scalars, aggregates) = ours
         .split_once("\n## Conditions")
         .unwrap()
@@ -368,6 +372,7 @@ fn the_manual_names_every_function() {
         .filter(|name| !listed(aggregates).contains(*name))
         .collect();
     assert!(unlisted.is_empty(), "missing aggregates: {unlisted:?}");
+
     let ours = listed(scalars);
     let of_streams = listed(&of_streams);
     let is_operator = |name: &str| {
@@ -388,6 +393,7 @@ fn the_manual_names_every_function() {
         missing.is_empty() && unknown.is_empty(),
         "missing: {missing:?}, unknown: {unknown:?}"
     );
+
     let own: Vec<_> = definitions().flat_map(|(names, _)| *names).collect();
     assert_eq!(
         own.len(),

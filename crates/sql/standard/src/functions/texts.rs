@@ -209,11 +209,13 @@ fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
     {
         return patterns::substring(call);
     }
+
     let (ty, first) = if *call.ty(0) == Type::Bytes {
         (Type::Bytes, Any)
     } else {
         (Type::String, Text)
     };
+
     call.takes_at_least(2, &[first, Integer, Integer])?
         .build(ty, move |values| {
             let start = match integer(&values[1]) {
@@ -302,6 +304,7 @@ fn pad(call: Call, on_left: bool) -> SqlResult<Expr> {
     if *call.ty(0) == Type::Bytes || *call.ty(2) == Type::Bytes {
         return fallback::call(call);
     }
+
     call.takes_at_least(2, &[Text, Integer, Text])?
         .build(Type::String, move |values| {
             let target = integer(&values[1]).max(0);
@@ -313,6 +316,7 @@ fn pad(call: Call, on_left: bool) -> SqlResult<Expr> {
                 usize::try_from(target).unwrap_or(usize::MAX) - kept.chars().count()
             };
             check_bytes(missing)?;
+
             let fill: String = padding.chars().cycle().take(missing).collect();
             check_value_size(
                 if on_left {
@@ -385,6 +389,7 @@ fn split_part(values: &[Value]) -> Outcome {
         ..0 => whole.split(delimiter).count() as i64 + position,
         _ => position - 1,
     };
+
     Ok(usize::try_from(index)
         .ok()
         .and_then(|index| whole.split(delimiter).nth(index))
@@ -409,6 +414,7 @@ fn string_to_array(call: Call) -> SqlResult<Expr> {
             ),
         }
     });
+
     Ok(Expr::call(
         function.accepting_null(),
         Type::array(Type::String),

@@ -130,6 +130,7 @@ fn from_template(template: &str) -> Result<Vec<FormatSegment>, String> {
             ),
         };
         rest = &rest[length..];
+
         let is_ordinal = begins_with(rest, "TH")
             && matches!(&*next.format, "%d" | "%-d" | "%q")
             && next.from_number.is_none();
@@ -141,6 +142,7 @@ fn from_template(template: &str) -> Result<Vec<FormatSegment>, String> {
         pieces.extend([next].into_iter().chain(suffix));
         rest = if is_ordinal { &rest[2..] } else { rest };
     }
+
     Ok(pieces)
 }
 
@@ -175,6 +177,7 @@ fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
             name.len(),
         ));
     }
+
     let Some((name, letter, width)) = TEXT_PATTERNS
         .iter()
         .find(|(name, ..)| begins_with(text, name))
@@ -189,6 +192,7 @@ fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
                 day.div_ceil(7).to_string()
             }),
         };
+
         return Some((
             FormatSegment {
                 from_number: Some(compute),
@@ -197,6 +201,7 @@ fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
             name.len(),
         ));
     };
+
     let format = format!("%{}{letter}", if text.starts_with(name) { "^" } else { "" });
     let is_lower_case = text.starts_with(|first: char| first.is_ascii_lowercase());
     Some((
@@ -231,6 +236,7 @@ fn format_time(micros: i64, pieces: &[FormatSegment]) -> Result<String, jiff::Er
             part
         };
     }
+
     Ok(whole)
 }
 
@@ -279,6 +285,7 @@ fn to_char(mut call: Call) -> SqlResult<Expr> {
     if !matches!(call.ty(0), Type::Time | Type::Interval) {
         return print(call, from_template);
     }
+
     let span = cast_to(call.arguments[0].clone(), &Type::Interval)?;
     call.arguments[0] = Expr::strict_call("TIME OF DAY", Type::Timestamp, vec![span], |values| {
         match Interval::from_value(&values[0]) {
@@ -291,6 +298,7 @@ fn to_char(mut call: Call) -> SqlResult<Expr> {
             )),
         }
     });
+
     print(call, |template| {
         let pieces = from_template(template)?;
         let has_date = format_time(0, &pieces).ok() != format_time(500 * DAY_US, &pieces).ok();
@@ -345,6 +353,7 @@ fn read(call: Call, translate: FormatTranslator) -> SqlResult<Expr> {
             timestamp_value(micros)
         }
     };
+
     call.build(
         if is_date { Type::Date } else { Type::Timestamp },
         move |values| {
@@ -374,6 +383,7 @@ fn parse_time(text: &str, format: &str) -> Result<i64, jiff::Error> {
             if time.iso_week().is_none() {
                 time.set_year(time.year().or(Some(1900)))?;
             }
+
             if [
                 time.iso_week(),
                 time.sunday_based_week(),
@@ -384,10 +394,12 @@ fn parse_time(text: &str, format: &str) -> Result<i64, jiff::Error> {
                 time.set_month(time.month().or(Some(1)))?;
                 time.set_day(time.day().or(Some(1)))?;
             }
+
             time.offset()
                 .unwrap_or(Offset::UTC)
                 .to_timestamp(time.to_datetime()?)?
         }
     };
+
     Ok(instant.as_microsecond())
 }

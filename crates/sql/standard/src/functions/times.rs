@@ -155,6 +155,7 @@ fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
     } else {
         TimeForm::Instant
     };
+
     let shifted = shift(call, operator, &Type::Timestamp)?;
     let Some(spelled) = spelled else {
         return if is_timestamp {
@@ -163,6 +164,7 @@ fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
             to_date(shifted, name)
         };
     };
+
     let forms = vec![
         spelled,
         cast_to(to_date(shifted.clone(), name)?, &Type::String)?,
@@ -256,6 +258,7 @@ fn at_time_zone(mut call: Call) -> SqlResult<Expr> {
         });
         *time = check.on_value(time.clone());
     }
+
     // Schemas use TIMESTAMP for both kinds, and `AT TIME ZONE 'UTC'` says that a column is in UTC.
     let declares_utc = matches!(&call.arguments[..], [zone, time] if constant_text(zone).is_some_and(|zone| zone.eq_ignore_ascii_case("UTC")) && time.ty == Type::Timestamp && time.as_constant().is_none());
     let call = call.takes(&[Text, Timestamp])?;
@@ -271,6 +274,7 @@ fn at_time_zone(mut call: Call) -> SqlResult<Expr> {
             .or_else(|_| ZoneId::parse(&name.to_uppercase()))
             .map_err(|_| unknown(name))
     })?;
+
     let converted = Expr::strict_call(
         if is_local { "FROM ZONE" } else { "TO ZONE" },
         Type::Timestamp,
@@ -290,6 +294,7 @@ fn at_time_zone(mut call: Call) -> SqlResult<Expr> {
             })
         },
     );
+
     Ok(converted.with_origin(if is_local || declares_utc {
         Origin::Plain
     } else {

@@ -22,6 +22,7 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     if left.ty == Type::Null || right.ty == Type::Null {
         return Ok(null_result(vec![left, right]));
     }
+
     if operator == ArithmeticOperator::Add && left.ty.is_text() && right.ty.is_text() {
         return Ok(Expr::strict_call(
             "STRING +",
@@ -33,6 +34,7 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
             },
         ));
     }
+
     let is_temporal = |ty: &Type| {
         matches!(
             ty,
@@ -42,6 +44,7 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     if is_temporal(&left.ty) || is_temporal(&right.ty) {
         return time_arithmetic::arithmetic(operator, left, right);
     }
+
     let left = parse_if_numeric(left);
     let right = parse_if_numeric(right);
     if !left.ty.is_number() || !right.ty.is_number() {
@@ -52,6 +55,7 @@ pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
             "Cast both sides to numbers or times.",
         ));
     }
+
     Ok(numeric_operation(operator, left, right))
 }
 
@@ -84,6 +88,7 @@ fn numeric_operation(operator: ArithmeticOperator, left: Expr, right: Expr) -> E
         };
         return Expr::strict_call(&name("DOUBLE"), Type::Double, vec![left, right], body);
     }
+
     if left.ty.is_integer() && right.ty.is_integer() {
         let is_int = left.ty == Type::Integer && right.ty == Type::Integer;
         let body = move |values: &[Value]| {
@@ -99,6 +104,7 @@ fn numeric_operation(operator: ArithmeticOperator, left: Expr, right: Expr) -> E
             body,
         );
     }
+
     let ty = decimals::result_type(operator, &left.ty, &right.ty);
     let places = if let Type::Decimal { scale, .. } = ty {
         scale

@@ -41,6 +41,7 @@ pub(crate) fn cast(value: Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> 
     } else {
         Origin::Plain
     };
+
     let (to, digits) = match to {
         CastType::Sql(to) => (Type::from(to), DecimalRounding::Rounded),
         CastType::AnyDecimal if matches!(value.ty, Type::Decimal { .. }) => {
@@ -50,11 +51,13 @@ pub(crate) fn cast(value: Expr, to: &CastType, is_try: bool) -> SqlResult<Expr> 
         CastType::Instant => (Type::Timestamp, DecimalRounding::Rounded),
         CastType::Interval => (Type::Interval, DecimalRounding::Kept),
     };
+
     let value = if to.is_number() {
         as_epoch_count(value)
     } else {
         value
     };
+
     // A cast to STRING can only hit the size limit, which TRY_CAST must not hide.
     let is_try = is_try && to != Type::String;
     Ok(build_cast(value, to, digits, is_try)?.with_origin(origin))
@@ -69,7 +72,9 @@ fn build_cast(value: Expr, to: Type, digits: DecimalRounding, is_try: bool) -> S
     if is_identity_cast(&value.ty, &to, digits) {
         return Ok(Expr { ty: to, ..value });
     }
+
     let convert = conversion(&value.ty, &to, digits).ok_or_else(|| unsupported(&value.ty, &to))?;
+
     // Include the target type in the name, because coercion may change the call's type.
     let name = format!(
         "{}{} {to}",
@@ -80,6 +85,7 @@ fn build_cast(value: Expr, to: Type, digits: DecimalRounding, is_try: bool) -> S
             "CONVERT"
         }
     );
+
     Ok(Expr::strict_call(
         &name,
         to,
@@ -285,6 +291,7 @@ fn struct_conversion(
             None => None,
         });
     }
+
     conversion_from_fn(move |value| {
         let field = |source: &Option<(usize, Conversion)>| match source {
             Some((position, convert)) => items(value)
@@ -316,6 +323,7 @@ fn to_text(from: &Type) -> Option<Conversion> {
             )
         });
     }
+
     conversion_from_fn(move |value| {
         Ok(
             match to_display_value(&spell_microseconds(value, &from)?, &from)? {
@@ -391,6 +399,7 @@ fn rounded_to_integer(value: &Value, is_int: bool) -> Outcome {
         Value::Decimal(number) => nearest_integer(number),
         _ => Some(integer(value)),
     };
+
     let (fitted, name, wider) = if is_int {
         (
             number
@@ -402,6 +411,7 @@ fn rounded_to_integer(value: &Value, is_int: bool) -> Outcome {
     } else {
         (number.map(Value::BigInt), "BIGINT", "DECIMAL")
     };
+
     fitted.ok_or_else(|| {
         Failure::Fatal(format!(
             "A number is out of the range of {name}. Use {wider}, or TRY_CAST to get NULL."

@@ -25,20 +25,24 @@ pub(crate) fn coerce(value: Expr, to: &Type) -> SqlResult<Expr> {
             conversion_hint(&value.ty, to)
         )));
     }
+
     if is_identity_cast(&value.ty, to, DecimalRounding::Kept) {
         return Ok(Expr {
             ty: to.clone(),
             ..value
         });
     }
+
     let shown = constant_text(&value).map_or_else(|| "a constant".to_owned(), excerpt);
     let converted = cast_to(value, to)?;
+
     // If a constant was not folded, its conversion has failed.
     if is_constant && converted.as_constant().is_none() {
         return Err(SqlError::new(format!(
             "Cannot read {shown} as {to}. Correct it, or cast the other operand to STRING."
         )));
     }
+
     Ok(converted)
 }
 
@@ -103,6 +107,7 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     if values.iter().any(|value| value.ty.is_number()) {
         values = values.into_iter().map(parse_if_numeric).collect();
     }
+
     let has_time_text = values.iter().any(|value| value.ty.is_time_text());
     let mut common = Type::Null;
     let mut are_constants = true;
@@ -112,6 +117,7 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
         {
             value.ty = Type::TimeText(TimeForm::of(text));
         }
+
         let is_constant = value.as_constant().is_some();
         common =
             common_type((&common, are_constants), (&value.ty, is_constant)).ok_or_else(|| {
@@ -123,6 +129,7 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
             })?;
         are_constants &= is_constant;
     }
+
     let converted = values
         .into_iter()
         .map(|value| coerce(value, &common))
@@ -171,6 +178,7 @@ pub(super) fn common_type(
                     )?,
                 ));
             }
+
             let only_left = left
                 .iter()
                 .enumerate()

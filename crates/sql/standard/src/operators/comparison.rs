@@ -64,9 +64,11 @@ fn coerce_inferred(value: Expr, other: &Expr) -> SqlResult<Expr> {
     {
         return days_as_interval(value);
     }
+
     if !value.is_inferred_text() || !other.ty.is_number() {
         return Ok(value);
     }
+
     Ok(Expr::strict_call(
         "AS NUMBER",
         ANY_DECIMAL,
@@ -96,6 +98,7 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
     let Some(value) = constant.as_constant() else {
         return constant;
     };
+
     if let (Some(text), Type::TimeText(form)) = (constant_text(&constant), &other.ty) {
         let form = match form {
             TimeForm::OfDay => time_of_day(text).map(|_| TimeForm::OfDay),
@@ -106,6 +109,7 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
             ..constant
         };
     }
+
     let can_narrow = match (&constant.ty, &other.ty) {
         _ if other.as_constant().is_some() || value.is_null() => false,
         (Type::BigInt | Type::Decimal { .. }, Type::Integer | Type::BigInt)
@@ -117,6 +121,7 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
         }
         _ => false,
     };
+
     let narrow = || {
         let narrowed = conversion(&constant.ty, &other.ty, DecimalRounding::Kept)?(value).ok()?;
         let restored =
@@ -173,6 +178,7 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
         |part: &Expr| matches!(&part.kind, Kind::Call(function) if function.is_volatile);
     let can_repeat = value.walk().nth(SMALL_EXPRESSION).is_none() && !value.walk().any(is_volatile);
     let uses_sets = list.len() > MAX_LINEAR_SEARCH_ITEMS || !can_repeat;
+
     // Items may coerce the value differently, so build one lookup set per coercion.
     let mut tests = Vec::new();
     let mut sets = Vec::<(Expr, Type, Vec<Value>)>::new();
@@ -189,16 +195,19 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
                 None => sets.push((wanted, item.ty.clone(), vec![member.clone()])),
             },
         }
+
         // Avoid duplicating the value: it may be volatile, or grow exponentially when nested.
         if !can_repeat && tests.len() + sets.len() > 1 {
             let (_, mut all) = unify([value].into_iter().chain(list).collect())?;
             return search(all.remove(0), nested::array(all)?);
         }
     }
+
     tests.extend(
         sets.into_iter()
             .map(|(wanted, ty, members)| in_set(wanted, ty, members)),
     );
+
     Ok(match tests.len() {
         0 => Expr::call(
             Function::new("IN NOTHING", |_| Ok(false.into())).accepting_null(),
@@ -229,6 +238,7 @@ fn comparable_item(value: &Expr, item: &Expr) -> SqlResult<(Expr, Expr)> {
             Expr::constant(item.as_constant().map(normalize_number), Type::String),
         ));
     }
+
     match coerce_operands(value.clone(), item.clone()) {
         Err(_) if can_be_text => {
             coerce_operands(value.clone(), cast_to(item.clone(), &Type::String)?)
@@ -292,11 +302,13 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
             )));
         }
     };
+
     let value = if item.is_time_text() {
         coerce_constant(value, &Expr::constant(Value::Null, item.clone()))
     } else {
         value
     };
+
     let Some(common) = common_type((&value.ty, value.as_constant().is_some()), (&item, false))
     else {
         return Err(SqlError::new(format!(
@@ -305,10 +317,12 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
             conversion_hint(&value.ty, &item)
         )));
     };
+
     let operands = vec![
         sort_key(coerce(value, &common)?),
         sort_key(coerce(array, &Type::array(common))?),
     ];
+
     let function = Function::new("= ANY", |values| {
         let (wanted, Value::Array(elements)) = (&values[0], &values[1]) else {
             return Ok(Value::Null);
@@ -327,6 +341,7 @@ fn search(value: Expr, array: Expr) -> SqlResult<Expr> {
             is_found.into()
         })
     });
+
     Ok(Expr::call(
         function.accepting_null(),
         Type::Boolean,

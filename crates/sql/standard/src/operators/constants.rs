@@ -24,6 +24,7 @@ fn type_of(value: &Value) -> Type {
                 .map_or(Type::Null, type_of),
         )
     }
+
     match value {
         Value::Null => Type::Null,
         Value::Boolean(_) => Type::Boolean,

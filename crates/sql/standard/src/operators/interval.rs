@@ -269,10 +269,12 @@ impl fmt::Display for Interval {
                 follows_negative = amount < 0;
             }
         }
+
         let clock = self.micros % DAY_US;
         if clock == 0 && !separator.is_empty() {
             return Ok(());
         }
+
         let sign = match (clock < 0, follows_negative) {
             (true, _) => "-",
             (false, true) => "+",

@@ -34,6 +34,7 @@ pub(crate) fn map(entries: Vec<(Expr, Expr)>) -> SqlResult<Expr> {
     let (key, mut parts) = unify_elements(keys)?;
     let (value, values) = unify_elements(values)?;
     parts.extend(values);
+
     let places = if let Type::Decimal { scale, .. } = key {
         i64::from(scale)
     } else {
@@ -169,6 +170,7 @@ pub(crate) fn field(base: Expr, name: &str) -> SqlResult<Expr> {
                     )
                     .map(|(_, value)| value)
                 };
+
                 Ok(entries
                     .get(&values[1])
                     .or_else(similar)
@@ -244,6 +246,7 @@ fn map_lookup(map: Expr, key_type: &Type, value_type: Arc<Type>, key: Expr) -> S
     } else {
         key
     };
+
     let Some(common) = common_type((key_type, false), (&key.ty, key.as_constant().is_some()))
     else {
         return Err(SqlError::new(format!(
@@ -251,11 +254,13 @@ fn map_lookup(map: Expr, key_type: &Type, value_type: Arc<Type>, key: Expr) -> S
             key.ty
         )));
     };
+
     // Hashing would distinguish 1.5 from 1.50, and 0.0 from -0.0.
     let has_one_form = !common.contains(&|ty| matches!(ty, Type::Decimal { .. } | Type::Double));
     let key = coerce(key, &common)?;
     let ty = Type::clone(&value_type);
     let map = coerce(map, &Type::Map(Arc::new(common), value_type))?;
+
     Ok(Expr::strict_call(
         "ENTRY",
         ty,

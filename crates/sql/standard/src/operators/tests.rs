@@ -45,6 +45,7 @@ impl Binder {
             .map(|part| self.bind(part))
             .collect::<SqlResult<Vec<_>>>()?;
         let mut next = || parts.remove(0);
+
         match &syntax.kind {
             ExprKind::Literal(value) => Ok(literal(value.clone())),
             ExprKind::IntervalUnit(unit) => Ok(literal(unit.name().into())),
@@ -80,6 +81,7 @@ impl Binder {
             is_continuous: false,
             warnings: Default::default(),
         };
+
         match (name, syntax.first().map(|first| &first.kind)) {
             ("COL" | "ISO", _) => {
                 let id = ColumnId(self.columns);
@@ -216,6 +218,7 @@ fn a_quotient_has_twenty_digits_whatever_the_scales_of_its_operands() {
                     quotient
                 );
             }
+
             Ok(())
         });
     run.unwrap();
@@ -320,6 +323,7 @@ fn time_and_interval_strings_round_trip() {
         -30_000..30_000_i64,
         "[0-9a-zé:.+ TZP-]{0,30}",
     );
+
     let run = TestRunner::deterministic().run(&values, |(micros, months, noise)| {
         assert_eq!(
             parse_instant(&format_microseconds(micros, &SqlType::Timestamp)),
@@ -348,6 +352,7 @@ fn only_whole_dates_in_iso_8601_are_guessed_to_be_times() {
     ] {
         assert!(is_time_text(text), "{text}");
     }
+
     for text in [
         "",
         "2024",
@@ -435,6 +440,7 @@ fn short_and_long_in_lists_use_three_valued_logic() {
             COL(NULL) IN (1{more}) ==> NULL"
         ));
     }
+
     let long = Binder::default()
         .parse("COL(1) IN (1, 2, 3, 4, 5, 6, 7, 8, 9)")
         .unwrap();

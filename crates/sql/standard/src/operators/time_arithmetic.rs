@@ -34,12 +34,14 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
         Multiply => right.ty == Type::Interval,
         _ => false,
     };
+
     let types = (left.ty.clone(), right.ty.clone());
     let (left, right) = if is_swapped {
         (right, left)
     } else {
         (left, right)
     };
+
     let symbol = operator.symbol();
     let call = |name: &str,
                 ty: Type,
@@ -52,6 +54,7 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
             move |values| body(operator, &values[0], &values[1]),
         ))
     };
+
     let is_shift = matches!(operator, Add | Subtract);
     let left = if is_shift && right.ty == Type::Interval {
         days_as_interval(left)?
@@ -63,6 +66,7 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     } else {
         right
     };
+
     match (operator, &left.ty, &right.ty) {
         (Add | Subtract, Type::Interval, Type::Interval) => call(
             "INTERVAL",

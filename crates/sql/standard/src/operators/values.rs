@@ -76,6 +76,7 @@ pub(crate) fn join_non_null(parts: &[Value], separator: &Value, is_binary: bool)
             .sum::<usize>()
             .saturating_sub(separator_bytes),
     )?;
+
     if is_binary {
         return Ok(Bytes::from(
             present()
@@ -85,6 +86,7 @@ pub(crate) fn join_non_null(parts: &[Value], separator: &Value, is_binary: bool)
         )
         .into());
     }
+
     Ok(present()
         .map(text)
         .collect::<Vec<_>>()

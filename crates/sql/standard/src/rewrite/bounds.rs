@@ -68,6 +68,7 @@ fn implied_range(condition: &Expr, id: ColumnId) -> RangeInclusive<i64> {
                 (Some(number), _) if refers_to_column(right, id) => (false, number),
                 _ => return FULL_RANGE,
             };
+
             match (operator, is_left) {
                 (ComparisonOperator::Equal, _) => number..=number,
                 (ComparisonOperator::LessThan, true) | (ComparisonOperator::GreaterThan, false) => {

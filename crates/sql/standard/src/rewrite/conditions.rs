@@ -73,6 +73,7 @@ pub(super) fn push_down(plan: &mut Plan, mut conditions: Vec<Expr>) {
                 .into_iter()
                 .flat_map(conjuncts)
                 .collect();
+
             let of_left = left.output_columns();
             let of_right = right.output_columns();
             let (to_left, to_right) = match kind {
@@ -121,5 +122,6 @@ pub(super) fn push_down(plan: &mut Plan, mut conditions: Vec<Expr>) {
             .iter_mut()
             .for_each(|input| push_down(input, Vec::new())),
     }
+
     plan.filter(conditions);
 }

@@ -11,6 +11,7 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
     plan.inputs
         .iter_mut()
         .for_each(|input| compute_keys(input, types));
+
     let Plan {
         op: Op::Join { conditions, .. } | Op::Filter(conditions),
         inputs,
@@ -18,6 +19,7 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
     else {
         return;
     };
+
     // Reuse columns, so that SQLite can apply both bounds of a range to one index.
     let mut known: Vec<(Expr, ColumnId)> = Vec::new();
     for condition in conditions {
@@ -30,6 +32,7 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
         ) {
             continue;
         }
+
         let owner = |side: &Expr| {
             let columns = side.columns();
             inputs
@@ -37,6 +40,7 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
                 .position(|input| !columns.is_empty() && columns.is_subset(&input.output_columns()))
         };
         let owners: Vec<Option<usize>> = condition.arguments.iter().map(owner).collect();
+
         if owners[0] == owners[1]
             || condition
                 .arguments
@@ -45,6 +49,7 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
         {
             continue;
         }
+
         for (side, owner) in condition.arguments.iter_mut().zip(owners) {
             let Some(input) = owner.map(|owner| &mut inputs[owner]) else {
                 continue;
@@ -80,6 +85,7 @@ fn push_down_column(plan: &mut Plan, id: ColumnId, value: Expr) {
         } => 1,
         _ => 0,
     };
+
     let columns = value.columns();
     match plan
         .inputs

@@ -40,6 +40,7 @@ fn inline_shared(program: &mut QueryPlan) {
         ..
     } = program;
     let mut uses = vec![0_usize; shared.len()];
+
     for plan in std::iter::once(&*root)
         .chain(subqueries.iter().map(|subquery| &subquery.plan))
         .chain(&*shared)
@@ -49,10 +50,12 @@ fn inline_shared(program: &mut QueryPlan) {
             uses[index] += 1;
         }
     }
+
     for index in 0..shared.len() {
         let (earlier, later) = shared.split_at_mut(index);
         inline(&mut later[0], earlier, &uses);
     }
+
     std::iter::once(root)
         .chain(subqueries.iter_mut().map(|subquery| &mut subquery.plan))
         .for_each(|plan| inline(plan, shared, &uses));
@@ -80,6 +83,7 @@ fn merge_into_scan(plan: &mut Plan, tables: &[Table]) {
     let [input] = &mut plan.inputs[..] else {
         return;
     };
+
     let output_columns = if matches!(input.op, Op::Read(_)) {
         input.output_columns()
     } else {
@@ -88,6 +92,7 @@ fn merge_into_scan(plan: &mut Plan, tables: &[Table]) {
     let Op::Read(read) = &mut input.op else {
         return;
     };
+
     let is_own = |value: &Expr| !value.has_subquery() && value.columns().is_subset(&output_columns);
     let is_absorbed = match &mut plan.op {
         Op::Filter(conditions) => {
@@ -114,6 +119,7 @@ fn merge_into_scan(plan: &mut Plan, tables: &[Table]) {
         }
         _ => false,
     };
+
     if is_absorbed {
         plan.pop();
     }

@@ -28,11 +28,13 @@ pub(super) fn prune(program: &mut QueryPlan) -> Vec<Scan> {
         scans: Vec::new(),
     };
     pruning.plan(&mut program.root);
+
     for (index, plan) in program.shared.iter_mut().enumerate().rev() {
         if pruning.used_shared[index] {
             pruning.plan(plan);
         }
     }
+
     program.needed = pruning.needed;
     pruning.scans
 }
@@ -74,10 +76,12 @@ impl Pruning<'_> {
             }
             _ => {}
         }
+
         if matches!(plan.op, Op::Compute(_) | Op::Window(_)) && plan.op.produced().is_empty() {
             plan.pop();
             return self.plan(plan);
         }
+
         self.needed.extend(plan.op.used());
         plan.op
             .expressions()
@@ -104,8 +108,10 @@ impl Pruning<'_> {
             .into_iter()
             .filter(|id| self.needed.contains(id))
             .collect();
+
         let mut needed: Columns = read.outputs.iter().copied().collect();
         read.steps.reverse();
+
         read.steps.retain(|step| match step {
             Step::Compute(id, _) if !needed.contains(id) => false,
             Step::Compute(_, value) | Step::Filter(value) => {
@@ -114,6 +120,7 @@ impl Pruning<'_> {
             }
             Step::Limit { .. } => true,
         });
+
         read.steps.reverse();
         (read.scan.columns, read.columns) = read
             .scan

@@ -102,6 +102,7 @@ impl Database {
             CANCEL_CHECK_INSTRUCTIONS,
             Some(move || is_cancelled.load(Relaxed)),
         )?;
+
         let calling = Callbacks(Arc::new(Mutex::new(CallbackState {
             is_cancelled: limits.is_cancelled.clone(),
             ..CallbackState::default()
@@ -116,6 +117,7 @@ impl Database {
         database.execute(&format!(
             "PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -{kib}; BEGIN"
         ))?;
+
         let only = SingleRow(database.calling.clone());
         database.checked(database.connection.create_aggregate_function(
             "only",
@@ -252,6 +254,7 @@ impl Database {
             };
         let calling = self.calling.clone();
         let last_bytes = Cell::new(0);
+
         // SQLite retains each function's last result, so their sum is the row's size.
         let counted = move |context: &Context<'_>, frame: &mut Frame| {
             frame.row_bytes -= last_bytes.take();
@@ -261,6 +264,7 @@ impl Database {
             frame.row_bytes = others + last_bytes.get();
             Ok(result)
         };
+
         self.checked(
             self.connection
                 .create_scalar_function(name, -1, flags, move |context| {
@@ -365,6 +369,7 @@ impl functions::Aggregate<State, Stored> for SqliteAggregate {
         if self.is_filtered_out(context) {
             return Ok(());
         }
+
         let arguments: Vec<Value> = self
             .types
             .iter()
@@ -372,11 +377,13 @@ impl functions::Aggregate<State, Stored> for SqliteAggregate {
             .map(|(index, ty)| from_sqlite(context.get_raw(index), ty))
             .collect();
         self.after(state.accumulator.add(&arguments))?;
+
         if state.update_memory_usage() <= self.max_bytes.max(SMALL_STATES_BYTES)
             && state.bytes <= self.max_bytes
         {
             return Ok(());
         }
+
         let name = &self.aggregate.name;
         let megabytes = self.max_bytes >> 20;
         self.after(Err(Failure::Fatal(format!(

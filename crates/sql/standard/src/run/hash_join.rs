@@ -40,6 +40,7 @@ impl<'a> HashJoin<'a> {
         else {
             return Ok(None);
         };
+
         let [
             Plan {
                 op: Op::Read(left), ..
@@ -52,6 +53,7 @@ impl<'a> HashJoin<'a> {
         else {
             return Ok(None);
         };
+
         let is_swapped = *kind == JoinKind::Inner
             && reader.host.max_records(&left.scan) < reader.host.max_records(&right.scan);
         let (probe, build): (&Read, &Read) = if is_swapped {
@@ -59,6 +61,7 @@ impl<'a> HashJoin<'a> {
         } else {
             (left, right)
         };
+
         let pair = |condition: &Expr| {
             let (Kind::Compare(ComparisonOperator::Equal), [one, other]) =
                 (&condition.kind, &condition.arguments[..])
@@ -73,6 +76,7 @@ impl<'a> HashJoin<'a> {
             };
             side(probe).zip(side(build))
         };
+
         let Some((probe_keys, build_keys)) = conditions
             .iter()
             .map(pair)
@@ -80,6 +84,7 @@ impl<'a> HashJoin<'a> {
         else {
             return Ok(None);
         };
+
         let share = reader.share();
         let min_row_bytes = ENTRY_BYTES + build.outputs.len() * size_of::<Value>();
         if probe_keys.is_empty()
@@ -87,24 +92,29 @@ impl<'a> HashJoin<'a> {
         {
             return Ok(None);
         }
+
         let mut ends = HashMap::<Key, (usize, usize)>::new();
         let mut next = Vec::new();
         let mut values = Vec::new();
         let mut key = Vec::new();
         let mut bytes = 0;
+
         reader.each(build, &mut |frame, _| {
             if build_keys.iter().any(|id| frame.get(*id).is_null()) {
                 return Ok(true);
             }
+
             encode_columns(frame, &build_keys, &mut key);
             let row = next.len();
             next.push(row);
+
             match ends.entry(Key::new(&key)) {
                 Entry::Occupied(known) => {
                     next[std::mem::replace(&mut known.into_mut().1, row)] = row
                 }
                 Entry::Vacant(new) => _ = new.insert((row, row)),
             }
+
             bytes += ENTRY_BYTES
                 + key.len()
                 + build
@@ -112,9 +122,11 @@ impl<'a> HashJoin<'a> {
                     .iter()
                     .map(|id| bytes_of(frame.get(*id)))
                     .sum::<usize>();
+
             values.extend(build.outputs.iter().map(|id| frame.get(*id).clone()));
             Ok(bytes <= share)
         })?;
+
         Ok((bytes <= share).then_some(HashJoin {
             probe,
             build,
@@ -136,6 +148,7 @@ impl<'a> HashJoin<'a> {
         encode_columns(frame, &self.probe_keys, key);
         let outputs = &self.build.outputs;
         let row_bytes = frame.row_bytes;
+
         let Some(&(first, last)) = self.ends.get(&key[..]) else {
             outputs.iter().for_each(|id| frame.set(*id, Value::Null));
             return if self.keeps_unmatched {
@@ -144,6 +157,7 @@ impl<'a> HashJoin<'a> {
                 Ok(true)
             };
         };
+
         for row in std::iter::successors(Some(first), |row| (*row != last).then(|| self.next[*row]))
         {
             outputs
@@ -155,6 +169,7 @@ impl<'a> HashJoin<'a> {
                 return Ok(false);
             }
         }
+
         Ok(true)
     }
 }

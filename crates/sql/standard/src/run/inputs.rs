@@ -81,9 +81,11 @@ impl SqliteGenerator<'_> {
         {
             return Ok(None);
         }
+
         let Some(read) = &self.pipeline(input)? else {
             return Ok(None);
         };
+
         let columns = grouping
             .keys
             .iter()
@@ -103,6 +105,7 @@ impl SqliteGenerator<'_> {
         else {
             return Ok(None);
         };
+
         let [(number, call)] = &calls[..] else {
             return Ok(None);
         };
@@ -113,6 +116,7 @@ impl SqliteGenerator<'_> {
             ) && condition.arguments[0].as_column() == Some(*number)
                 && condition.arguments[1].as_constant() == Some(&Value::BigInt(1))
         };
+
         let is_plain = call.function == WindowFunction::Positional("row_number")
             && !call.partition.is_empty()
             && has_constant_result(window);
@@ -122,6 +126,7 @@ impl SqliteGenerator<'_> {
         let Some(read) = &self.pipeline(input)? else {
             return Ok(None);
         };
+
         let (is_exact, table) = self.table(read.outputs.clone(), |reader, store| {
             reader.store_firsts(read, call, store)
         })?;
@@ -133,6 +138,7 @@ impl SqliteGenerator<'_> {
                 self.window_call(call)?
             },
         )];
+
         let block = SelectBlock {
             computed,
             is_closed: true,
@@ -176,6 +182,7 @@ impl SqliteGenerator<'_> {
         if let Some(block) = self.first_rows(plan, input)? {
             return Ok(block);
         }
+
         if let Op::Limit {
             order,
             skip,
@@ -193,6 +200,7 @@ impl SqliteGenerator<'_> {
                 )
                 .map(SelectBlock::from_table);
         }
+
         let block = self.block(input)?;
         if has_constant_result(input) && !has_constant_result(plan) {
             self.stored(&block).map(SelectBlock::from_table)
@@ -239,6 +247,7 @@ impl SqliteGenerator<'_> {
                     _ => ranges.push(column),
                 }
             }
+
             keys.extend(ranges.first());
             if !keys.is_empty()
                 && (is_looked_up || !ranges.is_empty() || table.rows <= MAX_INDEXED_ROWS)
@@ -250,10 +259,12 @@ impl SqliteGenerator<'_> {
                     names(&keys)
                 ))?;
             }
+
             if !keys.is_empty() {
                 self.database.execute(&format!("ANALYZE {}", table.name))?;
             }
         }
+
         Ok(())
     }
 

@@ -44,6 +44,7 @@ impl SqliteGenerator<'_> {
         {
             return Ok(subquery);
         }
+
         let count = keys.len();
         let max_bytes = self.database.max_bytes / 16 / all.len();
         let [knows, recall, keep] = [(); 3].map(|()| self.new_name());
@@ -62,12 +63,14 @@ impl SqliteGenerator<'_> {
             &recall,
             Box::new(|values, key, _| values.known.get(&key).cloned().unwrap_or(Stored::Null)),
         )?;
+
         define(
             &keep,
             Box::new(move |values, key, context| {
                 values.keep(key, context.get(count).unwrap_or(Stored::Null), max_bytes)
             }),
         )?;
+
         let keys = names(&keys);
         Ok(format!(
             "(CASE WHEN {knows}({keys}) THEN {recall}({keys}) ELSE {keep}({keys}, {subquery}) END)"

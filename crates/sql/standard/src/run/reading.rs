@@ -55,10 +55,12 @@ impl<'a> Reader<'a> {
         if wants_more {
             self.host.begin(&read.scan)?;
         }
+
         while wants_more && let Some(entry) = self.host.next(&mut row)? {
             if self.limits.is_cancelled.load(Relaxed) {
                 bail!(CANCELLED);
             }
+
             read.columns
                 .iter()
                 .zip(row.drain(..))
@@ -66,11 +68,13 @@ impl<'a> Reader<'a> {
             frame.row_bytes = 0;
             frame.set(read.sequence, Value::BigInt(sequence));
             frame.set(read.is_tombstone, Value::Boolean(entry == Entry::Tombstone));
+
             if apply_steps(&read.steps, &mut counts, &mut frame, &mut wants_more)
                 .map_err(|fatal| anyhow!(fatal))?
             {
                 wants_more &= take(&mut frame, self.host)?;
             }
+
             frame
                 .failures
                 .drain(..)
@@ -78,6 +82,7 @@ impl<'a> Reader<'a> {
                 .for_each(|message| self.host.report(&message, true));
             sequence += 1;
         }
+
         Ok(sequence)
     }
 }

@@ -44,12 +44,14 @@ impl Reader<'_> {
         let mut bytes = 0;
         let share = self.share();
         let size = |row: &Row| row.iter().map(bytes_of).sum::<usize>();
+
         input.each(self, &mut |frame, _| {
             // After a selection, the row at `count` is the best of those that are not needed.
             if is_full && compare_rows(&keys, |_, key| frame.get(key.column), &kept[count]).is_ge()
             {
                 return Ok(true);
             }
+
             let row: Row = input
                 .outputs
                 .iter()
@@ -57,19 +59,23 @@ impl Reader<'_> {
                 .collect();
             bytes += size(&row);
             kept.push(row);
+
             if kept.len() > count.saturating_mul(2).max(1_000) {
                 kept.select_nth_unstable_by(count, by_keys);
                 kept.truncate(count + 1);
                 is_full = true;
                 bytes = kept.iter().map(size).sum();
             }
+
             if bytes > share {
                 bytes = 0;
                 is_full = false;
                 kept.drain(..).try_for_each(|row| store(&mut row.iter()))?;
             }
+
             Ok(true)
         })?;
+
         kept.iter().try_for_each(|row| store(&mut row.iter()))
     }
 
@@ -89,6 +95,7 @@ impl Reader<'_> {
         let mut key = Vec::new();
         let mut bytes = 0;
         let mut is_exact = true;
+
         input.each(self, &mut |frame, _| {
             encode_columns(frame, &window.partition, &mut key);
             match starts
@@ -119,6 +126,7 @@ impl Reader<'_> {
                             .sum::<usize>();
                 }
             }
+
             if bytes > share {
                 std::mem::take(&mut values)
                     .chunks(width)
@@ -127,8 +135,10 @@ impl Reader<'_> {
                 bytes = 0;
                 is_exact = false;
             }
+
             Ok(true)
         })?;
+
         values
             .chunks(width)
             .try_for_each(|row| store(&mut row.iter()))
@@ -151,6 +161,7 @@ impl Reader<'_> {
             self.reported = count;
             return Ok(false);
         }
+
         let mut frame = Frame::default();
         for Group { mut keys, states } in groups.by_key.into_values() {
             for mut state in states {
@@ -166,6 +177,7 @@ impl Reader<'_> {
                 .for_each(|message| self.host.report(&message, false));
             store(&mut keys.iter())?;
         }
+
         Ok(true)
     }
 }
@@ -256,6 +268,7 @@ impl<'a> Groups<'a> {
     fn add(&mut self, frame: &mut Frame) -> anyhow::Result<()> {
         let Grouping { keys, calls } = self.grouping;
         encode_columns(frame, keys, &mut self.key);
+
         let known = if keys.is_empty() {
             Some(0)
         } else {
@@ -270,6 +283,7 @@ impl<'a> Groups<'a> {
             {
                 continue;
             }
+
             if call.is_distinct {
                 encode_columns(frame, &call.arguments, &mut self.key);
                 if !state.seen.insert(Key::new(&self.key)) {
@@ -277,6 +291,7 @@ impl<'a> Groups<'a> {
                 }
                 self.bytes += ENTRY_BYTES + self.key.len();
             }
+
             let arguments = if let [only] = call.arguments[..] {
                 std::slice::from_ref(frame.get(only))
             } else {
@@ -285,6 +300,7 @@ impl<'a> Groups<'a> {
                     .extend(call.arguments.iter().map(|id| frame.get(*id).clone()));
                 &self.arguments[..]
             };
+
             self.bytes = self.bytes.saturating_sub(state.accumulator.bytes());
             if let Err(failure) = state.accumulator.add(arguments) {
                 frame
@@ -293,6 +309,7 @@ impl<'a> Groups<'a> {
             }
             self.bytes += state.accumulator.bytes();
         }
+
         Ok(())
     }
 }

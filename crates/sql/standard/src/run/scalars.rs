@@ -38,6 +38,7 @@ impl SqliteGenerator<'_> {
             }
             _ => {}
         }
+
         let parts = self.scalars(&value.arguments)?;
         Ok(match (&value.kind, &parts[..]) {
             (Kind::Not, [only]) => format!("(NOT {only})"),
@@ -83,6 +84,7 @@ impl SqliteGenerator<'_> {
             value = Expr::column(ColumnId(self.program.types.len()), value.ty);
             inputs.extend(value.as_column().map(|id| (id, value.ty.clone())));
         }
+
         for (id, ty) in value
             .columns()
             .into_iter()
@@ -91,6 +93,7 @@ impl SqliteGenerator<'_> {
             texts.push(name(id));
             inputs.push((id, ty.clone()));
         }
+
         let function = self.new_name();
         self.database
             .define_scalar(&function, value.is_pure(), move |context, frame| {
@@ -99,6 +102,7 @@ impl SqliteGenerator<'_> {
                 });
                 frame.evaluate(&value).map(encode)
             })?;
+
         Ok(format!("{function}({})", texts.join(", ")))
     }
 
@@ -110,6 +114,7 @@ impl SqliteGenerator<'_> {
             outputs,
         } = &program.subqueries[index];
         let before = self.mentions;
+
         if !self.subqueries.contains_key(&index) {
             let block = self.block(plan)?;
             // Nest the block, or dropping its output columns would also drop its aggregation.
@@ -122,14 +127,17 @@ impl SqliteGenerator<'_> {
             self.subqueries
                 .insert(index, (select, self.mentions - before));
         }
+
         let (select, inner_mentions) = self.subqueries[&index].clone();
         self.mentions = before + inner_mentions + 1;
+
         if self.mentions > MAX_SUBQUERY_REFERENCES {
             anyhow::bail!(
                 "The query repeats its subqueries more than {MAX_SUBQUERY_REFERENCES} times. \
                  Select their results in a WITH."
             );
         }
+
         Ok(match usage {
             SubqueryKind::Exists => format!("(EXISTS ({select}))"),
             SubqueryKind::Value => self.memoize_subquery(
@@ -163,6 +171,7 @@ impl SqliteGenerator<'_> {
             )),
             _ => Stored::Null,
         })?;
+
         let decode = self.new_name();
         let holder = Type::array(self.program.types[item.0].clone());
         self.database
@@ -179,6 +188,7 @@ impl SqliteGenerator<'_> {
                 };
                 Ok(only.first().map_or(Stored::Null, to_sqlite))
             })?;
+
         Ok((list, decode))
     }
 }

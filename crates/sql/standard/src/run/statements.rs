@@ -45,6 +45,7 @@ impl SqliteGenerator<'_> {
             needed,
             ..
         } = self.program;
+
         if let Some(mut pipeline) = self.pipeline(root)? {
             let is_sorted = pipeline.is_sorted_by_keys(order);
             pipeline.outputs.retain(|id| {
@@ -59,6 +60,7 @@ impl SqliteGenerator<'_> {
                 SelectBlock::from_table(self.read(&pipeline, None)?).select(outputs) + &ending,
             );
         }
+
         let block = self
             .block(root)?
             .nest_if_needed(&columns_of_order(order).collect(), needed);
@@ -161,6 +163,7 @@ impl SqliteGenerator<'_> {
             }
             _ => {}
         }
+
         Ok(block)
     }
 
@@ -168,6 +171,7 @@ impl SqliteGenerator<'_> {
         if columns.is_empty() {
             return Ok(SelectBlock::from_query("SELECT NULL", Vec::new()));
         }
+
         if rows
             .iter()
             .flatten()
@@ -182,6 +186,7 @@ impl SqliteGenerator<'_> {
                 })
                 .map(|((), table)| SelectBlock::from_table(table));
         }
+
         // The plus changes no value. Without it, SQLite names a column after the one that it
         // copies.
         let rows = rows
@@ -215,6 +220,7 @@ impl SqliteGenerator<'_> {
         let right = self.side(right, |block| is_flat(block) && !block.is_join)?;
         self.index_keys(&left, conditions, false)?;
         self.index_keys(&right, conditions, kind == JoinKind::Full)?;
+
         let words = match kind {
             JoinKind::Inner => "JOIN",
             JoinKind::Left => "LEFT JOIN",
@@ -248,23 +254,27 @@ impl SqliteGenerator<'_> {
                 .select(part),
             );
         }
+
         let word = match set.operator {
             SetOperator::Union => "UNION",
             SetOperator::Intersect => "INTERSECT",
             SetOperator::Except => "EXCEPT",
         };
         let compound = members.join(&format!(" {word} {}", if set.is_all { "ALL " } else { "" }));
+
         if let Some(working) = &set.working {
             return self
                 .recursion(&compound, working, &set.columns)
                 .map(SelectBlock::from_table);
         }
+
         let own = self.new_name();
         let columns = if set.columns.is_empty() {
             String::new()
         } else {
             format!("({})", names(&set.columns))
         };
+
         // The OFFSET stops SQLite from copying the outer query into each branch.
         Ok(SelectBlock::from_query(
             &format!("WITH {own}{columns} AS ({compound} LIMIT -1 OFFSET 0) SELECT * FROM {own}"),

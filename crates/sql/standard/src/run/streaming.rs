@@ -29,6 +29,7 @@ impl<'a> Pipeline<'a> {
         let Op::Read(read) = operators.pop()? else {
             return None;
         };
+
         operators.reverse();
         let is_stateless = |op: &&Op| {
             matches!(op, Op::Filter(_) | Op::Compute(_) | Op::Unnest { .. })
@@ -41,6 +42,7 @@ impl<'a> Pipeline<'a> {
                 None
             }
         });
+
         let order = Vec::from_iter(
             std::iter::once(read.sequence)
                 .chain(ordinals)
@@ -75,6 +77,7 @@ impl<'a> Pipeline<'a> {
         if let Op::Read(read) = &plan.op {
             return Ok(Some(Pipeline::from_read(read)));
         }
+
         let is_stateless = |op: &&Op| {
             matches!(op, Op::Filter(_) | Op::Compute(_))
                 && !op.expressions().into_iter().any(Expr::has_subquery)
@@ -85,6 +88,7 @@ impl<'a> Pipeline<'a> {
             .take_while(is_stateless)
             .collect();
         operators.reverse();
+
         let Some(join) = plan
             .walk()
             .nth(operators.len())
@@ -92,6 +96,7 @@ impl<'a> Pipeline<'a> {
         else {
             return Ok(None);
         };
+
         let outputs = plan
             .output_columns()
             .intersection(needed)
@@ -183,6 +188,7 @@ impl<'a> Pipeline<'a> {
                 };
                 let padding =
                     (items.is_empty() && *keeps_empty).then_some((Value::Null, Value::Null));
+
                 for (value, number) in items
                     .iter()
                     .cloned()
@@ -202,10 +208,12 @@ impl<'a> Pipeline<'a> {
                         .drain(..)
                         .for_each(|message| host.report(&message, true));
                 }
+
                 return Ok(true);
             }
             _ => {}
         }
+
         Self::apply(rest, frame, host, limits, take)
     }
 }

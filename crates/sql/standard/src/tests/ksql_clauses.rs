@@ -90,6 +90,7 @@ fn the_keys_of_windowed_sources_match_in_the_same_window() {
                 rows,
             );
         }
+
         memory
             .tables
             .iter_mut()

@@ -86,6 +86,7 @@ impl MockHost {
                 Role::Value
             }
         };
+
         let own = columns
             .iter()
             .enumerate()
@@ -95,6 +96,7 @@ impl MockHost {
                 role: role(index),
                 is_inferred: false,
             });
+
         let pseudo = PSEUDO_COLUMNS.map(|(name, ty)| TableColumn {
             name: name.into(),
             ty: Type::from(&ty),
@@ -106,6 +108,7 @@ impl MockHost {
             kind,
             columns: own.chain(pseudo).collect(),
         });
+
         let record = |(mut row, offset): (Row, i64)| {
             let entry = if row.len() < columns.len() {
                 Entry::Tombstone
@@ -120,6 +123,7 @@ impl MockHost {
             ]);
             (entry, row)
         };
+
         self.records
             .push(rows.into_iter().zip(0..).map(record).collect());
     }
@@ -176,6 +180,7 @@ fn texts(values: &[Value], separator: &str) -> String {
         }
         other => format!("{other:?}"),
     };
+
     values.iter().map(text).collect::<Vec<_>>().join(separator)
 }
 
@@ -188,6 +193,7 @@ fn sample() -> MockHost {
         (None, Some(20), 50),
         (Some("Oslo"), Some(50), 30),
     ];
+
     let trip = |(city, delay, km): (Option<&str>, Option<i64>, i64)| {
         vec![city.into(), delay.into(), km.into()]
     };
@@ -201,6 +207,7 @@ fn sample() -> MockHost {
         ],
         trips.map(trip),
     );
+
     let weather =
         [("Oslo", 7), ("Bern", 20)].map(|(city, rain)| vec![city.into(), Value::Integer(rain)]);
     memory.add(
@@ -209,6 +216,7 @@ fn sample() -> MockHost {
         &[("CITY", Type::String), ("RAIN", Type::Integer)],
         weather,
     );
+
     let names = [
         &["Rome", "old"][..],
         &["Oslo", "Norway"],
@@ -216,6 +224,7 @@ fn sample() -> MockHost {
         &["Rome", "Italy"],
         &["Bern"],
     ];
+
     let row = |texts: &[&str]| texts.iter().map(|text| Value::from(*text)).collect();
     memory.add(
         "CITIES",
@@ -223,6 +232,7 @@ fn sample() -> MockHost {
         &[("NAME", Type::String), ("COUNTRY", Type::String)],
         names.map(row),
     );
+
     let times = [
         "2026-01-01T10:00:00.5Z",
         "2026-01-01T10:00:00Z",
@@ -238,12 +248,14 @@ fn sample() -> MockHost {
         .zip(tags)
         .zip(1_i64..)
         .map(|((at, tags), id)| vec![at.into(), tags, Value::structure([id.into()])]);
+
     let columns = [
         ("T", Type::TimeText(TimeForm::Instant)),
         ("TAGS", Type::array(Type::String)),
         ("USER", Type::Struct([("ID".into(), Type::BigInt)].into())),
     ];
     memory.add("EVENTS", SourceKind::Stream, &columns, events);
+
     let noon = ["2026-01-01T14:00:00+02:00", "2026-01-01T12:00:00Z"].map(|text| vec![text.into()]);
     memory.add(
         "NOON",
@@ -251,6 +263,7 @@ fn sample() -> MockHost {
         &[("T", Type::TimeText(TimeForm::Instant))],
         noon,
     );
+
     let date = Type::TimeText(TimeForm::Date);
     let columns = [
         ("PRICE", Type::BigInt),
@@ -259,6 +272,7 @@ fn sample() -> MockHost {
         ("DUE", date),
         ("SEEN", Type::TimeText(TimeForm::Local)),
     ];
+
     let sales = [
         (25, ["99.50", "20095", "2026-03-04", "2026-03-01T09:00"]),
         (8, ["108.50", "01067", "2026-03-02", "2026-03-01T10:00"]),
@@ -276,6 +290,7 @@ fn sample() -> MockHost {
         .columns
         .iter_mut()
         .for_each(|column| column.is_inferred = column.role == Role::Value);
+
     memory
 }
 

@@ -44,6 +44,7 @@ fn conditions_bound_the_scan_unless_that_would_change_the_rows() {
         .times,
         1_000..=i64::MAX
     );
+
     for query in [
         "SELECT km FROM trips WHERE ROWOFFSET > 2 OR km = 1",
         "SELECT km FROM trips WHERE NOT (ROWOFFSET > 2)",
@@ -111,6 +112,7 @@ fn fast_paths_agree_with_sqlite() {
             "{query}"
         );
     }
+
     let mut memory = numbers();
     memory
         .run_with_memory_limit("SELECT DISTINCT n FROM numbers", 4_000)

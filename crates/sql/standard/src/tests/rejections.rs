@@ -28,6 +28,7 @@ fn each_error_names_its_cause() {
     let nested = (0..12).fold("1".to_owned(), |inner, _| {
         format!("(SELECT {inner} AS a WHERE a > 0)")
     });
+
     for (query, expected) in [
         ("SELECT citty FROM trips", "Did you mean CITY?"),
         (

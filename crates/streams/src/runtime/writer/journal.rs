@@ -146,6 +146,7 @@ mod tests {
             ("b", SendState::Sent),
             ("a", SendState::Sent),
         ];
+
         let mut journal = Journal::default();
         let mut outputs = Outputs::default();
         for (at, (key, state)) in records.into_iter().enumerate() {
@@ -158,6 +159,7 @@ mod tests {
                 None,
                 record.origin(),
             );
+
             journal.entries.push(Entry {
                 place: (0, at),
                 target: 0,
@@ -167,6 +169,7 @@ mod tests {
                 has_own_value: true,
             });
         }
+
         journal.parts.push((TaskId::new(0, 0), outputs));
         journal.mark_reordered_unsent(0..5);
         assert_eq!(

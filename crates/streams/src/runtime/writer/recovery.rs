@@ -79,16 +79,19 @@ impl Writer {
             .err()
             .map(|(_, error)| error.clone())
             .or_else(|| Some(self.failures().first()?.1.clone()));
+
         if first.is_none_or(|error| caused_by_rejection(&error)) {
             self.producer.flush().await;
         } else {
             return Err(self.explain(attempt).await);
         }
+
         let mut refusals = Vec::from_iter(
             self.failures()
                 .iter()
                 .filter_map(|(at, error)| Some((*at, Rejection::from_broker_error(error)?))),
         );
+
         if refusals.is_empty() {
             let is_delivered = attempt.is_ok() && self.failures().is_empty();
             return if is_delivered {
@@ -97,9 +100,11 @@ impl Writer {
                 Err(self.explain(attempt).await)
             };
         }
+
         self.mark_failed_unsent(|_| true);
         refusals.shared_sort_by_key(|(at, _)| *at);
         self.reload_topic_rules(&refusals).await?;
+
         for (at, refusal) in refusals {
             let mut entry = self.journal.entries[at];
             let (task, output) = self.journal.output(&entry);
@@ -110,9 +115,11 @@ impl Writer {
             self.journal.entries[at] = entry;
             self.asked.insert(task);
         }
+
         if self.transactional_id.is_none() {
             self.journal.mark_reordered_unsent(range);
         }
+
         Ok(true)
     }
 
@@ -141,6 +148,7 @@ impl Writer {
             if flaws.is_empty() {
                 continue;
             }
+
             let is_known = target.read_rules(&self.app).await;
             if is_known
                 && target.is_internal
@@ -153,6 +161,7 @@ impl Writer {
                 )));
             }
         }
+
         Ok(())
     }
 }

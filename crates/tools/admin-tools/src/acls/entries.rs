@@ -49,6 +49,7 @@ pub(super) fn parse_resources(options: &Options) -> Result<BTreeSet<ResourcePatt
                 text.trim().to_owned()
             }
         };
+
         let patterns = options
             .values(name)
             .into_iter()
@@ -59,10 +60,12 @@ pub(super) fn parse_resources(options: &Options) -> Result<BTreeSet<ResourcePatt
             });
         resources.extend(patterns);
     }
+
     if pattern_type == PatternType::Literal && (options.has("cluster") || options.has("idempotent"))
     {
         resources.insert(cluster_resource());
     }
+
     Ok(resources)
 }
 
@@ -87,9 +90,12 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<AclsByResource> {
         validate(options, &entries)?;
         return Ok(entries);
     }
+
     let resources = required_resources(options)?;
     let mut entries = AclsByResource::new();
+
     use AclOperation::{Create, Describe, IdempotentWrite, Read, Write};
+
     let mut add = |resource_type, operations: &[AclOperation]| -> anyhow::Result<()> {
         let needed = build_entries(options, operations)?;
         for resource in resources
@@ -103,20 +109,24 @@ pub(super) fn entries(options: &Options) -> anyhow::Result<AclsByResource> {
         }
         Ok(())
     };
+
     if producer {
         add(ResourceType::Topic, &[Write, Describe, Create])?;
         add(ResourceType::TransactionalId, &[Write, Describe])?;
     }
+
     if consumer {
         add(ResourceType::Topic, &[Read, Describe])?;
         add(ResourceType::Group, &[Read])?;
     }
+
     if producer && options.has("idempotent") {
         entries.insert(
             cluster_resource(),
             build_entries(options, &[IdempotentWrite])?,
         );
     }
+
     Ok(entries)
 }
 
@@ -159,6 +169,7 @@ fn build_entries(
     operations: &[AclOperation],
 ) -> anyhow::Result<BTreeSet<AccessControlEntry>> {
     let mut entries = BTreeSet::new();
+
     // `--explain` checks the entries that `--add` would create for its principals.
     let allowed = if options.has("explain") {
         "principal"
@@ -169,12 +180,14 @@ fn build_entries(
         (allowed, "allow-host", AclPermissionType::Allow),
         ("deny-principal", "deny-host", AclPermissionType::Deny),
     ];
+
     for (principals, hosts, permission_type) in sides {
         let hosts = if options.has(hosts) {
             options.values(hosts)
         } else {
             vec!["*"]
         };
+
         for principal in parse_principals(options, principals)? {
             for (operation, host) in operations
                 .iter()
@@ -191,6 +204,7 @@ fn build_entries(
             }
         }
     }
+
     Ok(entries)
 }
 
@@ -226,6 +240,7 @@ fn validate(options: &Options, entries: &AclsByResource) -> Result<(), Usage> {
         if entries.iter().all(|entry| fits(&entry.operation)) {
             continue;
         }
+
         let names = known
             .iter()
             .chain([&AclOperation::All])
@@ -241,6 +256,7 @@ fn validate(options: &Options, entries: &AclsByResource) -> Result<(), Usage> {
             .into_iter()
             .map(str::trim)
             .find(|name| parse_operation(options, name).is_none());
+
         let valid: Vec<String> = known
             .iter()
             .chain([&AclOperation::All])
@@ -255,6 +271,7 @@ fn validate(options: &Options, entries: &AclsByResource) -> Result<(), Usage> {
         };
         return Err(options.mistake(kafkas, ours));
     }
+
     Ok(())
 }
 
@@ -267,6 +284,7 @@ mod tests {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(command(), &words, false).map_err(|usage| usage.0)?;
         let entries = entries(&options).map_err(|error| error.to_string())?;
+
         let line = |resource: &ResourcePattern, it: &AccessControlEntry| {
             format!(
                 "{} {} {} {} {} {}",
@@ -278,6 +296,7 @@ mod tests {
                 it.operation
             )
         };
+
         Ok(entries
             .iter()
             .flat_map(|(resource, entries)| {
@@ -318,6 +337,7 @@ mod tests {
              x",
         )
         .unwrap();
+
         let expected = [
             "TOPIC t ALLOW User:a * READ",
             "TOPIC t ALLOW User:a * WRITE",
@@ -328,6 +348,7 @@ mod tests {
             "TRANSACTIONAL_ID x ALLOW User:a * DESCRIBE",
         ];
         assert_eq!(both, expected);
+
         let idempotent =
             format_entries("--topic t --producer --idempotent --allow-principal User:a").unwrap();
         assert_eq!(

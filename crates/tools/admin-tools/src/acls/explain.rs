@@ -47,12 +47,14 @@ pub(super) fn parse_queries(options: &Options) -> anyhow::Result<Vec<AccessQuery
             ))
         })?),
     };
+
     let mut questions = Vec::new();
     for (pattern, entries) in entries::entries(options)? {
         for entry in entries {
             let Some(principal) = Principal::parse(&entry.principal) else {
                 continue;
             };
+
             let operations = if entry.operation == AclOperation::All {
                 pattern.resource_type.operations()
             } else {
@@ -67,9 +69,11 @@ pub(super) fn parse_queries(options: &Options) -> anyhow::Result<Vec<AccessQuery
             questions.extend(operations.iter().map(question));
         }
     }
+
     if questions.is_empty() {
         return Err(Usage::new("--explain needs a --principal, as in User:alice").into());
     }
+
     Ok(questions)
 }
 
@@ -205,6 +209,7 @@ impl<'a> Explanation<'a> {
         let opposing = acls
             .iter()
             .filter(|acl| (acl.permission_type == Allow) != decision.is_allowed());
+
         let matching = |permission| {
             acls.iter().filter(move |acl| {
                 acl.permission_type == permission
@@ -220,6 +225,7 @@ impl<'a> Explanation<'a> {
                 format_acl_flags(&question.acl())
             ));
         }
+
         Explanation {
             question,
             decision,
@@ -243,6 +249,7 @@ impl<'a> Explanation<'a> {
                     ..
                 },
         } = self.question;
+
         let verdict = if self.decision.is_allowed() {
             paint("may", Tone::Good, color)
         } else {
@@ -254,6 +261,7 @@ impl<'a> Explanation<'a> {
             "{} {verdict} {what}",
             printable(&principal.to_string())
         )?;
+
         match self.decision {
             Decision::MatchingAcl(acl) => writeln!(out, "  because:  {}", acl_text(acl))?,
             _ if self.resource_has_acls => writeln!(out, "  because:  no ACL allows it")?,
@@ -263,6 +271,7 @@ impl<'a> Explanation<'a> {
                  allow.everyone.if.no.acl.found=true allow it)"
             )?,
         }
+
         for (acl, reason) in &self.near_misses {
             writeln!(
                 out,
@@ -271,6 +280,7 @@ impl<'a> Explanation<'a> {
                 printable(reason)
             )?;
         }
+
         self.commands
             .iter()
             .try_for_each(|command| writeln!(out, "  to allow: {command}"))
@@ -317,6 +327,7 @@ pub(super) async fn explain(
         .iter()
         .map(|question| Explanation::new(question, &authorizer, &acls, &program))
         .collect();
+
     if session.format() == Format::Json {
         print_json(
             session,
@@ -324,16 +335,19 @@ pub(super) async fn explain(
         )?;
         return Ok(Exit::SUCCESS);
     }
+
     let color = session.color();
     answers
         .iter()
         .try_for_each(|answer| answer.print(&mut session.out, color))?;
+
     if answers.iter().any(|answer| !answer.decision.is_allowed()) {
         writeln!(
             session.out,
             "Principals in the brokers' super.users may do everything."
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -365,6 +379,7 @@ pub fn explain_as_json(
                 ..
             },
     } = asked;
+
     let principal =
         Principal::parse(&principal).ok_or_else(|| Usage::new("use the format User:alice"))?;
     let host = match host.as_str() {
@@ -374,6 +389,7 @@ pub fn explain_as_json(
                 .map_err(|_| Usage::new("the host must be the client's IP address"))?,
         ),
     };
+
     let (acls, authorizer) = build_authorizer(bindings, has_networks);
     Ok(Explanation::new(
         &AccessQuery {
@@ -401,6 +417,7 @@ pub fn binding_to_acl(AclBinding { pattern, entry }: AclBinding) -> Acl {
         operation,
         permission_type,
     } = entry;
+
     Acl {
         resource_type,
         resource_name,
@@ -422,12 +439,14 @@ fn acl_json(acl: &Acl) -> Value {
         operation,
         permission_type,
     } = acl.clone();
+
     let entry = AccessControlEntry {
         principal,
         host,
         operation,
         permission_type,
     };
+
     super::entry_json(
         &ResourcePattern {
             resource_type,
@@ -474,6 +493,7 @@ pub fn format_acl_flags(acl: &Acl) -> String {
         "--operation {}",
         to_pascal_case(acl.operation.name())
     ));
+
     words.push(
         match entries::RESOURCE_FLAGS
             .iter()
@@ -483,6 +503,7 @@ pub fn format_acl_flags(acl: &Acl) -> String {
             None => "--cluster".to_owned(),
         },
     );
+
     words.extend(
         (acl.pattern_type == PatternType::Prefixed)
             .then(|| "--resource-pattern-type prefixed".to_owned()),

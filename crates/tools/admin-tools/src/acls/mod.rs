@@ -110,12 +110,14 @@ fn execute(session: &mut Session, options: &Options, action: Action) -> anyhow::
                 );
                 return Err(Usage(text).into());
             }
+
             let entries = entries::entries(options)?;
             if entries.values().any(BTreeSet::is_empty) {
                 let text = "You must specify one of: --allow-principal, --deny-principal when \
                             trying to add ACLs.";
                 return Err(Usage::new(text).into());
             }
+
             warn_principal_case(session, &entries);
             connect::with_admin(session, options, "describeAcls", async |session, admin| {
                 if !session.compat() {
@@ -148,6 +150,7 @@ fn warn_principal_case(session: &mut Session, entries: &AclsByResource) {
         .flatten()
         .map(|entry| entry.principal.as_str())
         .collect_set();
+
     for principal in principals
         .into_iter()
         .filter(|_| !session.compat())
@@ -178,6 +181,7 @@ async fn check_networks(
             .typed()
             .iter()
             .any(|word| word.split('=').next() == Some("--host"));
+
     let mut acls = Vec::new();
     for (pattern, entries) in entries {
         acls.extend(entries.iter().map(|entry| AclBinding {
@@ -185,6 +189,7 @@ async fn check_networks(
             entry: entry.clone(),
         }));
     }
+
     let has_networks = matches_networks(admin, &acls).await?;
     for reason in acls
         .iter()
@@ -196,6 +201,7 @@ async fn check_networks(
         }
         session.warn(reason);
     }
+
     Ok(())
 }
 
@@ -298,6 +304,7 @@ fn table(entries: &AclsByResource) -> Table {
         text("OPERATION"),
         text("PERMISSION"),
     ]);
+
     for (resource, entries) in entries {
         for entry in entries {
             let tone = if entry.permission_type == AclPermissionType::Deny {
@@ -305,6 +312,7 @@ fn table(entries: &AclsByResource) -> Table {
             } else {
                 Tone::Good
             };
+
             table.row([
                 resource.resource_type.into(),
                 resource.name.as_str().into(),
@@ -316,6 +324,7 @@ fn table(entries: &AclsByResource) -> Table {
             ]);
         }
     }
+
     table
 }
 
@@ -344,6 +353,7 @@ async fn list(
     if filters.is_empty() {
         filters.push(AclBindingFilter::ANY);
     }
+
     let mut bindings = Vec::new();
     for filter in &filters {
         bindings.extend(
@@ -352,6 +362,7 @@ async fn list(
                 .await?,
         );
     }
+
     let of = |principal: &str| {
         group_by_resource(
             bindings
@@ -360,6 +371,7 @@ async fn list(
                 .cloned(),
         )
     };
+
     let wanted = || {
         group_by_resource(
             bindings
@@ -368,6 +380,7 @@ async fn list(
                 .cloned(),
         )
     };
+
     match session.format() {
         Format::Json => print_json(session, &as_json(&wanted(), &[]))?,
         Format::Table => {
@@ -386,6 +399,7 @@ async fn list(
             }
         }
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -406,6 +420,7 @@ async fn add(
             )
             .await?;
         let mut missing = BTreeSet::new();
+
         for entry in entries {
             let binding = AclBinding {
                 pattern: resource.clone(),
@@ -422,9 +437,11 @@ async fn add(
                 )?;
             }
         }
+
         if missing.is_empty() {
             continue;
         }
+
         if is_text {
             let begin = if dry_run { "Would add" } else { "Adding" };
             let (resource, lines) = change_text(resource, &missing, |line| session.shown(line));
@@ -433,6 +450,7 @@ async fn add(
                 "{begin} ACLs for resource `{resource}`: \n {lines}\n"
             )?;
         }
+
         if !dry_run {
             let new = missing.iter().map(|entry| AclBinding {
                 pattern: resource.clone(),
@@ -447,6 +465,7 @@ async fn add(
         }
         added.insert(resource.clone(), missing);
     }
+
     committed.wait_for_brokers(session, admin).await;
     if !is_text {
         print_json(
@@ -457,6 +476,7 @@ async fn add(
             ),
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -494,6 +514,7 @@ async fn remove(
                     .await?,
             );
         }
+
         let found = group_by_resource(found);
         let count: usize = found.values().map(BTreeSet::len).sum();
         if dry_run {
@@ -517,8 +538,10 @@ async fn remove(
                     }
                 }
             }
+
             return Ok(Exit::SUCCESS);
         }
+
         if count > 0 {
             writeln!(session.err, "These ACLs will be removed ({count}):")?;
             for (resource, entries) in &found {
@@ -535,12 +558,14 @@ async fn remove(
             }
         }
     }
+
     let results = session
         .with_progress("Removing ACLs", admin.delete_acls(&filters))
         .await;
     let removed: Vec<Vec<AclBinding>> =
         results.into_values().collect::<Result<_, ClientError>>()?;
     let removed = group_by_resource(removed.into_iter().flatten());
+
     // Brokers apply the removals of one request together, so one stands for all.
     let last = removed
         .last_key_value()
@@ -551,6 +576,7 @@ async fn remove(
     }
     .wait_for_brokers(session, admin)
     .await;
+
     match removed.values().map(BTreeSet::len).sum::<usize>() {
         _ if session.format() == Format::Json => {
             print_json(
@@ -567,6 +593,7 @@ async fn remove(
         1 => writeln!(session.out, "Removed 1 ACL.")?,
         count => writeln!(session.out, "Removed {count} ACLs.")?,
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -595,12 +622,15 @@ async fn remove_as_kafka(
                     format_entries(some)
                 )?,
             }
+
             session.out.flush()?;
             if !session.has_console() {
                 return Err(Failure::new(NO_CONSOLE_MESSAGE).into());
             }
+
             let mut answer = String::new();
             io::stdin().read_line(&mut answer)?;
+
             if !answer
                 .trim_end_matches(['\r', '\n'])
                 .eq_ignore_ascii_case("y")
@@ -608,12 +638,14 @@ async fn remove_as_kafka(
                 continue;
             }
         }
+
         admin
             .delete_acls(&filters)
             .await
             .into_values()
             .collect::<Result<Vec<_>, ClientError>>()?;
     }
+
     Ok(Exit::SUCCESS)
 }
 

@@ -72,6 +72,7 @@ pub(super) fn command() -> Command {
              kafka-acls --bootstrap-server localhost:9092 --explain --principal User:bob --operation Read --topic orders\n  \
              kafka-acls --bootstrap-server localhost:9092 --remove --allow-principal User:bob --topic orders --dry-run",
         );
+
     args::with_general_args(command)
 }
 
@@ -104,12 +105,14 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             "Only one of --bootstrap-server or --bootstrap-controller must be specified",
         ));
     }
+
     connect::require_servers_or(
         session,
         options,
         "One of --bootstrap-server or --bootstrap-controller must be specified",
     )?;
     options.conflict("explain", &["list", "add", "remove"])?;
+
     let actions = [
         ("list", Action::List),
         ("add", Action::Add),
@@ -117,11 +120,13 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
         ("explain", Action::Explain),
     ];
     let mut given = actions.iter().filter(|(name, _)| options.has(name));
+
     let (Some(&(_, action)), None) = (given.next(), given.next()) else {
         return Err(Usage::new(
             "Command must include exactly one action: --list, --add, --remove. ",
         ));
     };
+
     options.conflict(
         "list",
         &[
@@ -133,6 +138,7 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             "deny-principal",
         ],
     )?;
+
     options.conflict(
         "explain",
         &[
@@ -143,22 +149,27 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             "resource-pattern-type",
         ],
     )?;
+
     for role in ["producer", "consumer"] {
         options.conflict(role, &["operation", "deny-principal", "deny-host"])?;
     }
+
     if options.has("principal") && !matches!(action, Action::List | Action::Explain) {
         let meant = "; to add or remove use --allow-principal or --deny-principal";
         let kafkas = "The --principal option is only available if --list is set";
         return Err(options.mistake(kafkas, format!("{kafkas}{meant}")));
     }
+
     if options.has("producer") && !options.has("topic") {
         return Err(Usage::new("With --producer you must specify a --topic"));
     }
+
     if options.has("idempotent") && !options.has("producer") {
         return Err(Usage::new(
             "The --idempotent option is only available if --producer is set",
         ));
     }
+
     let odd =
         !options.has("producer") && (options.has("cluster") || options.has("transactional-id"));
     if options.has("consumer") && (!options.has("topic") || !options.has("group") || odd) {
@@ -167,6 +178,7 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
              --transactional-id option should be specified.",
         ));
     }
+
     if action == Action::Remove
         && !session.compat()
         && !options.has("allow-principal")
@@ -178,6 +190,7 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             .iter()
             .all(|name| name.eq_ignore_ascii_case("all"));
         let narrows = |name: &&str| options.has(name) && !(*name == "operation" && is_all);
+
         if let Some(name) = [
             "operation",
             "allow-host",
@@ -195,6 +208,7 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             )));
         }
     }
+
     for (host, principal) in [
         ("allow-host", "allow-principal"),
         ("deny-host", "deny-principal"),
@@ -207,6 +221,7 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             )));
         }
     }
+
     options.require_used_with("host", &["explain"])?;
     options.require_used_with("dry-run", &["add", "remove"])?;
     options.require_used_with("force", &["add", "remove", "list"])?;

@@ -85,6 +85,7 @@ async fn set_paused(
         .await
         .into_values()
         .collect::<Result<Vec<_>, _>>()?;
+
     let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let status = balancer_status(admin).await?;
@@ -105,6 +106,7 @@ async fn set_paused(
                 .into());
             }
         }
+
         return Ok(status);
     }
 }
@@ -138,10 +140,12 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
         json_array(status, "moving"),
         &planned[..planned.len().min(MAX_MOVES_SHOWN)],
     ];
+
     if moves.iter().any(|it| !it.is_empty()) {
         writeln!(session.out)?;
         moves_table(moves.into_iter().flatten()).print(session)?;
     }
+
     let more = status["plannedMoves"]
         .as_u64()
         .unwrap_or(0)
@@ -149,6 +153,7 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
     if more > 0 {
         writeln!(session.out, "and {more} more that are planned")?;
     }
+
     let mut lines = Vec::new();
     for one in moves
         .into_iter()
@@ -162,6 +167,7 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
             json_text(&one["problem"])
         ));
     }
+
     lines.extend(json_array(status, "unmended").iter().map(|it| {
         format!(
             "Not mended: {}.",
@@ -173,10 +179,12 @@ fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
             .iter()
             .map(|it| format!("Note: {}.", json_text(it))),
     );
+
     if !lines.is_empty() {
         let details = session.complete_commands(&lines.join("\n"));
         writeln!(session.out, "\n{details}")?;
     }
+
     Ok(())
 }
 
@@ -192,6 +200,7 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
         number("TIME").optional(),
         text("REASON"),
     ]);
+
     for it in moves {
         let with_directory = |id: &Value| match json_array(it, "logDirs")
             .iter()
@@ -200,11 +209,13 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
             Some(directory) => format!("{id}:{}", json_text(&directory["logDir"])),
             None => id.to_string(),
         };
+
         let bytes = |name: &str| {
             it[name]
                 .as_u64()
                 .map_or_else(|| "-".to_owned(), |bytes| HumanBytes(bytes).to_string())
         };
+
         let cells = [
             json_text(&it["topic"]),
             it["partition"].to_string(),
@@ -229,5 +240,6 @@ fn moves_table<'a>(moves: impl Iterator<Item = &'a Value>) -> Table {
         ];
         table.row(cells.map(TableCell::from));
     }
+
     table
 }

@@ -62,6 +62,7 @@ pub(super) async fn plan(
         .map(|it| it.partition.topic.as_str())
         .collect_set();
     guard::check_brokers_listed(&registered, &placements, &[])?;
+
     if request.goal == ResizeKind::Decommission
         && let Err(unknown) = request.ids.iter().try_for_each(|id| check_exists(*id, &registered, &placements))
         // An earlier run may have unregistered this broker but left another broker's throttle.
@@ -69,6 +70,7 @@ pub(super) async fn plan(
     {
         return Err(unknown.into());
     }
+
     check_preconditions(
         request,
         &registered,
@@ -77,6 +79,7 @@ pub(super) async fn plan(
         &placements,
         &topics,
     )?;
+
     // Replicas of topics that the user cannot describe are only detectable if the broker responds.
     let silent = request
         .ids
@@ -86,6 +89,7 @@ pub(super) async fn plan(
     if let Some(id) = silent {
         check_permissions(admin, id).await?;
     }
+
     let cordons = plan_cordons(session, admin, request, &mut disks).await?;
     let mut summary = plan_moves(request, &disks, &under_way, &placements)?;
     summary
@@ -93,6 +97,7 @@ pub(super) async fn plan(
         .shared_sort_by_key(|it| !under_way.contains_key(&it.partition));
     summary.warn(session, &disks);
     stalls::warn(session, admin, &summary.moves).await;
+
     let throttles =
         Throttles::read(session, admin, topics, &summary.moves, request.throttle).await?;
     Ok(Plan {
@@ -115,9 +120,11 @@ fn check_preconditions(
             registered.check(id)?;
             continue;
         }
+
         if request.goal == ResizeKind::Drain {
             check_exists(id, registered, placements)?;
         }
+
         if let Some(hidden) = disks
             .held
             .get(&id)
@@ -134,12 +141,14 @@ fn check_preconditions(
             ));
         }
     }
+
     let is_own = |it: &PartitionReassignment| {
         it.adding_replicas
             .iter()
             .chain(&it.removing_replicas)
             .any(|id| request.ids.contains(id))
     };
+
     match under_way.iter().find(|(_, it)| !is_own(it)) {
         Some((partition, _)) => Err(Failure::new(format!(
             "{partition} is already being reassigned"
@@ -196,6 +205,7 @@ async fn plan_cordons(
         else {
             continue;
         };
+
         let resources = [throttles::broker_resource(id)];
         let names = [CORDON_CONFIG.to_owned()];
         let configs = admin
@@ -208,6 +218,7 @@ async fn plan_cordons(
             .into_iter()
             .flatten()
             .find(|config| config.name == CORDON_CONFIG);
+
         match (request.goal, config) {
             (ResizeKind::Add, Some(config))
                 if broker.state == State::Cordoned
@@ -243,6 +254,7 @@ async fn plan_cordons(
             (_, Some(_)) => {}
         }
     }
+
     Ok(cordons)
 }
 
@@ -257,13 +269,16 @@ fn plan_moves(
         &|id| is_adding || !request.ids.contains(&id),
         request.ignores_racks,
     )?;
+
     for (id, broker) in &mut brokers {
         if is_adding && broker.state == State::Open && !request.ids.contains(id) {
             broker.state = State::Settled;
         }
     }
+
     let must_leave =
         |replicas: &[i32]| !is_adding && replicas.iter().any(|id| request.ids.contains(id));
+
     // For an ongoing reassignment, plan from its target replicas but copy from its original ones.
     let mut current = Assignment::new();
     let mut chosen = Assignment::new();
@@ -276,12 +291,14 @@ fn plan_moves(
             ),
             None => (placement.replicas.clone(), placement.replicas.clone()),
         };
+
         if must_leave(&from) {
             guard::check_has_leader(placement)?;
         } else if must_leave(&to) && from.len() == to.len() {
             // Reverting a move onto a drained broker copies no data.
             to.clone_from(&from);
         }
+
         let may_move = if is_adding {
             placement.leader.is_some()
         } else {
@@ -291,6 +308,7 @@ fn plan_moves(
         planned.insert(placement.partition.clone(), to);
         current.insert(placement.partition.clone(), from);
     }
+
     let mut proposed = spread(
         &chosen,
         &others,
@@ -302,6 +320,7 @@ fn plan_moves(
         },
     )?;
     proposed.append(&mut others);
+
     // Include ongoing reassignments explicitly, or a reverted move would look like a no-op.
     for (partition, it) in under_way {
         if let Some(from) = current
@@ -311,6 +330,7 @@ fn plan_moves(
             from.clone_from(&it.replicas);
         }
     }
+
     Ok(Summary::new(&current, &proposed, disks, request.throttle))
 }
 

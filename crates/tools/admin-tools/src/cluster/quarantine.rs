@@ -50,6 +50,7 @@ pub(super) async fn run(
     };
     entries.retain(|(_, it)| topics.is_empty() || topics.contains(&it.topic.as_str()));
     entries.retain(|(_, it)| names.is_empty() || names.iter().any(|name| has_name(it, name)));
+
     if let Some(name) = names
         .iter()
         .find(|name| !entries.iter().any(|(_, it)| has_name(it, name)))
@@ -59,6 +60,7 @@ pub(super) async fn run(
             .advise("run 'ottla cluster quarantine list' to see the paths")
             .into());
     }
+
     let is_json = session.format() == Format::Json;
     let deletes = is_purge && !options.has("dry-run") && !entries.is_empty();
     let bytes = entries
@@ -72,6 +74,7 @@ pub(super) async fn run(
     if !is_json && !entries.is_empty() {
         table(&entries, session.format()).print(session)?;
     }
+
     if deletes {
         session.out.flush()?;
         if !session.confirm(&format!("Permanently delete {total}?"), true)? {
@@ -79,6 +82,7 @@ pub(super) async fn run(
         }
         purge(admin, &entries).await?;
     }
+
     if is_json {
         let describe = |(id, entry): &(i32, ReportedEntry)| {
             let mut json = entry.to_json();
@@ -96,6 +100,7 @@ pub(super) async fn run(
             if deletes { "Deleted" } else { "Would delete" }
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -110,6 +115,7 @@ async fn list(
         unknown_tagged_fields: damage::request(),
     };
     report::add_field(&mut request.unknown_tagged_fields, &Value::Null);
+
     let mut all: Option<Vec<_>> = None;
     for id in running_brokers(admin, ids).await? {
         let response = admin.cluster().send_to(id, &request).await?;
@@ -118,6 +124,7 @@ async fn list(
                 .advise("grant this user Describe on the cluster")
                 .into());
         }
+
         match ReportedEntry::from_fields(&response.unknown_tagged_fields) {
             Some(entries) => all
                 .get_or_insert_default()
@@ -126,6 +133,7 @@ async fn list(
                 "skipping broker {id}: it is Apache Kafka, or an earlier ottla"
             )),
         }
+
         let stalled = DamageReport::from_fields(&response.unknown_tagged_fields)
             .unwrap_or_default()
             .stalled;
@@ -140,6 +148,7 @@ async fn list(
             ));
         }
     }
+
     all.ok_or_else(|| {
         Failure::new("no broker reports its quarantine")
             .advise("look for *-stray in the log directories")
@@ -159,6 +168,7 @@ async fn purge(admin: &Admin, entries: &[(i32, ReportedEntry)]) -> anyhow::Resul
             &mut request.unknown_tagged_fields,
             &chunk.iter().map(|(_, it)| it.path.as_str()).collect(),
         );
+
         let Some(Value::Array(failed)) = report::field(
             &admin
                 .cluster()
@@ -170,12 +180,14 @@ async fn purge(admin: &Admin, entries: &[(i32, ReportedEntry)]) -> anyhow::Resul
                 .advise("grant this user Alter on the cluster")
                 .into());
         };
+
         errors.extend(
             failed
                 .iter()
                 .map(|error| format!("broker {id}: {}", error.as_str().unwrap_or_default())),
         );
     }
+
     let Some(first) = errors.first() else {
         return Ok(());
     };
@@ -192,6 +204,7 @@ async fn purge(admin: &Admin, entries: &[(i32, ReportedEntry)]) -> anyhow::Resul
 fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
     // A terminal shows the path below its row, where it is never truncated.
     let has_path_column = format != Format::Table;
+
     let mut columns = vec![
         number("BROKER"),
         text("TOPIC"),
@@ -200,12 +213,14 @@ fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
         number("SIZE"),
         text("EXPIRES"),
     ];
+
     columns.extend(
         has_path_column
             .then_some(text("PATH"))
             .into_iter()
             .chain([text("NOTE").whole()]),
     );
+
     let mut table = Table::new(columns);
     for (id, it) in entries {
         let size = if format == Format::Table {
@@ -216,6 +231,7 @@ fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
         let expires = it
             .expires_at_ms
             .map_or_else(|| "never".to_owned(), utc_text);
+
         let mut cells = Vec::from(
             [
                 &id.to_string(),
@@ -227,6 +243,7 @@ fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
             ]
             .map(TableCell::from),
         );
+
         cells.extend(
             has_path_column
                 .then_some(&it.path)
@@ -234,10 +251,12 @@ fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
                 .chain([&it.note])
                 .map(TableCell::from),
         );
+
         table.row(cells);
         if !has_path_column {
             table.note(&it.path);
         }
     }
+
     table
 }

@@ -60,6 +60,7 @@ impl Request {
     pub(super) fn read(options: &Options) -> Result<Request, Usage> {
         options.conflict("continuous", &["dry-run"])?;
         options.conflict("leaders-only", &["throttle", "heal-after"])?;
+
         let timer = |name: &str, default: Duration| -> Result<Duration, Usage> {
             options.require_used_with(name, &["continuous"])?;
             let Some(text) = options.value(name)? else {
@@ -71,6 +72,7 @@ impl Request {
                     .unsigned_abs(),
             ))
         };
+
         let ActionDelays {
             heal_after,
             even_after,
@@ -90,12 +92,14 @@ impl Request {
                     .map_err(|error| Usage(format!("--exclude-topics: {error}")))?,
             ))
         };
+
         let excluded = options
             .value("exclude-topics")?
             .into_iter()
             .flat_map(excluded_topics)
             .map(compile)
             .collect::<Result<_, Usage>>()?;
+
         Ok(Request {
             throttle,
             is_leaders_only: options.has("leaders-only"),
@@ -113,6 +117,7 @@ pub(super) async fn run(
     request: &Request,
 ) -> anyhow::Result<Exit> {
     let topics = admin.list_topics().await?;
+
     // With `--leaders-only`, the reassignments of an interrupted run are treated as external.
     let mut throttles = Throttles::default();
     if !request.is_leaders_only {
@@ -123,11 +128,13 @@ pub(super) async fn run(
         )
         .await?;
     }
+
     if guard::may_have_hidden_topics(admin).await {
         session.warn(
             "no permission to describe all topics; hidden topics are not counted or repaired",
         );
     }
+
     let survey = StateCollector::new(request, session.wait_limit());
     for (text, _) in request.excluded.iter().filter(|(_, pattern)| {
         !topics
@@ -139,6 +146,7 @@ pub(super) async fn run(
              'orders-.*' does"
         ));
     }
+
     drop(topics);
     match request.timers {
         None => run_once(session, admin, request, survey, throttles).await,
@@ -159,6 +167,7 @@ async fn run_once(
             survey.first_snapshot(admin, &throttles),
         )
         .await?;
+
     // The throttle markers of an offline broker remain even after a completed run.
     let resumes = throttles
         .brokers()
@@ -172,6 +181,7 @@ async fn run_once(
         show::preview(session, &plan, &cost, resumes)?;
         return Ok(Exit::SUCCESS);
     }
+
     show::print_plan(session, &plan, &cost)?;
     let mut rounds = BalancerLoop::new(survey, balancer, throttles, plan.moves.len());
     if resumes || !plan.moves.is_empty() {
@@ -183,6 +193,7 @@ async fn run_once(
         if !session.confirm(question, true)? {
             return Ok(Exit::FAILURE);
         }
+
         let mut signals = Signals::listen()?;
         let interrupted = tokio::select! {
             exit = signals.next() => Some(exit),
@@ -192,11 +203,13 @@ async fn run_once(
             return Ok(rounds.interrupted(session, exit));
         }
     }
+
     let unresolved = plan
         .problems
         .iter()
         .filter(|it| it.kind.is_serious())
         .count();
+
     if session.format() == Format::Json {
         let mut result = show::json(&plan, &cost, false);
         result["done"] = rounds.done.into();
@@ -220,6 +233,7 @@ async fn run_once(
             pluralize(plan.moves.len(), "partition")
         )?;
     }
+
     if rounds.failed > 0 {
         return Err(Failure::new(format!(
             "{} of the plan did not end as planned",
@@ -228,6 +242,7 @@ async fn run_once(
         .advise(RESUME_HINT)
         .into());
     }
+
     Ok(if unresolved > 0 {
         EXIT_UNREPAIRED
     } else {
@@ -249,12 +264,14 @@ async fn run_continuously(
     } else {
         "replicas and leaders"
     };
+
     if !session.confirm(
         &format!("Move {what} whenever needed, without asking again?"),
         true,
     )? {
         return Ok(Exit::FAILURE);
     }
+
     // An empty election detects a missing permission at startup, not when a broker fails.
     admin
         .elect_leaders(ElectionType::Preferred, Some(&[]))
@@ -263,6 +280,7 @@ async fn run_continuously(
     if !session.quiet() {
         session.warn("watching the cluster until you stop this command");
     }
+
     let mut rounds = BalancerLoop::new(
         survey,
         Balancer::continuous(timers, request.is_leaders_only),

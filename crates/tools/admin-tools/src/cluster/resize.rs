@@ -45,24 +45,29 @@ pub(super) async fn run(
     if request.goal == ResizeKind::Decommission {
         warn_if_voters(session, admin, &request.ids).await;
     }
+
     let steps = describe_steps(request, &plan);
     if request.is_dry_run {
         preview(session, request, &plan, &steps)?;
         return Ok(Exit::SUCCESS);
     }
+
     if !steps.is_empty() {
         plan.summary.announce(session)?;
         if !session.quiet() {
             session.announce("Steps", &steps)?;
         }
+
         if !session.confirm("Take these steps?", true)? {
             return Ok(Exit::FAILURE);
         }
+
         let mut signals = Signals::listen()?;
         let interrupted = tokio::select! {
             exit = signals.next() => Some(exit),
             done = Box::pin(execute(session, admin, request, &mut plan)) => done.map(|()| None)?,
         };
+
         if let Some(exit) = interrupted {
             session.warn(format_args!(
                 "interrupted; moves that have started continue and stay throttled; {RESUME_HINT}"
@@ -70,10 +75,12 @@ pub(super) async fn run(
             return Ok(exit);
         }
     }
+
     if session.format() == Format::Json {
         print_plan(session, request, &plan, &steps)?;
         return Ok(Exit::SUCCESS);
     }
+
     let state = match request.goal {
         ResizeKind::Add => "has its share of the replicas",
         ResizeKind::Drain => "holds no replicas",
@@ -98,15 +105,18 @@ fn describe_steps(request: &ResizeRequest, plan: &Plan) -> Vec<String> {
         .map(|id| format!("{verb} broker {id}"))
         .collect();
     let has_moves = !plan.summary.moves.is_empty();
+
     if has_moves {
         steps.push(format!(
             "reassign {}, and elect the preferred leaders",
             pluralize(plan.summary.moves.len(), "partition")
         ));
     }
+
     if !plan.throttles.is_empty() || (has_moves && request.throttle.is_some()) {
         steps.push("remove the throttles of this command".to_owned());
     }
+
     if request.goal == ResizeKind::Decommission {
         steps.extend(
             request
@@ -115,6 +125,7 @@ fn describe_steps(request: &ResizeRequest, plan: &Plan) -> Vec<String> {
                 .map(|id| format!("unregister broker {id} when it has stopped")),
         );
     }
+
     steps
 }
 
@@ -185,12 +196,15 @@ async fn execute(
         &[]
     };
     let parts = plan.summary.moves.len().div_ceil(MAX_CONCURRENT_MOVES);
+
     for (at, moves) in plan.summary.moves.chunks(MAX_CONCURRENT_MOVES).enumerate() {
         if parts > 1 && !session.quiet() {
             session.warn(format_args!("part {} of {parts}", at + 1));
         }
+
         plan.throttles.set(admin, moves, &[]).await?;
         let refusal = start(admin, moves).await.pop_first();
+
         // If one move is rejected, the others continue and need the throttle until they end.
         reassign_partitions::wait_for_moves(
             session,
@@ -201,20 +215,24 @@ async fn execute(
                 .collect_map(),
         )
         .await?;
+
         plan.throttles.clear(session, admin, leaving).await?;
         if let Some((partition, error)) = refusal {
             return Err(Failure::new(format!("{partition} cannot be moved: {error}")).into());
         }
         finish_moves(session, admin, moves).await?;
     }
+
     plan.throttles.clear(session, admin, leaving).await?;
     if request.goal == ResizeKind::Add {
         return Ok(());
     }
+
     check_empty(admin, &request.ids).await?;
     if request.goal == ResizeKind::Decommission {
         unregister(session, admin, &request.ids).await?;
     }
+
     Ok(())
 }
 
@@ -238,6 +256,7 @@ async fn cordon(
         .iter()
         .map(|id| (throttles::broker_resource(*id), vec![change.clone()]))
         .collect_map();
+
     for (broker, result) in admin.incremental_alter_configs(&changes, false).await {
         match result {
             // The cluster's metadata.version may be too old.
@@ -250,6 +269,7 @@ async fn cordon(
             other => other?,
         }
     }
+
     Ok(())
 }
 
@@ -262,8 +282,10 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
         .collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
     let end = Instant::now() + PROPAGATION_TIMEOUT;
+
     loop {
         let described = admin.describe_topics(&topics).await;
+
         // Ignore topics that were deleted during the move.
         let astray = moves.iter().find_map(|it| {
             let partitions = &described
@@ -274,6 +296,7 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
             let now = &partitions
                 .get(usize::try_from(it.partition.partition).ok()?)?
                 .replicas;
+
             (*now != it.to).then(|| {
                 format!(
                     "{} is on {} and not on {}",
@@ -283,6 +306,7 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
                 )
             })
         });
+
         match astray {
             None => break,
             Some(text) if Instant::now() >= end => {
@@ -295,6 +319,7 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
             Some(_) => sleep(RETRY_DELAY).await,
         }
     }
+
     let partitions: Vec<TopicPartition> = moves.iter().map(|it| it.partition.clone()).collect();
     let results = admin
         .elect_leaders(ElectionType::Preferred, Some(partitions.as_slice()))
@@ -307,6 +332,7 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
                 .is_err_and(|error| !error.is(ErrorCode::ElectionNotNeeded))
         })
         .count();
+
     if failed > 0 {
         let partitions = pluralize(failed, "partition");
         session.warn(format_args!(
@@ -314,6 +340,7 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
              kafka-leader-election"
         ));
     }
+
     Ok(())
 }
 
@@ -350,6 +377,7 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
         if awaited.is_empty() {
             break;
         }
+
         for id in awaited.into_iter().filter(|id| told.insert(*id)) {
             session.warn(format_args!(
                 "broker {id} is empty; stop it now, and this command unregisters it"
@@ -357,10 +385,12 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
         }
         sleep(RETRY_DELAY).await;
     }
+
     check_empty(admin, brokers).await?;
     for id in brokers {
         let end = Instant::now() + PROPAGATION_TIMEOUT;
         let mut outcome = admin.unregister_broker(*id).await;
+
         // The stopping node may still be the active controller, and refuse to unregister itself.
         while outcome
             .as_ref()
@@ -370,6 +400,7 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
             sleep(RETRY_DELAY).await;
             outcome = admin.unregister_broker(*id).await;
         }
+
         match outcome {
             Err(error) if error.is(ErrorCode::BrokerIdNotRegistered) => {}
             // ZooKeeper-mode brokers unregister automatically when they stop.
@@ -377,5 +408,6 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
             other => other?,
         }
     }
+
     Ok(())
 }

@@ -65,15 +65,18 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
             )),
         }
     }
+
     if before.is_empty() {
         return Err(Failure::new("no broker supports scrubbing")
             .advise("use 'ottla check DIR' to check the directories of any broker")
             .into());
     }
+
     let mut outcomes = Vec::new();
     for (id, before) in before {
         outcomes.push((id, wait_for_scrub(admin, id, &before).await?));
     }
+
     print(session, &outcomes)?;
 
     let mut exit = Exit::SUCCESS;
@@ -92,6 +95,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> an
             exit = Exit::FAILURE;
         }
     }
+
     Ok(exit)
 }
 
@@ -132,6 +136,7 @@ async fn wait_for_scrub(
         let now = now.ok_or_else(|| {
             Failure::new(format!("broker {id} restarted during its scrub")).advise("run this again")
         })?;
+
         if now.scrubs_answered > before.scrubs_requested
             && now.damaged.iter().all(|damaged| damaged.advice.is_some())
         {
@@ -147,6 +152,7 @@ async fn wait_for_scrub(
             }
             pauses_left -= 1;
         }
+
         sleep(POLL_INTERVAL).await;
     }
 }
@@ -160,6 +166,7 @@ fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Res
         };
         return print_json(session, &outcomes.iter().map(broker).collect::<Value>());
     }
+
     let mut table = Table::new(["BROKER", "BYTES", "FOUND", "REPAIRED", "DAMAGED"].map(number));
     for (id, it) in outcomes {
         let counts = [
@@ -176,6 +183,7 @@ fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Res
                 .collect::<Vec<_>>(),
         );
     }
+
     table.print(session)?;
     for (id, outcome) in outcomes {
         for damaged in &outcome.damaged {
@@ -187,5 +195,6 @@ fn print(session: &mut Session, outcomes: &[(i32, DamageReport)]) -> anyhow::Res
             session.warn(format_args!("{}", printable(&text)));
         }
     }
+
     Ok(())
 }

@@ -97,6 +97,7 @@ async fn fetch_replica_lists(
             }
             other => other?,
         };
+
         for list in REPLICA_LIST_CONFIGS {
             let value = configs
                 .iter()
@@ -110,6 +111,7 @@ async fn fetch_replica_lists(
             }
         }
     }
+
     Ok(lists)
 }
 
@@ -171,6 +173,7 @@ impl Throttles {
                     .into());
             }
         }
+
         let mut throttles = Throttles::from_lists(RESIZE_MARK, lists, rate);
         if rate.is_some() && !moves.is_empty() {
             let running = RegisteredBrokers::fetch(admin).await?.running();
@@ -185,6 +188,7 @@ impl Throttles {
                 )
                 .await?;
         }
+
         Ok(throttles)
     }
 
@@ -214,6 +218,7 @@ impl Throttles {
         {
             self.own_values.remove(&key);
         }
+
         let marked = self.own_rates();
         let names = SIDES.map(|side| side.rate.to_owned());
         let brokers: Vec<ConfigResource> = rates
@@ -223,6 +228,7 @@ impl Throttles {
             .into_iter()
             .map(broker_resource)
             .collect();
+
         let described = admin
             .describe_configs(&brokers, Some(names.as_slice()), false, false)
             .await;
@@ -235,6 +241,7 @@ impl Throttles {
                 .map_err(ClientError::clone)?
                 .iter()
                 .find(|config| config.name == side.rate);
+
             // Only the log directory rate can also be a static config or a cluster-wide default.
             let is_set = |source: ConfigSource| {
                 source == ConfigSource::DynamicBrokerConfig
@@ -243,6 +250,7 @@ impl Throttles {
             let value = config
                 .filter(|config| is_set(config.source))
                 .map(|config| config.value.clone().unwrap_or_default());
+
             // The controller's balancer yields to any other rate, and restores its own afterwards.
             let Some(value) =
                 value.filter(|value| owner_marker(value) != throttle_markers::CONTROLLER_MARK)
@@ -251,11 +259,13 @@ impl Throttles {
                 self.written.remove(&key);
                 continue;
             };
+
             if marked.contains(&key) {
                 self.own_values
                     .entry(key)
                     .or_insert_with(|| BTreeSet::from([value.clone()]));
             }
+
             if self
                 .own_values
                 .get(&key)
@@ -269,6 +279,7 @@ impl Throttles {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -338,6 +349,7 @@ impl Throttles {
         let Some(rate) = self.rate else {
             return Ok(refusals);
         };
+
         let running = RegisteredBrokers::fetch(admin).await?.running();
         let mut new = ReplicaLists::new();
         for (partition, id, side) in replicas_to_throttle(moves, shifts)
@@ -353,6 +365,7 @@ impl Throttles {
                 .or_default()
                 .insert(format!("{}{}:{mark}{id}", self.owner, partition.partition));
         }
+
         let mut topics = Changes::new();
         for ((topic, list), entries) in new {
             // Brokers skip appended entries that are already in the list.
@@ -370,6 +383,7 @@ impl Throttles {
             );
             self.own.entry((topic, list)).or_default().extend(entries);
         }
+
         for (topic, result) in admin.incremental_alter_configs(&topics, false).await {
             let Some(error) = result
                 .err()
@@ -377,15 +391,18 @@ impl Throttles {
             else {
                 continue;
             };
+
             if self.owner != REBALANCE_MARK
                 || !(error.is(ErrorCode::TopicAuthorizationFailed)
                     || error.is(ErrorCode::PolicyViolation))
             {
                 return Err(error);
             }
+
             self.own.retain(|(name, _), _| *name != topic.name);
             refusals.insert(topic.name, error);
         }
+
         let mut brokers = Changes::new();
         let mut rates = self.own_rates();
         rates.retain(|key| {
@@ -393,6 +410,7 @@ impl Throttles {
                 && !self.foreign_rates.contains(key)
                 && !self.written.contains(key)
         });
+
         for &(id, side) in &rates {
             add_change(
                 &mut brokers,
@@ -407,6 +425,7 @@ impl Throttles {
                 .or_default()
                 .insert(rate.to_string());
         }
+
         alter(admin, &brokers).await?;
         self.written.append(&mut rates);
         Ok(refusals)
@@ -461,8 +480,10 @@ impl Throttles {
         if kept == self.own {
             return Ok(());
         }
+
         let registered = RegisteredBrokers::fetch(admin).await?;
         let running = registered.running();
+
         let mut rates = self.own_rates();
         for ((_, list), entries) in &kept {
             entries
@@ -470,6 +491,7 @@ impl Throttles {
                 .filter_map(|entry| parse_rate_marker(list, entry))
                 .for_each(|rate| _ = rates.remove(&rate));
         }
+
         self.warned_offline.retain(|id| registered.is_down(*id));
         let mut waiting: BTreeSet<(i32, ThrottleSide)> = rates
             .iter()
@@ -478,6 +500,7 @@ impl Throttles {
             .collect_set();
         rates.retain(|(id, _)| running.contains(id));
         self.read_rates(session, admin, rates.clone()).await?;
+
         let mut brokers = Changes::new();
         for (id, side) in rates.difference(&self.foreign_rates) {
             add_change(
@@ -488,10 +511,12 @@ impl Throttles {
                 None,
             );
         }
+
         self.written.retain(|rate| !rates.contains(rate));
         alter(admin, &brokers).await?;
         self.deleted_at
             .extend(rates.iter().map(|rate| (*rate, Instant::now())));
+
         for id in waiting
             .iter()
             .map(|(id, _)| *id)
@@ -505,6 +530,7 @@ impl Throttles {
                 "run this command again when it is back, to remove its throttle"
             }));
         }
+
         waiting.retain(|(id, _)| !leaving.contains(id));
         for (key, entries) in &self.own {
             for entry in entries.iter().filter(|entry| {
@@ -513,11 +539,13 @@ impl Throttles {
                 kept.entry(key.clone()).or_default().insert(entry.clone());
             }
         }
+
         let changed: Vec<_> = self
             .own
             .iter()
             .filter(|(key, entries)| kept.get(*key) != Some(*entries))
             .collect();
+
         let now = fetch_replica_lists(
             admin,
             changed
@@ -526,6 +554,7 @@ impl Throttles {
                 .collect_set(),
         )
         .await?;
+
         let mut topics = Changes::new();
         for (key, entries) in changed {
             let topic = ConfigResource::topic(&key.0);
@@ -553,6 +582,7 @@ impl Throttles {
                 );
             }
         }
+
         alter(admin, &topics).await?;
         self.own = kept;
         Ok(())

@@ -27,11 +27,13 @@ pub(super) async fn run(
                 .into(),
         );
     }
+
     if quorum.voters.iter().any(|voter| voter.replica_id == id) {
         session.warn(format_args!(
             "controller {id} stays a voter, and registers again whenever it runs"
         ));
     }
+
     if dry_run {
         if !admin.cluster().is_of_controllers() {
             session.warn(format_args!(
@@ -55,6 +57,7 @@ pub(super) async fn run(
     } else {
         return Ok(Exit::FAILURE);
     }
+
     match session.format() {
         Format::Json => print_json(
             session,
@@ -63,6 +66,7 @@ pub(super) async fn run(
         _ if dry_run => writeln!(session.out, "Controller {id} would be unregistered.")?,
         _ => writeln!(session.out, "Controller {id} is no longer registered.")?,
     }
+
     Ok(Exit::SUCCESS)
 }
 

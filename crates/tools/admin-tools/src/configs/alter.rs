@@ -62,6 +62,7 @@ pub(super) async fn alter(
     let Some(resource_type) = type_.resource_type() else {
         return Ok(Exit::SUCCESS);
     };
+
     let mut changes = changes.clone();
     let names: Vec<&String> = request.targets.iter().flatten().collect();
     brokers::require_online(
@@ -70,6 +71,7 @@ pub(super) async fn alter(
         names.iter().filter_map(|name| type_.node_id(name)),
     )
     .await?;
+
     for name in &names {
         if type_ == EntityType::BrokerLoggers {
             check_loggers(
@@ -83,6 +85,7 @@ pub(super) async fn alter(
             check_names(session, admin, type_, name, &changes).await?;
         }
     }
+
     let resources: Vec<ConfigResource> = names
         .iter()
         .map(|name| ConfigResource::new(resource_type, *name))
@@ -91,6 +94,7 @@ pub(super) async fn alter(
         true => admin.describe_configs(&resources, None, false, false).await,
         false => BTreeMap::new(),
     };
+
     let topics = (type_ == EntityType::Topics).then(|| names.iter().copied().cloned().collect());
     if !session.compat()
         && warn_if_leaderless(session, admin, topics, &changes).await
@@ -99,6 +103,7 @@ pub(super) async fn alter(
     {
         return Ok(Exit::FAILURE);
     }
+
     let ops = to_alter_ops(&changes);
     if request.asks {
         let at_risk = data_loss::warn_of_changes(session, admin, &resources, &ops).await?;
@@ -106,18 +111,21 @@ pub(super) async fn alter(
             return Ok(Exit::FAILURE);
         }
     }
+
     let alterations = resources
         .iter()
         .map(|resource| (resource.clone(), ops.clone()))
         .collect_map();
     let mut results =
         propagation::alter_configs(session, admin, alterations, request.dry_run).await;
+
     if resource_type == ConfigResourceType::Group
         && !session.compat()
         && results.values().any(Result::is_ok)
     {
         warn_if_dlq_unusable(session, admin, &changes).await;
     }
+
     let mut outcome = Outcome::new(resources.len());
     for resource in &resources {
         let name = &resource.name;
@@ -125,6 +133,7 @@ pub(super) async fn alter(
             outcome.failed(session, name, with_advice(session, type_, &changes, error))?;
             continue;
         }
+
         if resource_type == ConfigResourceType::Broker && !session.compat() {
             let written = changes.set.iter().chain(&changes.appended);
             for warning in written
@@ -134,6 +143,7 @@ pub(super) async fn alter(
                 session.warn(warning);
             }
         }
+
         let shown = session.shown(name);
         let text = match before.remove(resource) {
             Some(before) => format!(
@@ -143,10 +153,12 @@ pub(super) async fn alter(
             ),
             None => success_message(type_, &shown),
         };
+
         let entity = type_.document(name);
         let document = json!({"entity": entity, "change": "altered", "dryRun": request.dry_run, "configs": changes_json(type_, &changes)});
         outcome.done(session, Some(&text), document)?;
     }
+
     outcome.finish(session)
 }
 
@@ -161,11 +173,13 @@ fn to_alter_ops(changes: &Changes) -> Vec<AlterConfigOp> {
             })
             .collect()
     };
+
     let deletions = changes.deleted.iter().map(|name| AlterConfigOp {
         name: name.clone(),
         type_: AlterConfigOpType::Delete,
         value: None,
     });
+
     deletions
         .chain(with_values(&changes.set, AlterConfigOpType::Set))
         .chain(with_values(&changes.appended, AlterConfigOpType::Append))
@@ -191,7 +205,9 @@ async fn check_names(
     let (Some(resource_type), Some(_)) = (type_.resource_type(), slips.peek()) else {
         return Ok(());
     };
+
     let resource = ConfigResource::new(resource_type, name);
+
     // Ignore describe errors: the alter request will report them.
     let described = admin
         .describe_configs(std::slice::from_ref(&resource), None, false, false)
@@ -200,6 +216,7 @@ async fn check_names(
     let Some(Ok(entries)) = described else {
         return Ok(());
     };
+
     for (name, near) in slips.filter(|(name, _)| !entries.iter().any(|entry| entry.name == **name))
     {
         if resource_type != ConfigResourceType::Broker {
@@ -212,6 +229,7 @@ async fn check_names(
             let failure = failure.with_code(code);
             return Err(failure.advise(format!("did you mean '{near}'?")).into());
         }
+
         session.warn(format_args!(
             "{name} is not a Kafka config; did you mean '{near}'?"
         ));
@@ -219,6 +237,7 @@ async fn check_names(
             return Err(Failure::new("nothing was changed").into());
         }
     }
+
     Ok(())
 }
 
@@ -241,6 +260,7 @@ async fn check_loggers(
             error.into()
         }
     })?;
+
     let loggers: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
     let unknown: Vec<&str> = changes
         .deleted
@@ -249,6 +269,7 @@ async fn check_loggers(
         .map(String::as_str)
         .filter(|name| !loggers.contains(name))
         .collect();
+
     if let Some(first) = unknown.first() {
         let failure = Failure::new(format!("Invalid broker logger(s): {}", unknown.join(",")));
         return Err(match suggest::closest(first, loggers.iter().copied()) {
@@ -257,12 +278,14 @@ async fn check_loggers(
         }
         .into());
     }
+
     if !session.compat() {
         changes
             .set
             .values_mut()
             .for_each(|level| level.make_ascii_uppercase());
     }
+
     Ok(())
 }
 
@@ -278,6 +301,7 @@ fn with_advice(
     if session.compat() {
         return java_exception::wrap_rethrown(error);
     }
+
     let advice = match error.code() {
         Some(ErrorCode::InvalidConfig) => changes
             .names()
@@ -293,6 +317,7 @@ fn with_advice(
         }
         _ => None,
     };
+
     match advice {
         Some(advice) => Failure::new(error.to_string())
             .caused_by(&error)
@@ -322,6 +347,7 @@ fn format_diff(type_: EntityType, changes: &Changes, before: &[ConfigEntry]) -> 
             });
         let _ = write!(lines, "\n  {name}: {was} -> {after}");
     };
+
     changes
         .deleted
         .iter()
@@ -361,6 +387,7 @@ fn changes_json(type_: EntityType, changes: &Changes) -> Value {
             .iter()
             .map(|(name, value)| (name.clone(), json!({"appended": value}))),
     );
+
     configs.extend(
         changes
             .subtracted

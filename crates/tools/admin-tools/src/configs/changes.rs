@@ -66,14 +66,17 @@ impl Changes {
                     (name, value)
                 }));
             }
+
             for text in options.values("add-config") {
                 changes
                     .set
                     .extend(parse_last_wins(session, &with_bare_mechanisms(text))?);
             }
+
             for (name, value) in &mut changes.set {
                 *value = units::resolve(name, value)?;
             }
+
             for (flag, into) in [
                 ("append-config", &mut changes.appended),
                 ("subtract-config", &mut changes.subtracted),
@@ -83,17 +86,20 @@ impl Changes {
                 }
             }
         }
+
         let names = changes
             .set
             .keys()
             .chain(changes.appended.keys())
             .chain(changes.subtracted.keys());
+
         // Differs: Kafka's tool rejects colons, but ottla's logger names contain them.
         let signs = if type_ == EntityType::BrokerLoggers {
             "$._-:"
         } else {
             "$._-"
         };
+
         if let Some(name) = names.into_iter().find(|name| {
             !name
                 .chars()
@@ -103,6 +109,7 @@ impl Changes {
                 Failure::new(format!("Invalid character found for config key: {name}")).into(),
             );
         }
+
         changes.deleted = options
             .values("delete-config")
             .into_iter()

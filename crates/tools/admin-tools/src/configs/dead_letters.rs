@@ -35,12 +35,14 @@ async fn unusable_reason(admin: &Admin, queue: &str) -> Option<String> {
         .brokers
         .first()?
         .id;
+
     let broker = describe(
         admin,
         ConfigResource::new(ConfigResourceType::Broker, id.to_string()),
     )
     .await?
     .unwrap_or_default();
+
     if let Some(prefix) =
         value(&broker, DLQ_PREFIX_CONFIG).filter(|prefix| !queue.starts_with(*prefix))
     {
@@ -48,6 +50,7 @@ async fn unusable_reason(admin: &Admin, queue: &str) -> Option<String> {
             "its name must begin with '{prefix}' ({DLQ_PREFIX_CONFIG})"
         ));
     }
+
     match describe(admin, ConfigResource::topic(queue)).await? {
         Ok(topic) => (value(&topic, GROUP_ENABLE)? == "false")
             .then(|| format!("it lacks {GROUP_ENABLE}=true")),

@@ -75,6 +75,7 @@ async fn list_entity_names(
                 .into_iter()
                 .map(|group| group.group_id)
                 .collect_set();
+
             match admin.list_config_resources(ConfigResourceType::Group).await {
                 Ok(resources) => names.extend(resources.into_iter().map(|resource| resource.name)),
                 // Listing is unsupported on older brokers, and the user may not be authorized.
@@ -86,6 +87,7 @@ async fn list_entity_names(
                 }
                 Err(error) => return Err(error),
             }
+
             names
         }
         _ => {
@@ -115,6 +117,7 @@ fn report_missing(
         )?;
         return Ok(());
     }
+
     let failure = match type_ {
         EntityType::Topics | EntityType::Brokers | EntityType::BrokerLoggers => {
             Failure::new(format!("{} '{name}' does not exist", type_.key()))
@@ -124,6 +127,7 @@ fn report_missing(
         }
         _ => Failure::new(format!("no client metrics subscription named '{name}'")),
     };
+
     Err(
         match suggest::closest(name, known.iter().map(String::as_str)) {
             Some(near) => failure.advise(format!("did you mean '{near}'?")),
@@ -147,10 +151,12 @@ async fn selected_entities(
     } else {
         None
     };
+
     if wanted.is_empty() {
         if let Some(registered) = &registered {
             registered.warn_offline(session);
         }
+
         let listing = session
             .with_progress("Listing", list_entity_names(admin, type_))
             .await?;
@@ -164,18 +170,21 @@ async fn selected_entities(
                 .map(|group| group.group_id)
                 .collect(),
         };
+
         if is_of_brokers {
             chosen.shared_sort_by_key(|id| id.parse::<i32>().ok());
             chosen.push(String::new());
         }
         return Ok((chosen, Exit::SUCCESS));
     }
+
     // With `--all`, Kafka's tool prints the heading before it checks the name.
     if type_ == EntityType::Topics && !(request.all && session.compat()) {
         wanted
             .iter()
             .try_for_each(|name| topic_name::validate(name).map_err(Failure::new))?;
     }
+
     let any_will_do = request.all && (session.compat() || type_ == EntityType::Groups);
     let known = if any_will_do {
         None
@@ -187,6 +196,7 @@ async fn selected_entities(
     let Some(known) = known else {
         return Ok((wanted.into_iter().cloned().collect(), Exit::SUCCESS));
     };
+
     let mut chosen = Vec::new();
     let mut exit = Exit::SUCCESS;
     for name in &wanted {
@@ -199,12 +209,14 @@ async fn selected_entities(
             chosen.push((*name).clone());
             continue;
         }
+
         let absence = match (&registered, type_.node_id(name)) {
             (Some(registered), Some(id)) if registered.is_down(id) => {
                 registered.check(id).map_err(Into::into)
             }
             _ => report_missing(session, type_, name, &known),
         };
+
         if let Err(error) = absence {
             if wanted.len() == 1 {
                 return Err(error);
@@ -212,6 +224,7 @@ async fn selected_entities(
             exit = session.report(&error);
         }
     }
+
     Ok((chosen, exit))
 }
 
@@ -225,6 +238,7 @@ pub(super) async fn describe(
     let Some(resource_type) = type_.resource_type() else {
         return Ok(exit);
     };
+
     let resources: Vec<ConfigResource> = names
         .iter()
         .map(|name| ConfigResource::new(resource_type, name))
@@ -244,14 +258,17 @@ pub(super) async fn describe(
         text("DEFAULT").whole(),
     ];
     let mut meanings = DescriptionTable::new(columns, session.width());
+
     for (at, resource) in resources.iter().enumerate() {
         let name = &resource.name;
         if session.format() == Format::Plain {
             writeln!(session.out, "{}", heading(type_, name, request.all))?;
         }
+
         if type_ == EntityType::Topics && !name.is_empty() {
             topic_name::validate(name).map_err(Failure::new)?;
         }
+
         let outcome = described
             .remove(resource)
             .unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into()));
@@ -262,9 +279,11 @@ pub(super) async fn describe(
                 error.into()
             }
         })?;
+
         let own = override_source(type_, name).filter(|_| !request.all);
         entries.retain(|entry| own.is_none_or(|own| entry.source == own));
         entries.shared_sort_by(|a, b| a.name.cmp(&b.name));
+
         match session.format() {
             Format::Plain => entries
                 .iter()
@@ -278,6 +297,7 @@ pub(super) async fn describe(
                 };
                 let gap = if at > 0 { "\n" } else { "" };
                 let whose = paint(&printable(&whose), Tone::Strong, session.color());
+
                 if entries.is_empty() {
                     writeln!(
                         session.out,
@@ -290,6 +310,7 @@ pub(super) async fn describe(
                     )?;
                     continue;
                 }
+
                 writeln!(session.out, "{gap}{whose}")?;
                 meanings.rows = entries.iter().map(|entry| row(type_, entry)).collect();
                 session
@@ -298,9 +319,11 @@ pub(super) async fn describe(
             }
         }
     }
+
     if session.format() == Format::Json {
         print_json(session, &documents)?;
     }
+
     Ok(exit)
 }
 
@@ -331,6 +354,7 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
     if entry.is_default() {
         return entry.value.clone();
     }
+
     let of_cluster = entry
         .synonyms
         .iter()
@@ -339,6 +363,7 @@ fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
         DefaultValue::Text(text) => Some(text.to_owned()),
         DefaultValue::Required | DefaultValue::Null => None,
     };
+
     match of_cluster {
         // For example, `log.retention.hours` is the default of `retention.ms` in another unit.
         Some(synonym) if type_ == EntityType::Topics => {
@@ -369,6 +394,7 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
                 .iter()
                 .map(|it| json!({"name": it.name, "value": it.value, "source": it.source.name()}))
                 .collect();
+
             let details = json!({
                 "value": entry.value,
                 "source": entry.source.name(),
@@ -381,6 +407,7 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
             (entry.name.clone(), details)
         })
         .collect();
+
     json!({"entity": type_.document(name), "configs": configs})
 }
 
@@ -403,11 +430,13 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
         ConfigSource::DynamicBrokerLoggerConfig => ("logger", Tone::Good),
         ConfigSource::Unknown => ("", Tone::Normal),
     };
+
     let value = match &entry.value {
         Some(value) => value,
         None if entry.is_sensitive && !entry.is_default() => "[hidden]",
         None => "",
     };
+
     let cells = vec![
         entry.name.as_str().into(),
         TableCell::with_tone(value, tone),
@@ -420,6 +449,7 @@ fn row(type_: EntityType, entry: &ConfigEntry) -> Row {
             Tone::Quiet,
         ),
     ];
+
     Row {
         cells,
         meaning: config_description(entry).unwrap_or_default().to_owned(),
@@ -475,6 +505,7 @@ mod tests {
             .as_deref(),
             Some("604800000")
         );
+
         let of_broker = entry(
             "log.retention.ms",
             Some("1"),

@@ -37,6 +37,7 @@ impl DescriptionTable {
                 .unwrap_or(0);
             cells.max(self.columns[at].heading(false).width())
         };
+
         let others: usize = (0..self.columns.len())
             .map(|at| widest(at) + COLUMN_GAP)
             .sum();
@@ -48,6 +49,7 @@ impl DescriptionTable {
         if explains {
             columns.push(text("MEANING"));
         }
+
         let mut table = Table::new(columns);
         for row in &self.rows {
             let mut cells = row.cells.clone();
@@ -58,6 +60,7 @@ impl DescriptionTable {
                 }
                 continue;
             }
+
             for line in wrap_words(&row.meaning, room) {
                 cells.push(TableCell::with_tone(line, Tone::Quiet));
                 table.row(std::mem::replace(
@@ -66,6 +69,7 @@ impl DescriptionTable {
                 ));
             }
         }
+
         table.render(self.width, color)
     }
 }

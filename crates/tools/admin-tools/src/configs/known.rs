@@ -149,6 +149,7 @@ mod tests {
             ),
             None
         );
+
         assert_eq!(
             suggest_name(EntityType::Groups, "share.auto.offset.rset"),
             Some("share.auto.offset.reset")

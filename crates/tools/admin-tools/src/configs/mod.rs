@@ -61,11 +61,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if !session.compat() {
         return result;
     }
+
     result.map_err(|error| {
         // Except for argument errors, Kafka's tool prints the command line first.
         if error.is::<Usage>() || error.is::<Failure>() || is_broken_pipe(&error) {
             return error;
         }
+
         let words: Vec<String> = options
             .typed()
             .iter()
@@ -76,6 +78,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             "Error while executing config command with args '{}'",
             words.join(" ")
         );
+
         match error.downcast_ref::<KafkaFailure>() {
             Some(failure) => Failure::new(&failure.kafka).into(),
             None => error,
@@ -93,6 +96,7 @@ fn execute(session: &mut Session, options: &Options, request: &Request) -> anyho
     if is_quota {
         quotas::check(session, request, &changes)?;
     }
+
     let mut is_connected = false;
     let result = connect::with_client(session, &config, async |session, admin| {
         is_connected = true;
@@ -105,6 +109,7 @@ fn execute(session: &mut Session, options: &Options, request: &Request) -> anyho
             }
         }
     });
+
     if let Err(error) = &result
         && session.compat()
         && !is_connected
@@ -120,5 +125,6 @@ fn execute(session: &mut Session, options: &Options, request: &Request) -> anyho
             describe::heading(request.type_(), name, true)
         )?;
     }
+
     result
 }

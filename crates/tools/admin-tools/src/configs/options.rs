@@ -108,6 +108,7 @@ pub(crate) fn command() -> Command {
          --user alice --add-config SCRAM-SHA-256\n  kafka-configs --bootstrap-server \
          localhost:9092 --alter --client-defaults --add-config producer_byte_rate=10m",
     );
+
     args::with_general_args(command)
 }
 
@@ -163,6 +164,7 @@ impl Request {
                 .into());
             }
         };
+
         options.conflict(
             "describe",
             &[
@@ -172,8 +174,10 @@ impl Request {
                 "subtract-config",
             ],
         )?;
+
         let typed = parse_entity_types(session, options)?;
         check_connection(session, options)?;
+
         let known = |text: &String| {
             EntityType::parse(text, !session.compat()).ok_or_else(|| {
                 let kafkas = format!(
@@ -191,6 +195,7 @@ impl Request {
                 )
             })
         };
+
         let types: Vec<EntityType> = typed.iter().map(known).collect::<Result<_, _>>()?;
         match types[..] {
             [] => {
@@ -210,6 +215,7 @@ impl Request {
                 ));
             }
         }
+
         let has_generic = ["entity-name", "entity-type", "entity-default"]
             .iter()
             .any(|name| options.has(name));
@@ -217,6 +223,7 @@ impl Request {
             .iter()
             .chain(&DEFAULTS_FLAGS)
             .any(|(name, _)| options.has(name));
+
         if has_generic && has_specific {
             return Err(invalid_argument(
                 session,
@@ -224,6 +231,7 @@ impl Request {
                  entity flags",
             ));
         }
+
         let names = parse_entity_names(session, options)?;
         if session.compat()
             && options.has("bootstrap-server")
@@ -234,11 +242,13 @@ impl Request {
                 "Only one of --bootstrap-server or --bootstrap-controller can be specified",
             ));
         }
+
         check_names(session, options, &types, &names)?;
         match action {
             Action::Describe => check_describe(session, options, &types, &names)?,
             Action::Alter => check_alter(session, options, &types, &names)?,
         }
+
         let targets = match types[..] {
             // Kafka's tool uses only the first name.
             [type_] if session.compat() && type_.resource_type().is_some() => {
@@ -255,6 +265,7 @@ impl Request {
             }
             _ => vec![names],
         };
+
         Ok(Request {
             action,
             types,
@@ -287,6 +298,7 @@ fn parse_entity_types(session: &Session, options: &Options) -> anyhow::Result<Ve
     if !session.compat() && types.iter().all(|type_| *type_ == types[0]) {
         types.truncate(1);
     }
+
     let is_repeated = |at: &usize| types[..*at].contains(&types[*at]);
     let repeated: Vec<&str> = (0..types.len())
         .filter(is_repeated)
@@ -295,6 +307,7 @@ fn parse_entity_types(session: &Session, options: &Options) -> anyhow::Result<Ve
     if repeated.is_empty() {
         return Ok(types);
     }
+
     Err(invalid_argument(
         session,
         format!("Duplicate entity type(s) specified: {}", repeated.join(",")),
@@ -320,6 +333,7 @@ fn parse_entity_names(session: &Session, options: &Options) -> anyhow::Result<Ve
         .into_iter()
         .map(|(_, value)| value.to_owned())
         .collect();
+
     for (flag, _) in NAME_FLAGS {
         if session.compat() {
             names.extend(
@@ -332,6 +346,7 @@ fn parse_entity_names(session: &Session, options: &Options) -> anyhow::Result<Ve
             names.extend(options.values(flag).into_iter().map(str::to_owned));
         }
     }
+
     names.extend(
         DEFAULTS_FLAGS
             .iter()
@@ -356,6 +371,7 @@ fn check_names(
     if names.iter().all(String::is_empty) {
         return Ok(());
     }
+
     let given = |flags: &[&'static str]| -> anyhow::Result<Vec<&str>> {
         let mut given = Vec::new();
         for flag in flags.iter().filter(|flag| options.has(flag)) {
@@ -370,8 +386,10 @@ fn check_names(
                 );
             }
         }
+
         Ok(given)
     };
+
     let type_ = types[0].name();
     if types.contains(&EntityType::Brokers) || types.contains(&EntityType::BrokerLoggers) {
         for id in given(&["entity-name", "broker", "broker-logger"])? {
@@ -387,6 +405,7 @@ fn check_names(
             }
         }
     }
+
     if types.contains(&EntityType::Ips) {
         for ip in given(&["entity-name", "ip"])? {
             if !is_address(ip) {
@@ -401,6 +420,7 @@ fn check_names(
             }
         }
     }
+
     Ok(())
 }
 
@@ -440,6 +460,7 @@ fn check_describe(
             ),
         ));
     }
+
     if types.contains(&EntityType::BrokerLoggers) && names.iter().all(String::is_empty) {
         return Err(invalid_argument(
             session,
@@ -449,11 +470,13 @@ fn check_describe(
             ),
         ));
     }
+
     for flag in ["add-config-file", "password-file", "dry-run"] {
         if options.has(flag) && !session.compat() {
             session.warn(format_args!("--{flag} has no effect without --alter"));
         }
     }
+
     Ok(())
 }
 
@@ -481,6 +504,7 @@ fn check_alter(
             ),
         ));
     }
+
     let changes = [
         "add-config",
         "add-config-file",
@@ -488,12 +512,14 @@ fn check_alter(
         "append-config",
         "subtract-config",
     ];
+
     if session.compat() && options.has("add-config") && options.has("add-config-file") {
         return Err(invalid_argument(
             session,
             "Only one of --add-config or --add-config-file must be specified",
         ));
     }
+
     if !changes.iter().any(|flag| options.has(flag)) {
         return Err(invalid_argument(
             session,
@@ -501,6 +527,7 @@ fn check_alter(
              with --alter",
         ));
     }
+
     if session.compat() {
         let is_complete = types.len() == names.len();
         return if is_complete {
@@ -512,11 +539,13 @@ fn check_alter(
             ))
         };
     }
+
     // An empty name may be an unset shell variable, so it must not change the defaults.
     let mut flags = NAME_FLAGS
         .iter()
         .map(|(flag, _)| *flag)
         .chain(["entity-name"]);
+
     if let Some(flag) = flags.find(|flag| {
         options
             .values(flag)
@@ -532,8 +561,10 @@ fn check_alter(
         ))
         .into());
     }
+
     if types.len() == names.len() || types.len() == 1 {
         return Ok(());
     }
+
     Err(Usage::new("--alter needs a name, or the defaults, for each entity type").into())
 }

@@ -77,6 +77,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Failure> {
             }
         }
     }
+
     Ok(pairs)
 }
 
@@ -186,6 +187,7 @@ mod tests {
             parse("retention.ms").unwrap_err().to_string(),
             "'retention.ms' is not NAME=VALUE"
         );
+
         for bad in [
             "retention.ms",
             "a=1=2",

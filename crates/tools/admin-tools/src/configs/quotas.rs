@@ -129,6 +129,7 @@ pub(super) async fn describe(
                 fetch_quotas(admin, &request.types, names),
             )
             .await;
+
         for (entity, quotas) in found.map_err(|error| to_user_error(session, error))? {
             if session.format() == Format::Plain {
                 let values = sort_like_kafka(&quotas)
@@ -143,16 +144,19 @@ pub(super) async fn describe(
             }
             all.entry(entity).or_default().quotas = quotas;
         }
+
         // Only users have credentials.
         if request.types[..] != [EntityType::Users] || names.iter().any(String::is_empty) {
             continue;
         }
+
         let users = session
             .with_progress(
                 "Describing credentials",
                 admin.describe_user_scram_credentials(names),
             )
             .await;
+
         for (user, infos) in users.map_err(|error| to_user_error(session, error))? {
             let infos = match infos {
                 Ok(infos) => infos,
@@ -171,6 +175,7 @@ pub(super) async fn describe(
                         .context(format!("cannot describe the credentials of '{user}'")));
                 }
             };
+
             if session.format() == Format::Plain {
                 let texts = infos
                     .iter()
@@ -181,11 +186,13 @@ pub(super) async fn describe(
                     "SCRAM credential configs for user-principal '{user}' are {texts}"
                 )?;
             }
+
             all.entry(entity(&[EntityType::Users], &[user]))
                 .or_default()
                 .credentials = infos;
         }
     }
+
     match session.format() {
         Format::Plain => {}
         Format::Json => print_json(session, &all.iter().map(quotas_json).collect::<Vec<_>>())?,
@@ -205,6 +212,7 @@ pub(super) async fn describe(
                 .write_all(meanings.render(session.color()).as_bytes())?;
         }
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -240,6 +248,7 @@ fn rows((entity, described): (&ClientQuotaEntity, &EntityQuotas)) -> Vec<Row> {
             .find(|(known, _)| *known == name)
             .map_or("", |it| it.1)
     };
+
     let quotas = described
         .quotas
         .iter()
@@ -251,6 +260,7 @@ fn rows((entity, described): (&ClientQuotaEntity, &EntityQuotas)) -> Vec<Row> {
             "A password, for logins by this mechanism.",
         )
     });
+
     let row = |(name, value, meaning): (&str, String, &str)| Row {
         cells: vec![entity_label(entity).into(), name.into(), value.into()],
         meaning: meaning.to_owned(),
@@ -298,6 +308,7 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
             )),
         };
     }
+
     let takes_credentials = types == [EntityType::Users];
     let is_known =
         |name: &str| is_user_or_client_quota(name) || takes_credentials && is_scram(name);
@@ -307,6 +318,7 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
         if takes_credentials {
             known.extend(["SCRAM-SHA-256", "SCRAM-SHA-512"]);
         }
+
         let whose = if takes_credentials {
             "users have"
         } else {
@@ -319,6 +331,7 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
                 Err(unknown_config_error(name, whose, &known))
             });
     }
+
     let (kinds, type_) = if takes_credentials {
         ("quota and SCRAM credential", "users")
     } else {
@@ -333,8 +346,10 @@ fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Re
     if set().any(|name| is_unknown(&name)) {
         return Err(message("added", scala_set(set().filter(is_unknown))));
     }
+
     let mut unknown: Vec<&str> = deleted().filter(is_unknown).collect();
     unknown.shared_sort_by_key(|name| is_scram(name));
+
     if unknown.is_empty() {
         Ok(())
     } else {
@@ -372,6 +387,7 @@ pub(super) async fn alter(
         };
         let type_ = request.types[0];
         let name = &names[0];
+
         match result {
             Ok(None) => return Ok(Exit::INTERRUPTED),
             Ok(Some((details, configs))) => {
@@ -388,6 +404,7 @@ pub(super) async fn alter(
             Err(error) => outcome.failed(session, name, error)?,
         }
     }
+
     outcome.finish(session)
 }
 
@@ -400,9 +417,11 @@ pub(super) fn check(session: &Session, request: &Request, changes: &Changes) -> 
         )
         .into());
     }
+
     if !changes.names().any(|name| is_scram(name)) {
         return Ok(());
     }
+
     if request.targets.iter().flatten().any(String::is_empty) {
         return Err(Failure::new(
             "The use of --entity-default or --user-defaults is not allowed with User SCRAM \
@@ -410,6 +429,7 @@ pub(super) fn check(session: &Session, request: &Request, changes: &Changes) -> 
         )
         .into());
     }
+
     if changes.names().any(|name| is_user_or_client_quota(name)) {
         return Err(Failure::new(
             "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using \
@@ -417,6 +437,7 @@ pub(super) fn check(session: &Session, request: &Request, changes: &Changes) -> 
         )
         .into());
     }
+
     Ok(())
 }
 
@@ -441,6 +462,7 @@ async fn alter_quotas(
         .map(String::as_str)
         .filter(|name| !before.contains_key(*name))
         .collect();
+
     if !invalid.is_empty() {
         let failure = Failure::new(format!("Invalid config(s): {}", invalid.join(",")));
         return Err(if session.compat() {
@@ -450,6 +472,7 @@ async fn alter_quotas(
         }
         .into());
     }
+
     let mut ops = BTreeMap::new();
     for (name, value) in &changes.set {
         let number = java_number::parse_double(value.trim()).ok_or_else(|| {
@@ -459,10 +482,12 @@ async fn alter_quotas(
         })?;
         ops.insert(name.clone(), Some(number));
     }
+
     for (at, name) in changes.deleted.iter().enumerate() {
         let is_repeated = changes.deleted[..at].contains(name);
         if changes.set.contains_key(name) || is_repeated && session.compat() {
             let failure = Failure::new(format!("{name} cannot be set and deleted at once"));
+
             // With Kafka's tool, the cluster rejects the request because of the duplicate name.
             let refusal = || {
                 java_exception::wrap_rethrown(
@@ -473,14 +498,17 @@ async fn alter_quotas(
                     .into(),
                 )
             };
+
             return Err(if session.compat() {
                 refusal()
             } else {
                 failure.into()
             });
         }
+
         ops.insert(name.clone(), None);
     }
+
     let mut details = String::new();
     for (name, after) in &ops {
         let text =
@@ -492,6 +520,7 @@ async fn alter_quotas(
             text(*after)
         );
     }
+
     let configs = json!(ops);
     let alteration = ClientQuotaAlteration { entity, ops };
     let altering = admin.alter_client_quotas(std::slice::from_ref(&alteration), request.dry_run);
@@ -502,6 +531,7 @@ async fn alter_quotas(
     {
         result.map_err(|error| to_user_error(session, error))?;
     }
+
     Ok(Some((details, configs)))
 }
 
@@ -518,6 +548,7 @@ async fn alter_credentials(
     let Some(mut alterations) = scram::build_alterations(session, options, user, changes)? else {
         return Ok(None);
     };
+
     // Controllers do not describe credentials, and the change itself reports an old broker.
     let has_single_store = !options.has("bootstrap-controller")
         && admin.has_single_user_store().await.unwrap_or(false);
@@ -536,6 +567,7 @@ async fn alter_credentials(
         }
         alterations.extend(other);
     }
+
     let mut details = String::new();
     let mut configs = Map::new();
     for alteration in &alterations {
@@ -553,19 +585,23 @@ async fn alter_credentials(
                 json!({"iterations": iterations}),
             ),
         };
+
         let _ = write!(details, "\n  {}: {text}", mechanism.name());
         configs.insert(mechanism.name().to_owned(), value);
     }
+
     if request.dry_run {
         check_deletions(user, &alterations, admin).await?;
         return Ok(Some((details, configs.into())));
     }
+
     // Brokers accept only one credential change per user per request, except under `--secure`.
     let at_once = if session.compat() || has_single_store {
         alterations.len()
     } else {
         1
     };
+
     for alterations in alterations.chunks(at_once.max(1)) {
         let alterations = BTreeMap::from([(user.clone(), alterations.to_vec())]);
         let altering = admin.alter_user_scram_credentials(&alterations);
@@ -577,6 +613,7 @@ async fn alter_credentials(
             result.map_err(|error| to_user_error(session, error))?;
         }
     }
+
     Ok(Some((details, configs.into())))
 }
 
@@ -587,6 +624,7 @@ async fn change_of_other_mechanism(
     admin: &Admin,
 ) -> anyhow::Result<Option<UserScramCredentialAlteration>> {
     use UserScramCredentialAlteration::{Deletion, Upsertion};
+
     let (Deletion { mechanism: changed }
     | Upsertion {
         mechanism: changed, ..
@@ -598,6 +636,7 @@ async fn change_of_other_mechanism(
             info.iterations,
         ))
     });
+
     Ok(other.and_then(|(mechanism, iterations)| match change {
         Upsertion { password, .. } => Some(Upsertion {
             mechanism,

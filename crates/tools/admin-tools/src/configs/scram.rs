@@ -42,6 +42,7 @@ fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, F
             .all(|byte| byte.is_ascii_digit())
             .then_some((iterations, password))
     });
+
     let (iterations, password) = match (with_iterations, value.strip_prefix("password=")) {
         (Some((iterations, password)), _) => (iterations, password),
         (None, Some(password)) => ("-1", password),
@@ -53,6 +54,7 @@ fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, F
             )));
         }
     };
+
     let iterations = match iterations {
         "-1" => DEFAULT_ITERATIONS,
         text => text
@@ -81,6 +83,7 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
         Some((before, password)) => (before, Some(password)),
         None => (value, None),
     };
+
     let iterations = match before.trim_end_matches(',').trim() {
         "" | "iterations=-1" => DEFAULT_ITERATIONS,
         text => text
@@ -94,12 +97,14 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
                 .advise(format!("write {name}=[iterations=8192,password=...]"))
             })?,
     };
+
     if iterations > mechanism.max_iterations() {
         return Err(
             Failure::new(format!("{iterations} iterations are too many for {name}"))
                 .advise(format!("the maximum is {}", mechanism.max_iterations())),
         );
     }
+
     Ok(Credential {
         iterations,
         password,
@@ -122,6 +127,7 @@ pub(super) fn build_alterations(
         .map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism })
         .collect();
     let file = options.value("password-file")?;
+
     // The shared password for mechanisms given without one.
     let mut common: Option<String> = None;
     for (name, value) in &changes.set {
@@ -135,12 +141,14 @@ pub(super) fn build_alterations(
         };
         let iterations = credential.iterations;
         let fewest = mechanism.min_iterations();
+
         if iterations < fewest {
             return Err(Failure::new(format!(
                 "Iterations {iterations} is less than the minimum {fewest} required for {name}"
             ))
             .into());
         }
+
         let password = match (credential.password, &common) {
             (Some(_), _) if file.is_some() => {
                 return Err(Failure::new(
@@ -161,6 +169,7 @@ pub(super) fn build_alterations(
                 common.insert(password).clone()
             }
         };
+
         if password.is_empty() {
             return Err(match session.compat() {
                 // In Kafka the client rejects an empty password, not the tool.
@@ -174,12 +183,14 @@ pub(super) fn build_alterations(
                 false => Failure::new(EMPTY_PASSWORD).into(),
             });
         }
+
         alterations.push(UserScramCredentialAlteration::Upsertion {
             mechanism,
             iterations,
             password,
         });
     }
+
     Ok(Some(alterations))
 }
 
@@ -221,6 +232,7 @@ mod tests {
             "Invalid credential property SCRAM_SHA_256=iterations=8192"
         );
         assert_eq!(ours, Ok((8192, None)));
+
         let [kafkas, ours] = parse_both_ways("pasword=p");
         assert_eq!(
             kafkas.unwrap_err(),

@@ -145,6 +145,7 @@ pub(crate) fn command() -> Command {
             "Copy the offsets of another group",
         ))
         .after_help(EXAMPLES);
+
     args::with_general_args(command)
 }
 

@@ -371,9 +371,11 @@ mod tests {
             r"[\d\-x]",
             r"\012",
         ];
+
         for expression in valid {
             assert_eq!(check(expression), Ok(()), "{expression}");
         }
+
         let invalid = [
             (")", INTERNAL_ERROR),
             ("a)", INTERNAL_ERROR),
@@ -410,6 +412,7 @@ mod tests {
             ("[a-", MISSING_BRACKET),
             (r"[a-\d]", BAD_ESCAPE),
         ];
+
         for (expression, reason) in invalid {
             assert_eq!(check(expression), Err(reason), "{expression}");
         }

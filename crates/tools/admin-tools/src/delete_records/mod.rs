@@ -92,6 +92,7 @@ fn command() -> Command {
          --before-time -7d\n  kafka-delete-records --bootstrap-server localhost:9092 --topic \
          orders:0 --before-offset 42 --dry-run",
     );
+
     args::with_general_args(command)
 }
 
@@ -113,6 +114,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         options.require("offset-json-file")?;
     }
+
     match execute(session, options) {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
             Err(java_exception::with_kafka_message(&error))
@@ -142,10 +144,12 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             }
             connected => connected?,
         };
+
         let _printing = session.report_lost_brokers(admin.cluster());
         if session.compat() {
             return delete_as_kafka(session, &admin, &request).await;
         }
+
         let rows = match plan::build_plan(session, &admin, &request).await? {
             Ok(rows) => rows,
             Err(exit) => return Ok(exit),
@@ -154,12 +158,14 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             print_plan(session, &rows)?;
             return Ok(Exit::SUCCESS);
         }
+
         let records: i64 = rows.iter().map(PlannedDeletion::records).sum();
         if records > 0 && !session.quiet() && (session.terminals.stderr || request.is_from_flags())
         {
             let table = plan_table(&rows).render(session.width(), false);
             session.err.write_all(table.as_bytes())?;
         }
+
         if records > 0 && data_loss::can_prompt(session, options) {
             let topics: Vec<String> = options
                 .values("topic")
@@ -168,6 +174,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 .collect();
             data_loss::warn_internal_topics(session, &admin, &topics).await?;
         }
+
         let question = format!(
             "Delete {} at {servers}?",
             pluralize_with_commas(records.unsigned_abs(), "record")
@@ -175,6 +182,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         if records > 0 && !session.confirm(&question, request.is_from_flags())? {
             return Ok(Exit::FAILURE);
         }
+
         delete(session, &admin, &rows).await
     })
 }
@@ -226,10 +234,12 @@ async fn delete(
     if session.format() == Format::Plain {
         writeln!(session.out, "Executing records delete operation")?;
     }
+
     let results = session
         .with_progress("Deleting records", admin.delete_records(&offsets))
         .await;
     let failed = results.values().filter(|result| result.is_err()).count();
+
     match session.format() {
         Format::Plain => print_lines(session, &results)?,
         Format::Json => {
@@ -250,6 +260,7 @@ async fn delete(
                 number("FIRST-OFFSET"),
                 text("STATE"),
             ]);
+
             for (partition, result) in &results {
                 let (first, state) = match result {
                     Ok(low_watermark) => (
@@ -265,18 +276,22 @@ async fn delete(
                     state,
                 ]);
             }
+
             table.print(session)?;
         }
     }
+
     if failed == 0 {
         return Ok(Exit::SUCCESS);
     }
+
     // Retrying would not help if the profile is read-only.
     if let Some(Err(error @ ClientError::Request(RequestError::Guarded { .. }))) =
         results.values().next()
     {
         return Err(error.clone().into());
     }
+
     let failure = Failure::new(format!("{failed} of {} partitions failed", results.len()));
     let advice = results
         .values()
@@ -350,6 +365,7 @@ fn print_plan(session: &mut Session, rows: &[PlannedDeletion]) -> anyhow::Result
             print_json(session, &rows.iter().map(row).collect::<Vec<Value>>())?;
         }
     }
+
     Ok(())
 }
 

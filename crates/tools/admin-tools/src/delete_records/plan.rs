@@ -57,6 +57,7 @@ pub(super) async fn build_plan(
                 .await
         }
     };
+
     let mut starts = session
         .with_progress("Reading offsets", ask(OffsetSpec::Earliest))
         .await;
@@ -65,6 +66,7 @@ pub(super) async fn build_plan(
     if let Some(Cutoff::Time(moment)) = wanted.values().next() {
         since = ask(OffsetSpec::Timestamp(*moment)).await;
     }
+
     let mut rows = Vec::new();
     for (partition, before) in &wanted {
         let missing = || Err(ClientError::from(ErrorCode::UnknownServerError));
@@ -82,6 +84,7 @@ pub(super) async fn build_plan(
             };
             Ok((start.offset, end, before))
         });
+
         match found {
             Err(error) => {
                 failures.push(Failure::new(format!("{partition}: {error}")).caused_by(&error))
@@ -102,17 +105,21 @@ pub(super) async fn build_plan(
             }),
         }
     }
+
     failures.extend(compacted_topic_errors(admin, &rows).await);
     if failures.is_empty() {
         return Ok(Ok(rows));
     }
+
     let mut exit = Exit::FAILURE;
     for failure in failures {
         exit = session.report(&failure.into());
     }
+
     if !rows.is_empty() {
         session.warn("nothing was deleted");
     }
+
     Ok(Err(exit))
 }
 
@@ -132,6 +139,7 @@ async fn partitions(
             internal: it.is_internal,
         })
         .collect();
+
     let metadata = admin.cluster().metadata();
     let count = |topic: &str| {
         metadata
@@ -146,6 +154,7 @@ async fn partitions(
     let mut wanted = BTreeMap::new();
     let mut missing_topics = BTreeSet::new();
     let mut failures = Vec::new();
+
     match request {
         Request::File(offsets) => {
             for (partition, offset) in offsets {
@@ -180,9 +189,11 @@ async fn partitions(
             }
         }
     }
+
     for topic in &missing_topics {
         failures.push(select::unlisted_topic_error(admin, topic, &all, false).await);
     }
+
     Ok((wanted, failures))
 }
 

@@ -49,12 +49,15 @@ impl Request {
                 session.compat(),
             ))?));
         }
+
         if !options.has("topic") {
             return Err(Usage::new("--topic or --offset-json-file is required").into());
         }
+
         for (at, name) in CUTOFF_FLAGS.iter().enumerate() {
             options.conflict(name, &CUTOFF_FLAGS[at + 1..])?;
         }
+
         let before = if let Some(offset) = options.parsed::<i64>("before-offset")? {
             if offset < 0 {
                 return Err(Usage(format!(
@@ -80,6 +83,7 @@ impl Request {
             let flags = join_names(CUTOFF_FLAGS.map(|name| format!("--{name}")), "or");
             return Err(Usage(format!("specify what to delete with {flags}")).into());
         };
+
         let not_numbers =
             |text: &str| Usage(format!("invalid partition list '{text}'; try 0,2 or 0-3"));
         let chosen = match options.value("partitions")? {
@@ -87,6 +91,7 @@ impl Request {
             None => None,
         };
         let mut topics = Vec::new();
+
         for argument in options.values("topic") {
             let (topic, partitions) = match (argument.split_once(':'), &chosen) {
                 (None, chosen) => (argument, chosen.clone().unwrap_or_else(Partitions::all)),
@@ -103,6 +108,7 @@ impl Request {
             };
             topics.push((topic.to_owned(), partitions));
         }
+
         Ok(Request::Flags { topics, before })
     }
 
@@ -123,6 +129,7 @@ impl Request {
 fn parse(root: &Node) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     const ROOT_KEYS: [&str; 2] = ["partitions", "version"];
     const ENTRY_KEYS: [&str; 3] = ["topic", "partition", "offset"];
+
     root.version()?;
     let missing = || root.refuse("Missing partitions field", "'partitions' is missing");
     let mut offsets = BTreeMap::new();
@@ -137,6 +144,7 @@ fn parse(root: &Node) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
             topic,
             entry.field("partition", &ENTRY_KEYS)?.integer("Integer")?,
         );
+
         if offsets
             .insert(
                 partition.clone(),
@@ -147,6 +155,7 @@ fn parse(root: &Node) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
             duplicates.insert(partition.to_string());
         }
     }
+
     if !duplicates.is_empty() {
         let duplicates: Vec<String> = duplicates.into_iter().collect();
         let duplicates = duplicates.join(",");
@@ -155,6 +164,7 @@ fn parse(root: &Node) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
             format_args!("more than one offset for {duplicates}"),
         ));
     }
+
     Ok(offsets)
 }
 

@@ -15,6 +15,7 @@ pub(crate) fn group(name: &str, partitions: &[(Option<i64>, i64)]) -> GroupStatu
         "consumer".to_owned(),
         GroupState::Empty,
     );
+
     for (number, &(committed, end)) in (0..).zip(partitions) {
         let position = Position {
             committed,
@@ -25,6 +26,7 @@ pub(crate) fn group(name: &str, partitions: &[(Option<i64>, i64)]) -> GroupStatu
             },
             ..Position::default()
         };
+
         group.partitions.push((
             TopicPartition::new("t", number),
             PartitionStatus {
@@ -33,6 +35,7 @@ pub(crate) fn group(name: &str, partitions: &[(Option<i64>, i64)]) -> GroupStatu
             },
         ));
     }
+
     group
 }
 
@@ -205,6 +208,7 @@ fn resets_neither_hide_a_stopped_job_nor_count_as_a_job() {
             [Status::Stopped, meanwhile, Status::Stopped]
         );
     }
+
     let resets = sample_every_second(false, 400, |second| {
         (
             [5, 15, 55].partition_point(|at| *at <= second) as i64,
@@ -224,6 +228,7 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
         timestamp: Some(0),
         ..UnreadRecord::default()
     }));
+
     let later = [5, 30, 100]
         .map(|second| finish_sample(blocked.clone(), Some(&first), second))
         .map(|it| (it.status(), it.is_blocked_for_long()));
@@ -235,6 +240,7 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
             (Status::Blocked, true)
         ]
     );
+
     // A job that commits on a timer does so even while blocked, so no commits means it died.
     blocked.members = Some(Vec::new());
     first.commits.repeat_offsets = true;

@@ -164,6 +164,7 @@ fn refusal(kind: Kind, id: &str, members: Result<usize, ClientError>) -> Option<
             (ErrorCode::NonEmptyGroup.into(), kafka)
         }
     };
+
     Some(DeleteError { error, kafka })
 }
 

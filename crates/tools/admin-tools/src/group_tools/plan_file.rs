@@ -389,6 +389,7 @@ mod tests {
                 "{text:?}"
             );
         }
+
         assert_eq!(
             read("a,t,0,5\nb,t,0,7", &["a", "b"]),
             Ok(vec!["a t-0 5".into(), "b t-0 7".into()])

@@ -322,6 +322,7 @@ pub async fn new_offsets(
                 };
                 shifted.insert(partition.clone(), offset.offset.saturating_add(*by));
             }
+
             shifted
         }
         ResetTarget::Plan(plan) if !behavior.checks_reset_file => {

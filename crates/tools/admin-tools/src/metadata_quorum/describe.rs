@@ -78,6 +78,7 @@ pub(super) async fn replication(
         last_caught_up_timestamp: it.last_caught_up_timestamp,
         status: *status,
     });
+
     let rows: Vec<ReplicaJson> = rows.collect();
     match session.format() {
         Format::Json => print_json(session, &rows)?,
@@ -88,6 +89,7 @@ pub(super) async fn replication(
                 Some(ms) if human_readable => format_age(now_ms, ms, what, session.compat()),
                 Some(ms) => Ok(ms.to_string()),
             };
+
             let headings = [
                 "NodeId",
                 "DirectoryId",
@@ -97,6 +99,7 @@ pub(super) async fn replication(
                 "LastCaughtUpTimestamp",
                 "Status",
             ];
+
             let mut lines = Vec::new();
             for it in &rows {
                 lines.push(vec![
@@ -109,12 +112,14 @@ pub(super) async fn replication(
                     it.status.name().to_owned(),
                 ]);
             }
+
             session
                 .out
                 .write_all(format_tab_table(&headings, &lines).as_bytes())?;
         }
         Format::Table => table(&rows, &quorum).print(session)?,
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -144,12 +149,14 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
         text("ADDRESS").optional(),
         text("DIRECTORY").optional(),
     ]);
+
     for it in rows {
         let caught_up = match it.last_caught_up_timestamp {
             _ if it.status == Role::Leader => "-".to_owned(),
             Some(ms) => format_age(now_ms, ms, "", false).unwrap_or_default(),
             None => "never".to_owned(),
         };
+
         let status = TableCell::with_tone(
             it.status.name(),
             if it.status == Role::Leader {
@@ -158,6 +165,7 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
                 Tone::Normal
             },
         );
+
         let lag = TableCell::with_tone(
             it.lag,
             if it.lag > 0 {
@@ -166,12 +174,14 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
                 Tone::Normal
             },
         );
+
         let address = quorum
             .nodes
             .get(&it.node_id)
             .and_then(|listeners| listeners.first());
         let address =
             address.map_or_else(|| "-".to_owned(), |it| format!("{}:{}", it.host, it.port));
+
         table.row([
             it.node_id.into(),
             status,
@@ -182,6 +192,7 @@ fn table(rows: &[ReplicaJson], quorum: &QuorumInfo) -> Table {
             it.directory_id.as_str().into(),
         ]);
     }
+
     table
 }
 
@@ -231,12 +242,14 @@ impl Node {
 impl Status {
     fn from_quorum(cluster_id: Option<String>, quorum: &QuorumInfo) -> Result<Status, Failure> {
         let leader = replicas(quorum)?[0].1;
+
         // If several voters are equally far behind, the first one is used.
         let last = quorum
             .voters
             .iter()
             .min_by_key(|voter| voter.log_end_offset)
             .unwrap_or(leader);
+
         let max_follower_lag_time_ms = match (
             leader.last_caught_up_timestamp,
             last.last_caught_up_timestamp,
@@ -245,6 +258,7 @@ impl Status {
             (Some(leader), Some(last)) => leader - last,
             _ => -1,
         };
+
         let node = |replica: &QuorumReplica| Node {
             id: replica.replica_id,
             node_id: replica.replica_id,
@@ -258,6 +272,7 @@ impl Status {
                 .map(ToString::to_string)
                 .collect(),
         };
+
         Ok(Status {
             cluster_id,
             leader_id: quorum.leader_id,
@@ -278,12 +293,14 @@ pub(super) async fn status(session: &mut Session, admin: &Admin) -> anyhow::Resu
         print_json(session, &status)?;
         return Ok(Exit::SUCCESS);
     }
+
     let nodes = |nodes: &[Node]| {
         format!(
             "[{}]",
             nodes.iter().map(Node::text).collect::<Vec<_>>().join(", ")
         )
     };
+
     writeln!(
         session.out,
         "ClusterId:              {}\n\
@@ -303,6 +320,7 @@ pub(super) async fn status(session: &mut Session, admin: &Admin) -> anyhow::Resu
         nodes(&status.current_voters),
         nodes(&status.current_observers)
     )?;
+
     Ok(Exit::SUCCESS)
 }
 
@@ -357,6 +375,7 @@ mod tests {
             roles,
             [(Role::Leader, 2), (Role::Follower, 1), (Role::Observer, 9)]
         );
+
         let status = Status::from_quorum(None, &quorum).unwrap();
         assert_eq!(
             (status.max_follower_lag, status.max_follower_lag_time_ms),

@@ -30,6 +30,7 @@ pub(super) async fn require(
         .max()
         .unwrap_or(0);
     let since_ms = described_ms.saturating_add(MAX_FETCH_HOLD_MS);
+
     let watching = async {
         let mut silent = inactive_voters(quorum, voters, since_ms);
         for _ in 0..MAX_POLLS {
@@ -41,12 +42,14 @@ pub(super) async fn require(
         }
         anyhow::Ok(silent)
     };
+
     let silent = session
         .with_progress("Checking which controllers run", watching)
         .await?;
     if has_majority(voters.len(), silent.len()) {
         return Ok(());
     }
+
     let ids = silent
         .iter()
         .map(i32::to_string)
@@ -112,6 +115,7 @@ mod tests {
             last_fetch_timestamp,
             last_caught_up_timestamp: None,
         };
+
         let voters = vec![
             replica(1, 7, Some(0)),
             replica(2, 7, Some(101)),

@@ -76,6 +76,7 @@ fn command() -> Command {
              kafka-metadata-quorum --bootstrap-server localhost:9092 describe --status\n  \
              kafka-metadata-quorum --bootstrap-controller localhost:9093 --command-config controller.properties add-controller",
         );
+
     args::with_general_args(command)
 }
 
@@ -87,12 +88,14 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         options,
         "one of the arguments --bootstrap-server --bootstrap-controller is required",
     )?;
+
     if let Some(path) = options
         .last("command-config")
         .filter(|path| session.compat() && !Path::new(path).exists())
     {
         return Err(Failure::new(format!("Properties file {path} does not exists!")).into());
     }
+
     match command {
         "describe" => {
             let status = options.has("status");
@@ -102,24 +105,28 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                             describe sub-command";
                 return Err(Failure::new(text).into());
             }
+
             if options.has("human-readable") && !replication && (status || !session.compat()) {
                 return Err(Failure::new(
                     "The option --human-readable is only supported along with --replication",
                 )
                 .into());
             }
+
             if !status && !replication && session.compat() {
                 return Err(Failure::new(
                     "One of --status or --replication must be specified with describe sub-command",
                 )
                 .into());
             }
+
             let human_readable = options.has("human-readable");
             let call = if replication {
                 "describeMetadataQuorum"
             } else {
                 "listNodes"
             };
+
             connect::with_admin(
                 session,
                 options,

@@ -43,6 +43,7 @@ impl Controller {
         if id < 0 {
             return Err(odd("node.id was negative in configuration file.".to_owned()));
         }
+
         if !properties
             .get("process.roles")
             .is_some_and(|roles| roles.contains("controller"))
@@ -51,6 +52,7 @@ impl Controller {
                 "process.roles did not contain 'controller' in configuration file.".to_owned(),
             ));
         }
+
         let first_log_dir = properties
             .get("log.dirs")
             .and_then(|dirs| dirs.trim().split(',').next());
@@ -123,11 +125,13 @@ fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener
             );
         }
     }
+
     let Some(names) = properties.get("controller.listener.names") else {
         return Err(Failure::new(format!(
             "controller.listener.names was not found. {WRONG_FILE_HINT}"
         )));
     };
+
     let mut found = Vec::new();
     for name in names.split(',').map(|name| name.trim().to_uppercase()) {
         let unknown = || {
@@ -140,6 +144,7 @@ fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener
             found.push(listener.clone());
         }
     }
+
     Ok(found)
 }
 
@@ -155,20 +160,24 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
         }
         .into());
     };
+
     let mut properties = connect::properties_file(session, path)?;
     let unresolved = config_providers::resolve(&mut properties)
         .map_err(|error| Failure::new(error.to_string()))?;
     for warning in unresolved {
         session.warn(format_args!("{path}: {warning}"));
     }
+
     let controller = Controller::read(&properties)?;
     let dry_run = options.has("dry-run");
     if dry_run && session.compat() {
         return print_added(session, &controller, true);
     }
+
     if !session.compat() {
         choose_credentials(session, options, &controller, &mut properties)?;
     }
+
     // Most of these are controller properties, so do not warn about unknown client properties.
     let config = connect::admin_builder(session, options, properties)?
         .build()
@@ -177,6 +186,7 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
         if !session.compat() {
             check_addition(session, admin, &controller, options).await?;
         }
+
         if !dry_run {
             let adding = admin.add_raft_voter(
                 controller.id,
@@ -187,6 +197,7 @@ pub(super) fn add(session: &mut Session, options: &Options) -> anyhow::Result<Ex
                 .with_progress("Adding the controller", adding)
                 .await?;
         }
+
         print_added(session, &controller, dry_run)
     })
 }
@@ -263,6 +274,7 @@ async fn check_addition(
         .observers
         .iter()
         .find(|it| (it.replica_id, it.replica_directory_id) == (id, controller.directory_id));
+
     match observer {
         Some(observer) if !is_voter && !options.has("force") => {
             let voters: Vec<&QuorumReplica> = quorum.voters.iter().chain([observer]).collect();
@@ -285,6 +297,7 @@ async fn check_addition(
         )),
         Some(_) => {}
     }
+
     Ok(())
 }
 
@@ -327,6 +340,7 @@ fn print_added(
         )?;
         return Ok(Exit::SUCCESS);
     }
+
     let begin = if dry_run {
         "DRY RUN of adding"
     } else {
@@ -353,6 +367,7 @@ pub(super) fn remove(
     if id < 0 {
         return Err(Failure::new(format!("Invalid negative --controller-id: {id}")).into());
     }
+
     let malformed = |_| {
         Failure::new(format!(
             "Failed to parse --controller-directory-id: {}",
@@ -364,6 +379,7 @@ pub(super) fn remove(
     if dry_run && session.compat() {
         return print_removed(session, id, directory_id, true, false);
     }
+
     connect::with_admin(
         session,
         options,
@@ -372,11 +388,13 @@ pub(super) fn remove(
             if unregisters {
                 require_controller_unregistration(admin).await?;
             }
+
             if !session.compat()
                 && !confirm_removal(session, admin, id, directory_id, options).await?
             {
                 return Ok(Exit::FAILURE);
             }
+
             if !dry_run {
                 session
                     .with_progress(
@@ -385,6 +403,7 @@ pub(super) fn remove(
                     )
                     .await?;
             }
+
             if unregisters
                 && !dry_run
                 && let Err(error) = session
@@ -403,6 +422,7 @@ pub(super) fn remove(
                     ))
                     .into());
             }
+
             print_removed(session, id, directory_id, dry_run, unregisters)
         },
     )
@@ -423,6 +443,7 @@ async fn confirm_removal(
         .map(|voter| voter.replica_id.to_string())
         .collect::<Vec<_>>()
         .join(", ");
+
     match voters.iter().find(|voter| voter.replica_id == id) {
         None => {
             let failure = Failure::new(format!(
@@ -446,6 +467,7 @@ async fn confirm_removal(
         }
         Some(_) => {}
     }
+
     if !options.has("force") {
         let others: Vec<&QuorumReplica> = voters
             .iter()
@@ -456,6 +478,7 @@ async fn confirm_removal(
                 .advise("add another voter first")
                 .into());
         }
+
         majority::require(
             session,
             admin,
@@ -465,9 +488,11 @@ async fn confirm_removal(
         )
         .await?;
     }
+
     if options.has("dry-run") {
         return Ok(true);
     }
+
     let leads = if quorum.leader_id == id {
         ", which leads it,"
     } else {
@@ -494,6 +519,7 @@ fn print_removed(
         print_json(session, &change)?;
         return Ok(Exit::SUCCESS);
     }
+
     // The double space matches Kafka's output.
     let begin = if dry_run {
         "DRY RUN of removing "
@@ -504,6 +530,7 @@ fn print_removed(
         session.out,
         "{begin} KRaft controller {id} with directory id {directory_id}"
     )?;
+
     if is_unregistered {
         writeln!(
             session.out,
@@ -515,6 +542,7 @@ fn print_removed(
             }
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -537,6 +565,7 @@ mod tests {
             "version=1\nnode.id=3\ncluster.id=c\ndirectory.id=AAAAAAAAAAAAAAAAAAAABw\n",
         )
         .expect("written");
+
         let path = directory.path().display().to_string();
         let file = properties(&[
             ("node.id", "3"),
@@ -546,6 +575,7 @@ mod tests {
             ("advertised.listeners", "CONTROLLER://c3:9093"),
             ("controller.listener.names", "CONTROLLER,second"),
         ]);
+
         let controller = Controller::read(&file).expect("read");
         assert_eq!(
             (controller.id, controller.directory_id),

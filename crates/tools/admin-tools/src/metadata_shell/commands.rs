@@ -147,6 +147,7 @@ impl Shell {
         let Some((first, operands)) = words.split_first() else {
             return Ok(());
         };
+
         let known: Vec<&CommandDef> = COMMANDS
             .iter()
             .filter(|kind| shell.is_some() || !kind.shell_only)
@@ -176,15 +177,18 @@ impl Shell {
                 }
             };
         };
+
         if operands.len() < kind.count.0 {
             return writeln!(out, "too few arguments");
         }
+
         if let Some(extra) = operands
             .get(kind.count.1..)
             .filter(|extra| !extra.is_empty())
         {
             return writeln!(out, "unrecognized arguments: '{}'", extra.join(" "));
         }
+
         match kind.name {
             "cat" => self.cat(operands, out),
             "cd" => self.cd(operands.first().map_or("/", String::as_str), out),
@@ -218,6 +222,7 @@ impl Shell {
         .pop() else {
             return Vec::new();
         };
+
         let slash = |name: &str| {
             if self
                 .tree
@@ -229,6 +234,7 @@ impl Shell {
                 ""
             }
         };
+
         let names =
             self.tree.names(&node).into_iter().filter(|name| {
                 name.starts_with(last) && !name.contains(escape::is_terminal_control)
@@ -305,6 +311,7 @@ impl Shell {
             if found.is_empty() {
                 writeln!(out, "ls: {target}: no such file or directory.")?;
             }
+
             for found in found {
                 if found.node.is_directory() {
                     let names: Vec<String> = self
@@ -319,6 +326,7 @@ impl Shell {
                 }
             }
         }
+
         print_columns(&files, width, out)?;
         let has_headings = !files.is_empty() || directories.len() > 1;
         let mut is_first = files.is_empty();
@@ -331,6 +339,7 @@ impl Shell {
             is_first = false;
             print_columns(&names, width, out)?;
         }
+
         Ok(())
     }
 
@@ -376,6 +385,7 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
     if names.is_empty() {
         return Ok(());
     }
+
     let widths = |columns: usize| -> Vec<usize> {
         let column = |names: &[String]| {
             names
@@ -389,6 +399,7 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
             .map(column)
             .collect()
     };
+
     let most = width.map_or(1, |width| (width / 4).max(1));
     let fits = |columns: &usize| {
         let widths = widths(*columns);
@@ -397,6 +408,7 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
     let columns = (2..=most.min(names.len())).rev().find(fits).unwrap_or(1);
     let widths = widths(columns);
     let lines = names.len().div_ceil(columns);
+
     for line in 0..lines {
         let cells =
             (0..columns).filter_map(|column| Some((column, names.get(line + column * lines)?)));
@@ -414,6 +426,7 @@ fn print_columns(names: &[String], width: Option<usize>, out: &mut dyn Write) ->
             .collect();
         writeln!(out, "{text}")?;
     }
+
     Ok(())
 }
 

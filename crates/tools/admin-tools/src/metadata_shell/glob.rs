@@ -50,6 +50,7 @@ pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
                     .filter(|name| pattern.is_match(name).unwrap_or(false))
                     .collect(),
             };
+
             let child = |name: String| {
                 let node = tree.child(&parent.node, &name)?;
                 Some(PathMatch {
@@ -61,6 +62,7 @@ pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
         };
         found = found.into_iter().flat_map(below).collect();
     }
+
     found
 }
 
@@ -88,6 +90,7 @@ fn glob_to_regex(glob: &str) -> Option<String> {
                 continue;
             }
         }
+
         is_literal = false;
         in_group = match letter {
             '{' => true,
@@ -95,6 +98,7 @@ fn glob_to_regex(glob: &str) -> Option<String> {
             _ => in_group,
         };
     }
+
     (!is_literal && !in_group).then_some(expression)
 }
 

@@ -24,6 +24,7 @@ pub(super) fn run_command(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<V
             .into());
         }
     };
+
     let mut nodes = Vec::new();
     for path in paths {
         let found = glob::find(tree, "/", path);
@@ -40,6 +41,7 @@ pub(super) fn run_command(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<V
             }
         }
     }
+
     Ok(nodes)
 }
 

@@ -36,6 +36,7 @@ fn load_directory(
     let dir = if below.is_dir() { below.as_path() } else { dir };
     let mut paths = fs::list(dir)?;
     paths.shared_sort();
+
     let name = |path: &Path| {
         path.file_name()
             .and_then(|name| name.to_str())
@@ -56,7 +57,9 @@ fn load_directory(
             .advise("specify a data directory (log.dirs) of a broker or controller")
             .into());
     }
+
     let mut from = 0;
+
     // The snapshot at offset 0 holds only bootstrap records, not state.
     if let Some((id, path)) = newest.filter(|(id, _)| id.end_offset > 0) {
         let snapshot = Snapshot::parse(&Bytes::from(fs::read(path)?))
@@ -66,6 +69,7 @@ fn load_directory(
             .into_iter()
             .map(|value| MetadataRecord::from_value(value).map(|(record, _)| record))
             .collect::<Result<_, _>>()?;
+
         loader.load_snapshot(
             &records,
             Provenance {
@@ -76,6 +80,7 @@ fn load_directory(
         )?;
         from = id.end_offset;
     }
+
     logs.into_iter()
         .try_for_each(|path| load_file(session, loader, path, from))
 }
@@ -94,6 +99,7 @@ fn load_file(
         if batch.header.is_control() || batch.header.last_offset() < from {
             continue;
         }
+
         let bytes = batches.bytes(&batch)?;
         let view = BatchView::parse(&bytes)
             .map_err(|error| Failure::new(format!("{}: {error}", path.display())))?;
@@ -109,6 +115,7 @@ fn load_file(
                 )),
             }
         }
+
         let base_offset = batch.header.base_offset;
         let epoch = batch.header.partition_leader_epoch;
         let timestamp_ms = batch.header.max_timestamp;
@@ -120,5 +127,6 @@ fn load_file(
         })?;
         loader.passed(batch.header.last_offset(), epoch, timestamp_ms);
     }
+
     Ok(())
 }

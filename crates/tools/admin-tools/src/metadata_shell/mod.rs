@@ -52,6 +52,7 @@ fn command() -> Command {
              kafka-metadata-shell --snapshot /var/lib/kafka/data\n  \
              kafka-metadata-shell --snapshot /var/lib/kafka/data tree /image/topics/byName",
     );
+
     args::with_general_args(command)
 }
 
@@ -64,8 +65,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .into());
     }
+
     let path = options.value("snapshot")?.unwrap_or_default();
     let image = load::image(session, Path::new(path))?;
+
     // A default output format from the environment must not disable the interactive shell.
     if session.format() == Format::Json && (options.has("output") || !options.stray().is_empty()) {
         print_json(
@@ -74,10 +77,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         )?;
         return Ok(Exit::SUCCESS);
     }
+
     let mut shell = Shell::new(image, session.terminals.stdout);
     if options.stray().is_empty() {
         return prompt::run(session, shell);
     }
+
     shell.run(options.stray(), None, &mut session.out)?;
     Ok(Exit::SUCCESS)
 }

@@ -22,6 +22,7 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
         session.out,
         "Loading...\nStarting...\n[ Kafka Metadata Shell ]\n"
     )?;
+
     let mut history = Vec::new();
     if session.has_console() {
         session.out.flush()?;
@@ -33,6 +34,7 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
         let mut editor =
             Editor::with_history(config, lines).context("cannot read from the terminal")?;
         editor.set_helper(Some(PathCompleter { shell }));
+
         while editor.helper().is_some_and(|paths| !paths.shell.is_over) {
             let line = match editor.readline(PROMPT) {
                 Ok(line) => line,
@@ -46,6 +48,7 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
         }
         return Ok(Exit::SUCCESS);
     }
+
     let mut lines = io::stdin().lock().lines();
     while !shell.is_over {
         write!(session.out, "{PROMPT}")?;
@@ -58,6 +61,7 @@ pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exi
             line.context("cannot read standard input")?,
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 

@@ -409,8 +409,10 @@ fn format_acl(it: &AccessControlEntry) -> String {
         "DELEGATION_TOKEN",
         "USER",
     ];
+
     const PATTERNS: &[&str] = &["UNKNOWN", "ANY", "MATCH", "LITERAL", "PREFIXED"];
     const PERMISSIONS: &[&str] = &["UNKNOWN", "ANY", "DENY", "ALLOW"];
+
     const OPERATIONS: &[&str] = &[
         "UNKNOWN",
         "ANY",
@@ -429,6 +431,7 @@ fn format_acl(it: &AccessControlEntry) -> String {
         "DESCRIBE_TOKENS",
         "TWO_PHASE_COMMIT",
     ];
+
     format!(
         "StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, \
          operation={}, permissionType={}]",

@@ -41,6 +41,7 @@ impl Disks {
             )
             .await;
         let mut disks = Disks::default();
+
         for broker in registered.all() {
             let (state, room) = match answers.remove(&broker.id) {
                 None => (State::Down, None),
@@ -65,6 +66,7 @@ impl Disks {
                     intake
                 }
             };
+
             disks.brokers.insert(
                 broker.id,
                 Broker {
@@ -74,6 +76,7 @@ impl Disks {
                 },
             );
         }
+
         disks
     }
 
@@ -116,6 +119,7 @@ fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option
         && directories
             .values()
             .all(|it| it.is_cordoned || it.error.is_some());
+
     // Deduplicate volumes: log dirs on the same volume report the same total and usable bytes.
     let mut volumes: BTreeMap<(i64, i64), (Volume, bool)> = BTreeMap::new();
     for directory in directories.values().filter(|it| it.error.is_none()) {
@@ -135,11 +139,13 @@ fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option
             .fold(volume.held, u64::saturating_add);
         *is_open |= is_cordoned || !directory.is_cordoned;
     }
+
     let room = volumes
         .values()
         .filter(|(_, is_open)| *is_open)
         .map(|(volume, _)| volume.room())
         .reduce(u64::saturating_add);
+
     match room {
         _ if is_cordoned => (State::Cordoned, room),
         Some(0) => (State::Full, room),
@@ -191,6 +197,7 @@ mod tests {
     #[test]
     fn the_files_of_other_programs_do_not_make_a_broker_too_full() {
         const GIB: i64 = 1 << 30;
+
         let on_a_terabyte = |held, usable| {
             let replicas = [(
                 TopicPartition::new("t", 0),
@@ -201,6 +208,7 @@ mod tests {
                 },
             )]
             .into();
+
             let total_bytes = Some(1000 * GIB);
             let usable_bytes = Some(usable);
             capacity(
@@ -217,6 +225,7 @@ mod tests {
                 .into(),
             )
         };
+
         assert_eq!(on_a_terabyte(0, 40 * GIB), (State::Open, Some(38 << 30)));
         assert_eq!(on_a_terabyte(0, GIB), (State::Full, Some(0)));
         assert_eq!(on_a_terabyte(960 * GIB, 40 * GIB), (State::Full, Some(0)));

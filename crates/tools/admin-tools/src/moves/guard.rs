@@ -168,6 +168,7 @@ pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failu
     let Some(first) = held.first() else {
         return Ok(());
     };
+
     let holds = format!(
         "broker {id} still holds {}",
         pluralize(held.len(), "replica")
@@ -177,6 +178,7 @@ pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failu
         .copied()
         .filter(|it| it.is_last_in_sync(id))
         .collect();
+
     Err(Failure::new(match last.as_slice() {
         [] => format!("{holds}, such as {}", first.partition),
         [one] => format!(

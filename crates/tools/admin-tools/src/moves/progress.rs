@@ -50,11 +50,13 @@ impl Progress {
             .filter(|_| !self.copies.is_empty())
             .map_or(Duration::ZERO, |at| at.elapsed());
         self.update(moving, copies, elapsed);
+
         let text = self.text();
         let CopyProgress { done, total } = self.sum();
         if session.quiet() {
             return;
         }
+
         if session.terminals.stderr {
             let bar = self.bar.get_or_insert_with(|| ProgressBar::new(0));
             if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}")
@@ -68,6 +70,7 @@ impl Progress {
             session.warn(&text);
             self.last_line = text;
         }
+
         if moving == 0 {
             self.hide();
         }
@@ -178,12 +181,14 @@ mod tests {
             progress.text(),
             "0 of 2 partitions, 20.00 MiB of 120.00 MiB, 10.00 MiB/s, 10s left"
         );
+
         // The second copy is complete, and no longer listed.
         progress.update(1, copies(&[(0, 20, 100)]), Duration::from_secs(2));
         assert_eq!(
             progress.text(),
             "1 of 2 partitions, 40.00 MiB of 120.00 MiB, 10.00 MiB/s, 8s left"
         );
+
         progress.update(0, copies(&[]), Duration::from_secs(8));
         assert_eq!(
             progress.text(),

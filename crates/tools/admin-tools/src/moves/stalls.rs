@@ -20,6 +20,7 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
     if copied.is_empty() {
         return;
     }
+
     let topics: BTreeSet<&str> = copied
         .iter()
         .map(|it| it.partition.topic.as_str())
@@ -27,6 +28,7 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
     let topics: Vec<ConfigResource> = topics.into_iter().map(ConfigResource::topic).collect();
     let names = [MIN_ISR.to_owned()];
     let mut min_isrs: BTreeMap<String, usize> = BTreeMap::new();
+
     for (topic, configs) in admin
         .describe_configs(&topics, Some(names.as_slice()), false, false)
         .await
@@ -41,6 +43,7 @@ pub async fn warn(session: &mut Session, admin: &Admin, moves: &[Move]) {
             value.and_then(|text| text.parse().ok()).unwrap_or(0),
         );
     }
+
     let mut stalled = copied.iter().filter(|it| {
         min_isrs
             .get(it.partition.topic.as_str())

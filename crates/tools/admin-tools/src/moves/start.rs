@@ -23,6 +23,7 @@ pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartit
         .map(|it| (it.partition.clone(), Some(it.to.clone())))
         .collect_map();
     let end = Instant::now() + PROPAGATION_TIMEOUT;
+
     // A plan based on stale metadata must not change a replication factor by accident.
     let mut allows_factor_change = false;
     loop {
@@ -35,6 +36,7 @@ pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartit
             .collect_map();
         refusals.retain(|_, error| !error.is(ErrorCode::UnknownTopicOrPartition));
         targets.retain(|partition, _| refusals.contains_key(partition));
+
         match refusals.values().next() {
             // Clusters before Kafka 4.1 do not support the replication factor check.
             Some(error) if error.is_unsupported_version() && !allows_factor_change => {

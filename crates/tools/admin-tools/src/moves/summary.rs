@@ -78,6 +78,7 @@ impl Cost {
             HumanBytes(self.bytes)
         );
         let time = |rate| HumanDuration(Duration::from_secs(self.seconds(rate)));
+
         match self.throttle {
             _ if self.bytes == 0 => size,
             Some(0) => format!("{size}, which never ends with a throttle of 0"),
@@ -149,26 +150,31 @@ impl Summary {
                     share.leaders += usize::from(at == 0);
                 }
             }
+
             if from == to {
                 continue;
             }
+
             let one = Move {
                 partition: partition.clone(),
                 from: from.clone(),
                 to: to.clone(),
                 size,
             };
+
             for id in one.added() {
                 let change = summary.brokers.entry(id).or_default();
                 change.received += size;
                 change.new_replicas += 1;
             }
+
             // The leader sends the data. Usually that is the first live replica.
             if let Some(leader) = from.iter().find(|id| disks.held.contains_key(id)) {
                 summary.brokers.entry(*leader).or_default().sent += one.bytes();
             }
             summary.moves.push(one);
         }
+
         summary
     }
 
@@ -224,6 +230,7 @@ impl Summary {
             number("REPLICAS"),
             number("LEADERS"),
         ]);
+
         for (id, Change { before, after, .. }) in &self.brokers {
             table.row([
                 TableCell::from(id),
@@ -237,6 +244,7 @@ impl Summary {
                 format!("{} -> {}", before.leaders, after.leaders).into(),
             ]);
         }
+
         table
     }
 
@@ -272,6 +280,7 @@ impl Summary {
                 ));
             }
         }
+
         let racks = |replicas: &[i32]| {
             replicas
                 .iter()
@@ -279,6 +288,7 @@ impl Summary {
                 .collect_set()
                 .len()
         };
+
         let mut gathered = self
             .moves
             .iter()

@@ -67,12 +67,14 @@ pub(super) async fn current_assignment(
         .filter(|partition| !described.contains_key(**partition))
         .map(ToString::to_string)
         .collect();
+
     if !missing.is_empty() {
         let text = format!("Unable to find partition: {}", missing.join(", "));
         return Err(java_exception::wrap_future_error(
             ApiError::new(ErrorCode::UnknownTopicOrPartition, Some(text)).into(),
         ));
     }
+
     Ok(described
         .into_iter()
         .filter(|(partition, _)| partitions.contains(partition))
@@ -99,6 +101,7 @@ pub(super) async fn fetch_assignment(
                 .into(),
                 false => error,
             });
+
         let partitions = description
             .map_err(java_exception::wrap_future_error)?
             .partitions;
@@ -109,6 +112,7 @@ pub(super) async fn fetch_assignment(
             )
         }));
     }
+
     Ok(assignment)
 }
 
@@ -126,6 +130,7 @@ pub(super) async fn log_dirs(admin: &Admin, assignment: &Assignment) -> anyhow::
     if replicas.is_empty() {
         return Ok(LogDirs::new());
     }
+
     let mut log_dirs = LogDirs::new();
     for (replica, info) in admin.describe_replica_log_dirs(&replicas).await {
         if let Some(path) = info
@@ -135,6 +140,7 @@ pub(super) async fn log_dirs(admin: &Admin, assignment: &Assignment) -> anyhow::
             log_dirs.insert(replica, path);
         }
     }
+
     Ok(log_dirs)
 }
 
@@ -152,10 +158,12 @@ pub(super) async fn run(
         .list_partition_reassignments(None)
         .await
         .map_err(java_exception::wrap_future_error)?;
+
     if !execution.is_additional && !under_way.is_empty() {
         if session.compat() {
             return Err(TerseError::new(IN_PROGRESS_MESSAGE, Vec::new()).into());
         }
+
         let names = under_way
             .keys()
             .take(5)
@@ -177,11 +185,13 @@ pub(super) async fn run(
             )
             .into());
     }
+
     let registered = RegisteredBrokers::fetch(admin)
         .await
         .map_err(java_exception::wrap_future_error)?;
     let running = registered.running();
     let is_known = |id: i32| running.contains(&id) || (registered.is_down(id) && !session.compat());
+
     if let Some(unknown) = proposed
         .values()
         .flatten()
@@ -189,6 +199,7 @@ pub(super) async fn run(
     {
         return Err(Failure::new(format!("Unknown broker id {unknown}")).into());
     }
+
     let current = current_assignment(session, admin, proposed.keys().collect()).await?;
     if !session.compat() {
         check_brokers_online(&registered, plan, &proposed, &current)?;
@@ -197,10 +208,12 @@ pub(super) async fn run(
             .iter()
             .filter(|(partition, replicas)| current.get(*partition) != Some(*replicas))
             .count();
+
         if execution.is_dry_run {
             print_moves(session, &current, &proposed)?;
             session.out.flush()?;
         }
+
         if moving > 0 && (session.terminals.stderr || execution.is_by_flags || execution.is_dry_run)
         {
             let disks = match disks {
@@ -213,23 +226,28 @@ pub(super) async fn run(
                 &disks,
                 u64::try_from(execution.throttle).ok(),
             );
+
             if !execution.is_dry_run && !session.quiet() {
                 let table = summary.moves_table().render(session.width(), false);
                 writeln!(session.err, "{table}")?;
             }
+
             summary.announce(session)?;
             summary.warn(session, &disks);
             stalls::warn(session, admin, &summary.moves).await;
         }
+
         if execution.is_dry_run {
             return Ok((Exit::SUCCESS, false));
         }
+
         if moving > 0
             && !session.confirm(&format!("Move {moving} partitions?"), execution.is_by_flags)?
         {
             return Ok((Exit::FAILURE, false));
         }
     }
+
     let rollback = plan::plan_json(&current, &log_dirs(admin, &current).await?);
     if session.format() != Format::Json {
         let text = ottla_cli::java_json::text(&rollback);
@@ -242,6 +260,7 @@ pub(super) async fn run(
             "Save this to use as the --reassignment-json-file option during rollback"
         )?;
     }
+
     if execution.throttle >= 0 || execution.log_dirs_throttle >= 0 {
         print_status(session, RUN_VERIFY_WARNING)?;
         if execution.throttle >= 0 {
@@ -255,6 +274,7 @@ pub(super) async fn run(
             )
             .await?;
         }
+
         if execution.log_dirs_throttle >= 0 {
             let brokers = plan
                 .log_dirs
@@ -265,6 +285,7 @@ pub(super) async fn run(
                 .await?;
         }
     }
+
     let targets = proposed
         .iter()
         .map(|(partition, replicas)| (partition.clone(), Some(replicas.clone())))
@@ -281,6 +302,7 @@ pub(super) async fn run(
         .iter()
         .filter_map(|(partition, result)| Some((partition, result.as_ref().err()?)))
         .collect();
+
     if session.format() == Format::Json {
         let failed: Vec<Value> =
             failed.iter().map(|(partition, error)| json!({"partition": partition.to_string(), "error": message(error)})).collect();
@@ -289,6 +311,7 @@ pub(super) async fn run(
             &json!({"rollback": rollback, "started": started, "failed": failed}),
         )?;
     }
+
     if !failed.is_empty() {
         let lines: Vec<String> = failed
             .iter()
@@ -299,6 +322,7 @@ pub(super) async fn run(
         }
         return Ok((report_partial(session, &started, lines, execution), false));
     }
+
     let plural = if proposed.len() == 1 { "" } else { "s" };
     print_status(
         session,
@@ -307,9 +331,11 @@ pub(super) async fn run(
             started.join(",")
         ),
     )?;
+
     if !plan.log_dirs.is_empty() {
         move_log_dirs(session, admin, plan.log_dirs.clone(), execution.timeout_ms).await?;
     }
+
     Ok((Exit::SUCCESS, true))
 }
 
@@ -376,6 +402,7 @@ async fn check(
                 .get(*partition)
                 .is_some_and(|it| it.len() != replicas.len())
         });
+
         if let Some((partition, replicas)) = changed {
             let old = current.get(partition).map_or(0, Vec::len);
             let new = replicas.len();
@@ -387,6 +414,7 @@ async fn check(
                 .into());
         }
     }
+
     let brokers: BTreeSet<i32> = plan
         .log_dirs
         .keys()
@@ -395,6 +423,7 @@ async fn check(
     if brokers.is_empty() {
         return Ok(());
     }
+
     let brokers: Vec<i32> = brokers.into_iter().collect();
     let described = admin.describe_log_dirs(&brokers, Some(&[])).await;
     for (replica, path) in &plan.log_dirs {
@@ -412,6 +441,7 @@ async fn check(
                 .into());
         }
     }
+
     Ok(())
 }
 
@@ -442,9 +472,11 @@ pub(super) async fn move_log_dirs(
                 }
             }
         }
+
         begun.shared_sort_by(|a, b| {
             (a.broker_id, &a.topic_partition).cmp(&(b.broker_id, &b.topic_partition))
         });
+
         for replica in begun {
             let TopicPartitionReplica {
                 topic_partition: partition,
@@ -459,9 +491,11 @@ pub(super) async fn move_log_dirs(
                 ),
             )?;
         }
+
         if pending.is_empty() {
             return Ok(());
         }
+
         if started.elapsed() >= Duration::from_millis(timeout_ms) {
             let plural = if pending.len() == 1 { "" } else { "s" };
             let names: Vec<String> = pending
@@ -475,10 +509,12 @@ pub(super) async fn move_log_dirs(
             if session.compat() {
                 return Err(TerseError::new(text, Vec::new()).into());
             }
+
             let advice = "the moves between brokers continue; run the plan again with --additional \
                           when --verify reports them complete";
             return Err(Failure::new(text).advise(advice).into());
         }
+
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
@@ -490,6 +526,7 @@ fn moves_table(current: &Assignment, proposed: &Assignment) -> Table {
         text("REPLICAS"),
         text("NEW-REPLICAS"),
     ]);
+
     for (partition, replicas) in proposed {
         let now = current
             .get(partition)
@@ -504,6 +541,7 @@ fn moves_table(current: &Assignment, proposed: &Assignment) -> Table {
             ]);
         }
     }
+
     table
 }
 

@@ -53,6 +53,7 @@ impl Request {
             ignores_racks: options.has("disable-rack-aware"),
             ..Request::default()
         };
+
         if let (Some(path), Action::Generate) = (options.value("topics-to-move-json-file")?, action)
         {
             request.to = read_brokers(
@@ -67,6 +68,7 @@ impl Request {
             request.is_by_file = true;
             return Ok(request);
         }
+
         for argument in options.values("topic") {
             let (topic, partitions) = match argument.split_once(':') {
                 None => (argument, Partitions::all()),
@@ -81,14 +83,17 @@ impl Request {
             };
             request.topics.push((topic.to_owned(), partitions));
         }
+
         if let Some(text) = options.value("to-brokers")? {
             request.to = read_brokers("to-brokers", text, is_compat)?;
         }
+
         for text in options.values("remove-broker") {
             request
                 .removed
                 .extend(read_brokers("remove-broker", text, is_compat)?);
         }
+
         request.replication_factor = options.parsed("replication-factor")?;
         Ok(request)
     }
@@ -110,6 +115,7 @@ impl Request {
                 internal: it.is_internal,
             })
             .collect();
+
         let metadata = admin.cluster().metadata();
         let of_topic = |name: &str| {
             let partitions = metadata
@@ -121,10 +127,12 @@ impl Request {
                 .map(|it| (TopicPartition::new(name, it.partition), it.replicas))
                 .collect_map()
         };
+
         let everything: Assignment = all
             .iter()
             .flat_map(|topic| of_topic(&topic.name))
             .collect_map();
+
         let mut chosen = Assignment::new();
         for (topic, partitions) in &self.topics {
             let exact = [Candidate {
@@ -133,6 +141,7 @@ impl Request {
             }];
             let known: &[Candidate] = if self.is_by_file { &exact } else { &all };
             let selection = select::select_for_change(known, std::slice::from_ref(topic), false)?;
+
             if !selection.missing.is_empty()
                 || selection
                     .names
@@ -143,6 +152,7 @@ impl Request {
                     .await
                     .into());
             }
+
             for name in selection.names {
                 let found = of_topic(&name);
                 if let Some(missing) = partitions.first_missing(found.len() as i32) {
@@ -159,14 +169,17 @@ impl Request {
                 );
             }
         }
+
         if self.topics.is_empty() && !self.is_by_file {
             chosen = everything.clone();
         }
+
         // To empty a broker, only the partitions with a replica on it need to move.
         if self.to.is_empty() && self.replication_factor.is_none() && !self.removed.is_empty() {
             chosen
                 .retain(|_, replicas| replicas.iter().any(|broker| self.removed.contains(broker)));
         }
+
         let others = everything
             .into_iter()
             .filter(|(partition, _)| !chosen.contains_key(partition))
@@ -190,6 +203,7 @@ impl Request {
                     false => failure,
                 })?;
         }
+
         let disks = Disks::read(session, admin, &registered).await;
         let is_chosen =
             |id: i32| (self.to.is_empty() || self.to.contains(&id)) && !self.removed.contains(&id);
@@ -201,6 +215,7 @@ impl Request {
                 ));
             }
         }
+
         let (current, others) = self.partitions(session, admin).await?;
         if current.is_empty() && !self.removed.is_empty() {
             let removed: Vec<String> = self.removed.iter().map(ToString::to_string).collect();
@@ -210,11 +225,13 @@ impl Request {
             ))
             .into());
         }
+
         if self.to.is_empty() {
             let mut placements = guard::placements(admin).await?;
             placements.retain(|it| current.contains_key(&it.partition));
             guard::check_brokers_listed(&registered, &placements, &self.removed)?;
         }
+
         // With explicit destinations, spread the selected partitions evenly and ignore other load.
         let is_even = !self.to.is_empty();
         let others = if is_even { Assignment::new() } else { others };
@@ -269,6 +286,7 @@ impl Request {
                 fenced: false,
             })
             .collect();
+
         let without_rack = brokers
             .iter()
             .filter(|broker| broker.rack.is_none())
@@ -278,6 +296,7 @@ impl Request {
                         line to make replica assignment without rack information.";
             return Err(Failure::new(text).into());
         }
+
         let mut random = Random::from_entropy();
         let mut proposed = Assignment::new();
         for topic in &topics {
@@ -295,6 +314,7 @@ impl Request {
                 }),
             );
         }
+
         Ok((current, log_dirs, proposed))
     }
 }
@@ -314,12 +334,14 @@ pub(super) async fn run(
         let log_dirs = log_dirs(admin, &current).await?;
         (current, log_dirs, proposed)
     };
+
     let current = plan::plan_json(&current, &log_dirs);
     let proposed = plan::plan_json(&proposed, &LogDirs::new());
     if session.format() == Format::Json {
         print_json(session, &json!({"current": current, "proposed": proposed}))?;
         return Ok(Exit::SUCCESS);
     }
+
     writeln!(
         session.out,
         "Current partition replica assignment\n{}\n",

@@ -110,10 +110,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 fn run_action(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
+
     // Except with `--execute` and `--cancel`, `--timeout` is ottla's request timeout.
     if !matches!(action, Action::Execute | Action::Cancel) {
         session.set_wait_limit(options.parsed("timeout")?.map(Duration::from_millis));
     }
+
     let preserve_throttles = options.has("preserve-throttles");
     let execution = ExecuteOptions {
         is_additional: options.has("additional"),
@@ -125,6 +127,7 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
         is_dry_run: options.has("dry-run"),
         is_by_flags: options::PLAN_FLAGS.iter().any(|flag| options.has(flag)),
     };
+
     let watch = watch_interval(options)?;
     let file = match options.value("reassignment-json-file")? {
         Some(path) if action != Action::Generate => Some(Plan::read(path, session.compat())?),
@@ -132,6 +135,7 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
     };
     let request = generate::Request::read(session, options, action)?;
     let config = connect::admin_config(session, options, None)?;
+
     runtime()?.block_on(async {
         let call = if action == Action::Generate {
             "listNodes"
@@ -143,9 +147,11 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
         if action == Action::List {
             return list(session, &admin).await;
         }
+
         if action == Action::Generate {
             return generate::run(session, &admin, &request).await;
         }
+
         let (plan, disks) = match file {
             Some(plan) => (plan, None),
             None if action == Action::Execute => {
@@ -154,6 +160,7 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
             }
             None => (request.current_plan(session, &admin).await?, None),
         };
+
         match action {
             Action::Cancel => {
                 let cancel = CancelOptions {
@@ -246,6 +253,7 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
                 text("ADDING"),
                 text("REMOVING"),
             ]);
+
             for (partition, it) in &moving {
                 let [replicas, adding, removing] =
                     [&it.replicas, &it.adding_replicas, &it.removing_replicas]
@@ -262,6 +270,7 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
         }
         _ => writeln!(session.out, "{}", format_reassignments(&moving))?,
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -269,6 +278,7 @@ fn format_reassignments(moving: &BTreeMap<TopicPartition, PartitionReassignment>
     if moving.is_empty() {
         return "No partition reassignments found.".to_owned();
     }
+
     let part = |name: &str, brokers: &[i32]| {
         if brokers.is_empty() {
             String::new()
@@ -276,6 +286,7 @@ fn format_reassignments(moving: &BTreeMap<TopicPartition, PartitionReassignment>
             format!(" {name}: {}.", format_ids(brokers))
         }
     };
+
     let line = |(partition, it): (&TopicPartition, &PartitionReassignment)| {
         let adding = part("adding", &it.adding_replicas);
         let removing = part("removing", &it.removing_replicas);

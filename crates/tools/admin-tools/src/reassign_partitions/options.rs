@@ -116,6 +116,7 @@ pub(super) fn command() -> Command {
          --execute --topic orders --replication-factor 3\n  kafka-reassign-partitions \
          --bootstrap-server localhost:9092 --verify --reassignment-json-file plan.json",
     );
+
     args::with_general_args(command)
 }
 
@@ -215,16 +216,19 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             "Command must include exactly one action: {names}"
         )));
     };
+
     if options.has("bootstrap-server") && options.has("bootstrap-controller") {
         return Err(Usage::new(
             "Please don't specify both --bootstrap-server and --bootstrap-controller",
         ));
     }
+
     if !options.has("bootstrap-controller") && !connect::has_servers(session, options) {
         return Err(Usage::new(
             "Please specify either --bootstrap-server or --bootstrap-controller",
         ));
     }
+
     let by_flags = !session.compat() && PLAN_FLAGS.iter().any(|flag| options.has(flag));
     if by_flags {
         for file in [
@@ -236,12 +240,14 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
                 options.conflict(file, &[flag])?;
             }
         }
+
         let says_where = PLAN_FLAGS[1..].iter().any(|flag| options.has(flag));
         if matches!(action, Action::Generate | Action::Execute) && !says_where {
             return Err(Usage::new(
                 "--topic needs a target: --to-brokers, --remove-broker or --replication-factor",
             ));
         }
+
         if says_where && !options.has("topic") && !options.has("remove-broker") {
             return Err(Usage::new(
                 "--topic is missing; for all topics write --topic '.*'",
@@ -261,6 +267,7 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             options.require(required)?;
         }
     }
+
     let allowed = |option: &str| {
         let known =
             action.permitted_flags().contains(&option) || action.required().contains(&option);
@@ -268,6 +275,7 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             || ["bootstrap-server", "command-config"].contains(&option)
             || (!session.compat() && action.ottla_only_flags().contains(&option))
     };
+
     let others = PLAN_FLAGS.iter().chain(&["watch", "dry-run"]);
     if let Some(option) = KAFKA_FLAGS
         .iter()
@@ -279,5 +287,6 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
             format!("--{option} cannot be used with --{name}"),
         ));
     }
+
     Ok(action)
 }

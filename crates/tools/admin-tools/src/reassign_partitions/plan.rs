@@ -58,12 +58,14 @@ impl Plan {
     fn parse(root: &Node) -> Result<Plan, Failure> {
         const ROOT_KEYS: [&str; 2] = ["partitions", "version"];
         const ENTRY_KEYS: [&str; 4] = ["topic", "partition", "replicas", "log_dirs"];
+
         root.version()?;
         let mut plan = Plan::default();
         let partitions = match root.get("partitions", &ROOT_KEYS)? {
             Some(partitions) => partitions.items()?,
             None => Vec::new(),
         };
+
         for entry in partitions {
             let topic = entry.field("topic", &ENTRY_KEYS)?.topic()?;
             let partition = TopicPartition::new(
@@ -75,12 +77,14 @@ impl Plan {
                 .iter()
                 .map(|node| node.integer("Integer"))
                 .collect::<Result<_, _>>()?;
+
             if let Some(log_dirs) = entry.get("log_dirs", &ENTRY_KEYS)? {
                 let log_dirs: Vec<String> = log_dirs
                     .list()?
                     .iter()
                     .map(Node::text)
                     .collect::<Result<_, _>>()?;
+
                 if log_dirs.len() != replicas.len() {
                     let brokers = join_items(&replicas, ", ");
                     let dirs = join_items(&log_dirs, ", ");
@@ -97,6 +101,7 @@ impl Plan {
                         ),
                     ));
                 }
+
                 let chosen = replicas
                     .iter()
                     .zip(log_dirs)
@@ -105,8 +110,10 @@ impl Plan {
                     chosen.map(|(broker, log_dir)| (replica(&partition, *broker), log_dir)),
                 );
             }
+
             plan.partitions.push((partition, replicas));
         }
+
         Ok(plan)
     }
 
@@ -116,6 +123,7 @@ impl Plan {
         if self.partitions.is_empty() {
             return Err(Failure::new("Partition reassignment list cannot be empty"));
         }
+
         if self
             .partitions
             .iter()
@@ -123,17 +131,20 @@ impl Plan {
         {
             return Err(Failure::new("Partition replica list cannot be empty"));
         }
+
         let twice = duplicates(
             self.partitions
                 .iter()
                 .map(|(partition, _)| partition.clone()),
         );
+
         if !twice.is_empty() {
             return Err(Failure::new(format!(
                 "Partition reassignment contains duplicate topic partitions: {}",
                 join_items(&twice, ",")
             )));
         }
+
         let twice: Vec<String> = self
             .partitions
             .iter()
@@ -146,12 +157,14 @@ impl Plan {
                 )
             })
             .collect();
+
         if !twice.is_empty() {
             return Err(Failure::new(format!(
                 "Partition replica lists may not contain duplicate entries: {}",
                 join_items(&twice, ". ")
             )));
         }
+
         Ok(self.partitions.iter().cloned().collect())
     }
 
@@ -211,12 +224,14 @@ pub(super) fn read_brokers(name: &str, text: &str, is_compat: bool) -> Result<Ve
             )),
         })
     };
+
     let brokers: Vec<i32> = text
         .trim_end_matches(',')
         .split(',')
         .map(number)
         .collect::<Result<_, _>>()?;
     let twice = duplicates(brokers.iter().copied());
+
     match twice.is_empty() {
         true => Ok(brokers),
         false => Err(Failure::new(format!(

@@ -59,6 +59,7 @@ fn merge_moves(
             },
         );
     }
+
     for (partition, replicas) in proposed {
         let of_topic = moves.entry(partition.topic.clone()).or_default();
         let sources: BTreeSet<i32> = match of_topic.get(&partition.partition) {
@@ -70,6 +71,7 @@ fn merge_moves(
                 .copied()
                 .collect(),
         };
+
         let destinations = replicas
             .iter()
             .copied()
@@ -83,6 +85,7 @@ fn merge_moves(
             },
         );
     }
+
     moves
 }
 
@@ -152,12 +155,14 @@ pub(super) async fn set_inter_broker(
         );
         (ConfigResource::topic(topic), vec![leaders, followers])
     };
+
     let mut brokers: BTreeSet<i32> = moves
         .values()
         .flat_map(BTreeMap::values)
         .flat_map(|it| it.sources.union(&it.destinations))
         .copied()
         .collect_set();
+
     if !session.compat() {
         // An offline broker's configs cannot be changed, but moves away from it must proceed.
         let running = RegisteredBrokers::fetch(admin).await?.running();
@@ -166,6 +171,7 @@ pub(super) async fn set_inter_broker(
         }
         brokers.retain(|id| running.contains(id));
     }
+
     alter(admin, moves.iter().map(topic).collect_map()).await?;
     let rates = |id: &i32| {
         (
@@ -219,6 +225,7 @@ pub(super) async fn clear(
                 .warn(down(id).advise("if it has a throttle, run --verify again when it is back"));
         }
     }
+
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let ids: Vec<String> = brokers.iter().map(ToString::to_string).collect();
     print_status(
@@ -229,6 +236,7 @@ pub(super) async fn clear(
             ids.join(",")
         ),
     )?;
+
     let rates = [LEADER_RATE, FOLLOWER_RATE, LOG_DIRS_RATE];
     alter(
         admin,
@@ -238,11 +246,13 @@ pub(super) async fn clear(
             .collect_map(),
     )
     .await?;
+
     let topics: BTreeSet<&str> = targets
         .iter()
         .map(|(partition, _)| partition.topic.as_str())
         .collect_set();
     let names: Vec<&str> = topics.iter().copied().collect();
+
     print_status(
         session,
         &format!(
@@ -251,6 +261,7 @@ pub(super) async fn clear(
             names.join(",")
         ),
     )?;
+
     alter(
         admin,
         topics

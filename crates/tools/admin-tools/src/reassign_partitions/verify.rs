@@ -134,6 +134,7 @@ async fn states(
         .collect_set();
     let topics: Vec<String> = topics.into_iter().collect();
     let mut described = BTreeMap::new();
+
     for (topic, description) in admin.describe_topics(&topics).await {
         match description {
             Ok(description) => {
@@ -143,6 +144,7 @@ async fn states(
             Err(error) => return Err(java_exception::wrap_future_error(error)),
         }
     }
+
     let mut states = BTreeMap::new();
     for (partition, target) in targets {
         let (current, is_moving) = match under_way.get(partition) {
@@ -153,10 +155,12 @@ async fn states(
                     .map(Vec::as_slice)
                     .unwrap_or_default();
                 let at = usize::try_from(partition.partition).unwrap_or(usize::MAX);
+
                 // Kafka's tool throws if the partition id equals the partition count.
                 if is_compat && !partitions.is_empty() && at == partitions.len() {
                     return Err(anyhow::anyhow!("Index {at} out of bounds for length {at}"));
                 }
+
                 (
                     partitions
                         .get(at)
@@ -166,6 +170,7 @@ async fn states(
                 )
             }
         };
+
         states.insert(
             partition.clone(),
             PartitionMoveState {
@@ -175,6 +180,7 @@ async fn states(
             },
         );
     }
+
     Ok((states, !under_way.is_empty()))
 }
 
@@ -186,6 +192,7 @@ pub(super) async fn log_dir_states(
     if targets.is_empty() {
         return Ok(BTreeMap::new());
     }
+
     let replicas: Vec<TopicPartitionReplica> = targets.keys().cloned().collect();
     let mut states = BTreeMap::new();
     for (replica, info) in admin.describe_replica_log_dirs(&replicas).await {
@@ -203,6 +210,7 @@ pub(super) async fn log_dir_states(
         };
         states.insert(replica, state);
     }
+
     Ok(states)
 }
 
@@ -246,6 +254,7 @@ pub(super) async fn run(
             .collect();
         print_status(session, &lines.join("\n"))?;
     }
+
     let (targets, exit) = live_broker_log_dirs(session, admin, plan).await?;
     let log_dirs = log_dir_states(admin, &targets).await?;
     let is_done =
@@ -257,6 +266,7 @@ pub(super) async fn run(
         });
         states
     };
+
     match session.format() {
         Format::Plain => {
             let texts: Vec<String> = by_broker()
@@ -273,6 +283,7 @@ pub(super) async fn run(
                 text("TARGET"),
                 text("STATE"),
             ]);
+
             for (partition, state) in &partitions {
                 let (word, tone) = state.word();
                 let cells =
@@ -286,6 +297,7 @@ pub(super) async fn run(
                     TableCell::with_tone(word, tone),
                 ]);
             }
+
             table.print(session)?;
             for (replica, state) in by_broker() {
                 print_status(session, &state.text(replica))?;
@@ -297,6 +309,7 @@ pub(super) async fn run(
                 let number = partition.partition;
                 json!({"topic": topic, "partition": number, "replicas": state.current, "target": state.target, "state": state.word().0})
             };
+
             let moves = |(replica, state): (&TopicPartitionReplica, &LogDirState)| {
                 let TopicPartitionReplica {
                     topic_partition: partition,
@@ -305,6 +318,7 @@ pub(super) async fn run(
                 let text = state.text(replica);
                 json!({"topic": partition.topic, "partition": partition.partition, "broker": broker_id, "nodeId": broker_id, "done": state.is_done(), "state": text})
             };
+
             let partitions: Vec<Value> = partitions.iter().map(row).collect();
             let log_dirs: Vec<Value> = by_broker().into_iter().map(moves).collect();
             print_json(
@@ -313,12 +327,14 @@ pub(super) async fn run(
             )?;
         }
     }
+
     // Remove the throttles even if a topic was deleted during its move.
     let cleared = if is_done && !preserve_throttles {
         throttles::clear(session, admin, &plan.partitions).await
     } else {
         Ok(())
     };
+
     if !session.compat() {
         let missing = partitions
             .into_iter()
@@ -330,6 +346,7 @@ pub(super) async fn run(
         )
         .await?;
     }
+
     cleared?;
     Ok(exit)
 }
@@ -346,6 +363,7 @@ pub(super) async fn cancel(
         .iter()
         .map(|(partition, _)| partition.clone())
         .collect();
+
     // In the request, an empty list means all partitions.
     let under_way = match partitions.is_empty() {
         true => BTreeMap::new(),
@@ -354,6 +372,7 @@ pub(super) async fn cancel(
             .await
             .map_err(java_exception::wrap_future_error)?,
     };
+
     // Skip the check when connected to controllers, which cannot describe topics.
     if !under_way.is_empty() && !session.compat() && !admin.cluster().is_of_controllers() {
         for placement in guard::placements(admin).await? {
@@ -362,6 +381,7 @@ pub(super) async fn cancel(
             }
         }
     }
+
     let moving: Vec<TopicPartition> = under_way
         .into_iter()
         .filter(|(_, moving)| {
@@ -369,11 +389,13 @@ pub(super) async fn cancel(
         })
         .map(|(partition, _)| partition)
         .collect();
+
     let names = moving
         .iter()
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join(",");
+
     if options.is_dry_run {
         let what = if moving.is_empty() {
             "No reassignment".to_owned()
@@ -383,9 +405,11 @@ pub(super) async fn cancel(
         print_status(session, &format!("{what} would be cancelled."))?;
         return Ok(Exit::SUCCESS);
     }
+
     if !moving.is_empty() && !session.confirm(&format!("Stop moving {names}?"), false)? {
         return Ok(Exit::FAILURE);
     }
+
     if moving.is_empty() {
         print_status(
             session,
@@ -400,6 +424,7 @@ pub(super) async fn cancel(
                     .collect_map(),
             )
             .await;
+
         let plural = |count: usize| if count == 1 { "" } else { "s" };
         let failed: Vec<String> = results
             .iter()
@@ -410,6 +435,7 @@ pub(super) async fn cancel(
                 ))
             })
             .collect();
+
         if !failed.is_empty() {
             let text = format!(
                 "Error cancelling partition reassignment{} for:",
@@ -417,6 +443,7 @@ pub(super) async fn cancel(
             );
             return Err(TerseError::new(text, failed).into());
         }
+
         print_status(
             session,
             &format!(
@@ -425,6 +452,7 @@ pub(super) async fn cancel(
             ),
         )?;
     }
+
     let active = |(replica, state)| match state {
         LogDirState::Active { current, .. } => Some((replica, current)),
         _ => None,
@@ -435,6 +463,7 @@ pub(super) async fn cancel(
         .into_iter()
         .filter_map(active)
         .collect_map();
+
     if !moving.is_empty() {
         super::execute::move_log_dirs(session, admin, moving, options.timeout_ms).await?;
     } else if session.format() == Format::Plain {
@@ -444,8 +473,10 @@ pub(super) async fn cancel(
             "None of the specified partition moves are active."
         )?;
     }
+
     if !options.preserve_throttles {
         throttles::clear(session, admin, &plan.partitions).await?;
     }
+
     Ok(exit)
 }

@@ -70,6 +70,7 @@ async fn poll_progress(
         .collect();
     let mut copies = fetch_copied_sizes(admin, &moving).await?;
     copies.extend(log_dir_progress(admin, &active).await);
+
     let others = active
         .iter()
         .filter(|replica| !moving.contains_key(&replica.topic_partition))
@@ -86,6 +87,7 @@ async fn fetch_copied_sizes(
     if partitions.is_empty() {
         return Ok(BTreeMap::new());
     }
+
     // Querying an offline broker would block each poll until the call times out.
     let running = RegisteredBrokers::fetch(admin).await?.running();
     let brokers: Vec<i32> = running
@@ -93,6 +95,7 @@ async fn fetch_copied_sizes(
         .filter(|id| moving.values().any(|it| it.replicas.contains(id)))
         .collect();
     let mut sizes: BTreeMap<TopicPartitionReplica, u64> = BTreeMap::new();
+
     for (broker, directories) in admin.describe_log_dirs(&brokers, Some(&partitions)).await {
         for directory in directories.unwrap_or_default().into_values() {
             let whole = directory
@@ -107,6 +110,7 @@ async fn fetch_copied_sizes(
             }));
         }
     }
+
     let size = |partition: &TopicPartition, broker: i32| {
         sizes
             .get(&plan::replica(partition, broker))
@@ -114,6 +118,7 @@ async fn fetch_copied_sizes(
             .unwrap_or_default()
     };
     let mut copies = BTreeMap::new();
+
     for (partition, it) in moving {
         let sources = it
             .replicas
@@ -123,6 +128,7 @@ async fn fetch_copied_sizes(
             .map(|broker| size(partition, *broker))
             .max()
             .unwrap_or_default();
+
         let copy = |broker: &i32| {
             (
                 plan::replica(partition, *broker),
@@ -134,6 +140,7 @@ async fn fetch_copied_sizes(
         };
         copies.extend(it.adding_replicas.iter().map(copy));
     }
+
     Ok(copies)
 }
 
@@ -149,6 +156,7 @@ async fn log_dir_progress(
     if brokers.is_empty() {
         return copies;
     }
+
     let partitions: Vec<TopicPartition> = replicas
         .iter()
         .map(|replica| replica.topic_partition.clone())
@@ -171,5 +179,6 @@ async fn log_dir_progress(
             }
         }
     }
+
     copies
 }

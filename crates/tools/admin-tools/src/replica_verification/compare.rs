@@ -36,6 +36,7 @@ pub(super) fn compare(
         .collect();
     let mut next_offset = None;
     let mut findings = Vec::new();
+
     loop {
         let mut first: Option<(i32, BatchHeader)> = None;
         for (broker, high_watermark, batches) in &mut batches {
@@ -43,6 +44,7 @@ pub(super) fn compare(
             let Some(Ok(batch)) = batches.next() else {
                 return (next_offset, findings);
             };
+
             let header = *batch.header();
             if header.last_offset() >= *high_watermark {
                 return (next_offset, findings);
@@ -51,8 +53,10 @@ pub(super) fn compare(
                 first = Some((*broker, header));
                 continue;
             };
+
             let offset = header.last_offset();
             let checksum = header.crc;
+
             if expected.last_offset() != offset {
                 findings.push(Mismatch::Offset(format!(
                     "partition {partition}: replica {other}'s offset {} doesn't match replica \
@@ -61,6 +65,7 @@ pub(super) fn compare(
                 )));
                 return (next_offset, findings);
             }
+
             if expected.crc != checksum {
                 findings.push(Mismatch::Checksum(format!(
                     "partition {partition} has unmatched checksum at offset {offset}; replica \
@@ -69,6 +74,7 @@ pub(super) fn compare(
                 )));
             }
         }
+
         let Some((_, header)) = first else {
             return (next_offset, findings);
         };
@@ -133,6 +139,7 @@ mod tests {
             ),
             "{findings:?}"
         );
+
         let mut shifted = reply(3, &["a", "b"]);
         shifted.records = shifted.records.slice(shifted.records.len() / 2..);
         assert_eq!(

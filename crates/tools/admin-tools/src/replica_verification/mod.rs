@@ -98,6 +98,7 @@ fn command() -> Command {
         "Example:\n  kafka-replica-verification --broker-list localhost:9092 --topics-include \
          orders --time -2 --exit-at-end",
     );
+
     args::with_general_args(command)
 }
 
@@ -117,6 +118,7 @@ impl Request {
                 options.parsed::<u64>(name)?.unwrap_or(default),
             ))
         };
+
         let since = match options.value("time")? {
             None | Some("-1") => OffsetSpec::Latest,
             Some("-2") => OffsetSpec::Earliest,
@@ -135,6 +137,7 @@ impl Request {
                 ),
             },
         };
+
         Ok(Request {
             topics: options.value("topics-include")?.unwrap_or(".*").to_owned(),
             since,
@@ -227,12 +230,14 @@ async fn replicas(
             internal: it.is_internal,
         })
         .collect();
+
     let selection = select::select(
         &all,
         std::slice::from_ref(&request.topics),
         false,
         !session.compat(),
     )?;
+
     if selection.names.is_empty() && session.compat() {
         log(
             session,
@@ -242,14 +247,17 @@ async fn replicas(
         )?;
         return Ok(BTreeMap::new());
     }
+
     if selection.names.is_empty() {
         return Err(Failure::new(format!("no topic matches '{}'", request.topics)).into());
     }
+
     let metadata = admin.cluster().metadata();
     let topics = selection
         .names
         .iter()
         .filter_map(|name| metadata.topic(name));
+
     let partitions = topics.flat_map(|topic| {
         topic.partitions.iter().map(|it| {
             (
@@ -278,6 +286,7 @@ async fn offsets(
                 .await
         }
     };
+
     let mut offsets = BTreeMap::new();
     let mut missing = false;
     for (partition, listed) in ask(spec).await {
@@ -287,6 +296,7 @@ async fn offsets(
         missing |= offset < 0;
         offsets.insert(partition, offset);
     }
+
     if missing {
         for (partition, listed) in ask(OffsetSpec::Latest).await {
             let end = listed
@@ -297,6 +307,7 @@ async fn offsets(
                 .and_modify(|offset| *offset = if *offset < 0 { end } else { *offset });
         }
     }
+
     Ok(offsets)
 }
 
@@ -338,12 +349,14 @@ impl OfflineBrokers {
         let Ok(registered) = RegisteredBrokers::fetch(admin).await else {
             return;
         };
+
         let down: BTreeSet<i32> = replicas
             .values()
             .flatten()
             .copied()
             .filter(|id| registered.is_down(*id))
             .collect_set();
+
         for id in down.difference(&self.brokers) {
             session.report(
                 &brokers::down(*id)
@@ -351,6 +364,7 @@ impl OfflineBrokers {
                     .into(),
             );
         }
+
         self.was_any |= !down.is_empty();
         self.brokers = down;
     }
@@ -381,6 +395,7 @@ async fn verify(
     if replicas.is_empty() {
         return Ok(Exit::FAILURE);
     }
+
     let mut positions = offsets(admin, &replicas, request.since).await?;
     let ends = if request.exit_at_end {
         offsets(admin, &replicas, OffsetSpec::Latest).await?
@@ -392,6 +407,7 @@ async fn verify(
         "verification process is started",
         json!({"event": "started", "partitions": replicas.len()}),
     )?;
+
     let mut exit = Exit::SUCCESS;
     let mut reported = Instant::now();
     let mut told = BTreeSet::new();
@@ -401,6 +417,7 @@ async fn verify(
             .values()
             .flat_map(BTreeMap::values)
             .any(Result::is_err);
+
         let mut lag = (-1, None, -1);
         let mut has_changes = false;
         for (partition, brokers) in &replicas {
@@ -423,17 +440,20 @@ async fn verify(
                     _ => {}
                 }
             }
+
             let position = positions.entry(partition.clone()).or_default();
             let high_watermark = replies
                 .values()
                 .map(|reply| reply.high_watermark)
                 .max()
                 .unwrap_or(-1);
+
             // Compare only when every replica has responded.
             if replies.len() == brokers.len() {
                 let (next, findings) = compare(partition, &replies);
                 has_changes |= next.is_some_and(|next| next > *position);
                 *position = next.unwrap_or(*position);
+
                 for finding in findings {
                     let text = finding.to_string();
                     let topic = &partition.topic;
@@ -449,15 +469,18 @@ async fn verify(
                     }
                 }
             }
+
             if high_watermark - *position > lag.0 {
                 lag = (high_watermark - *position, Some(partition), *position);
             }
         }
+
         let is_at_end = request.exit_at_end
             && ends
                 .iter()
                 .all(|(partition, end)| positions.get(partition) >= Some(end));
         let is_due = reported.elapsed() > request.report_interval;
+
         if is_due || is_at_end {
             let (behind, partition, offset) = lag;
             let count = replicas.len();
@@ -465,6 +488,7 @@ async fn verify(
             let topic = partition.map(|it| &it.topic);
             let number = partition.map(|it| it.partition);
             let event = json!({"event": "lag", "maxLag": behind, "topic": topic, "partition": number, "offset": offset, "partitions": count});
+
             print_event(
                 session,
                 &format!(
@@ -475,9 +499,11 @@ async fn verify(
             )?;
             reported = Instant::now();
         }
+
         if is_at_end || (request.exit_at_end && !told.is_empty() && !has_changes) {
             return Ok(if absent.was_any { Exit::FAILURE } else { exit });
         }
+
         if !request.exit_at_end && (has_failures || is_due) {
             absent.update(session, admin, all).await;
             replicas = absent.without(all);
@@ -486,6 +512,7 @@ async fn verify(
             returned.retain(|partition, _| !positions.contains_key(partition));
             positions.extend(offsets(admin, &returned, request.since).await?);
         }
+
         if !has_changes {
             tokio::time::sleep(IDLE_DELAY).await;
         }
@@ -511,6 +538,7 @@ async fn fetch(
                 .insert(partition.clone(), position);
         }
     }
+
     // Do not long-poll when verifying up to fixed end offsets: those records already exist.
     let max_wait = if ends.is_empty() {
         request.max_wait
@@ -518,6 +546,7 @@ async fn fetch(
         Duration::ZERO
     };
     let mut fetching = JoinSet::new();
+
     for (broker, offsets) in by_broker {
         let admin = admin.clone();
         let fetch = ReplicaFetch {
@@ -527,6 +556,7 @@ async fn fetch(
         };
         fetching.spawn(async move { (broker, fetch_from(&admin, broker, fetch).await) });
     }
+
     fetching.join_all().await.into_iter().collect_map()
 }
 

@@ -152,12 +152,14 @@ fn distributed(session: &mut Session, options: &Options) -> anyhow::Result<Exit>
             )
             .into());
     };
+
     for other in others {
         session.warn(format_args!(
             "{other} is ignored, as in Kafka; 'ottla connect apply' sends a connector to the \
              cluster"
         ));
     }
+
     WORKER.start(
         session,
         DISTRIBUTED.name,
@@ -201,6 +203,7 @@ fn topics(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .into());
     };
+
     let mut command = std::process::Command::new(
         ottla_wire::internal::process::executable_path()
             .context("cannot find the current executable")?,
@@ -219,6 +222,7 @@ fn topics(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .wait_limit()
             .map(|limit| format!("--timeout={}", limit.as_millis())),
     );
+
     command.args(
         ["yes", "quiet"]
             .into_iter()

@@ -53,27 +53,32 @@ impl Daemon {
         let mut words = [vec![self.command], arguments].concat();
         let mark = ServerMarker::default();
         let class = java_class::class_args(tool, options.stray().first().map(String::as_str));
+
         if options.has("daemon") {
             let Some(left) =
                 self.spawn_daemon(session, &program, &[words, class].concat(), &mark)?
             else {
                 return Ok(Exit::SUCCESS);
             };
+
             if session.format() == Format::Json {
                 print_json(
                     session,
                     &json!({"process": left.process, "log": left.log.display().to_string(), "ready": left.is_ready}),
                 )?;
             }
+
             return Ok(if left.is_ready || session.wait_limit().is_none() {
                 Exit::SUCCESS
             } else {
                 Exit::FAILURE
             });
         }
+
         if options.has("output") && session.format() == Format::Json {
             words.extend(["--log-format", "json"]);
         }
+
         let error = process::Command::new(&program)
             .arg0("ottla")
             .args(words)
@@ -123,6 +128,7 @@ impl Daemon {
             .with_context(cannot_write)?;
         let start = output.seek(SeekFrom::End(0)).with_context(cannot_write)?;
         let copy = || output.try_clone().with_context(cannot_write);
+
         // nohup ignores SIGHUP, and a separate process group shields the server from Ctrl-C.
         let mut child = if cfg!(target_os = "macos") {
             emulated_nohup()
@@ -138,9 +144,11 @@ impl Daemon {
         .process_group(0)
         .spawn()
         .with_context(|| format!("cannot run nohup, which keeps the {noun} running"))?;
+
         if session.compat() {
             return Ok(None);
         }
+
         let began = Instant::now();
         loop {
             let printed = read_output_from(&mut output, start)
@@ -160,6 +168,7 @@ impl Daemon {
                     is_ready: true,
                 }));
             }
+
             if child
                 .try_wait()
                 .with_context(|| format!("cannot wait for the {noun}"))?
@@ -176,6 +185,7 @@ impl Daemon {
                     .advise(format!("see {}", path.display()))
                     .into());
             }
+
             if began.elapsed() >= session.wait_limit().unwrap_or(READY_TIMEOUT) {
                 session.warn(format_args!(
                     "the {noun}, process {}, is still starting; its log is {}",

@@ -58,6 +58,7 @@ fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
         else {
             continue;
         };
+
         let with_variables = ps(&["eww", "-o", "command=", "-p", id])?;
         let variables = with_variables
             .trim()
@@ -68,6 +69,7 @@ fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
             .find_map(|variable| variable.strip_prefix(MARKER_VAR)?.strip_prefix('='));
         found.extend(value.map(|value| (process, ServerMarker::parse(value))));
     }
+
     Some(found)
 }
 
@@ -109,10 +111,12 @@ mod tests {
         if Command::new("ps").output().is_err() {
             return writeln!(std::io::stderr(), "skipped: ps is not installed").unwrap();
         }
+
         let dir = tempfile::tempdir().unwrap();
         let program = dir.path().join("with a space");
         let command = format!("serve-{}", std::process::id());
         std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &program).unwrap();
+
         let start = |words: &[&str], mark: Option<&str>| {
             let mut server = Command::new(&program);
             server
@@ -120,6 +124,7 @@ mod tests {
                 .args(["--exact", std::thread::current().name().unwrap()])
                 .env(CHILD_PROCESS_VAR, "1")
                 .env_remove(MARKER_VAR);
+
             let mut server = server
                 .envs(mark.map(|mark| (MARKER_VAR, mark)))
                 .stdin(Stdio::piped())
@@ -131,8 +136,10 @@ mod tests {
                     .lines()
                     .any(|line| line.unwrap().ends_with("running"))
             );
+
             server
         };
+
         let servers: [Child; 4] = [
             start(&[&command], Some("7:broker,controller")),
             start(&[&command], None),
@@ -145,6 +152,7 @@ mod tests {
         )];
         assert_eq!(list_with_ps(&command), Some(expected.clone()));
         assert_eq!(find_running(&command).unwrap(), expected);
+
         for mut server in servers {
             server.wait().unwrap();
         }

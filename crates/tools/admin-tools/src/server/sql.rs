@@ -90,6 +90,7 @@ fn shell_command() -> Command {
             "Examples:\n  ksql http://localhost:8088\n  ksql --execute 'SHOW STREAMS;' --output \
              JSON",
         );
+
     let formats = PossibleValuesParser::new(["plain", "table", "json", "tabular"]);
     args::with_general_args(command)
         .mut_arg("output", |output| {
@@ -109,6 +110,7 @@ fn shell(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .into());
         }
     };
+
     for name in [
         "execute",
         "file",
@@ -125,6 +127,7 @@ fn shell(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 .map(|value| format!("--{name}={value}")),
         );
     }
+
     // Pass secrets in the environment, because other local users can read the command line.
     let secrets = [
         ("KSQL_PASSWORD", options.value("password")?),
@@ -151,6 +154,7 @@ fn exec_sql(
             .map(|limit| format!("--timeout={}", limit.as_millis())),
     );
     words.extend(options.has("quiet").then(|| "--quiet".to_owned()));
+
     let mut command = process::Command::new(
         ottla_wire::internal::process::executable_path()
             .context("cannot find the current executable")?,
@@ -164,6 +168,7 @@ fn exec_sql(
                 .iter()
                 .filter_map(|(name, value)| Some((name, (*value)?))),
         );
+
     Err(command.args(java_class::class_args(tool, None)).exec()).context("cannot run ottla sql")
 }
 

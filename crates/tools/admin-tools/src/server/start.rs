@@ -60,6 +60,7 @@ fn command() -> Command {
              kafka-server-start server.properties --override log.dirs=/var/lib/kafka\n  \
              kafka-server-start -daemon server.properties",
     );
+
     args::with_general_args(command)
 }
 
@@ -72,6 +73,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .into());
     };
+
     if !rest.is_empty() {
         let rest = rest.join(",");
         return Err(options
@@ -81,6 +83,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .into());
     }
+
     let overrides = options.values("override");
     if let Some(text) = overrides.iter().find(|text| {
         text.split_once('=')
@@ -93,6 +96,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .into());
     }
+
     let mut properties = connect::read_properties(file)?;
     properties.extend(
         overrides
@@ -100,6 +104,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .filter_map(|text| text.split_once('='))
             .map(|(name, value)| (name.trim().to_owned(), value.to_owned())),
     );
+
     let property = |names: [&str; 2]| {
         names
             .iter()
@@ -118,10 +123,12 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .map(|role| role.trim().to_owned())
             .collect(),
     };
+
     let program = ottla_wire::internal::process::executable_path()
         .context("cannot find the current executable")?;
     let mut words = vec!["serve", "--config", file.as_str()];
     words.extend(overrides.iter().flat_map(|text| ["--override", *text]));
+
     let class = java_class::class_args(TOOL.name, Some(file.as_str()));
     if options.has("daemon") {
         let left = BROKER.spawn_daemon(session, &program, &[words, class].concat(), &mark)?;
@@ -129,9 +136,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             report_started(session, &mark, left.process, &left.log, left.is_ready)
         });
     }
+
     if options.has("output") && session.format() == Format::Json {
         words.extend(["--log-format", "json"]);
     }
+
     let error = process::Command::new(&program)
         .arg0("ottla")
         .args(words)

@@ -72,6 +72,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let known = args::join_names(SIGNALS.iter().map(|(name, _)| *name), "or");
         return Err(Usage(format!("SIGNAL is '{name}'; valid values are {known}")).into());
     };
+
     let is_meant = |mark: &ServerMarker| match (node_id, role) {
         (Some(id), _) => mark.node_id == id,
         (None, Some(role)) => mark.roles.iter().any(|it| it == role),
@@ -79,6 +80,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
     let mut running = find_running("serve")?;
     running.retain(|(_, mark)| is_meant(mark));
+
     if session.format() == Format::Json {
         let node = |(process, mark): &(Pid, ServerMarker)| json!({"nodeId": mark.node_id.parse::<i32>().ok(), "process": process.as_raw_nonzero()});
         print_json(session, &running.iter().map(node).collect::<Vec<Value>>())?;
@@ -86,11 +88,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             return Err(Failure::new("No kafka server to stop").into());
         }
     }
+
     if running.is_empty() {
         // Scripts look for this text on standard output.
         writeln!(session.out, "No kafka server to stop")?;
         return Ok(Exit::FAILURE);
     }
+
     let mut exit = Exit::SUCCESS;
     for (process, mark) in &running {
         match kill_process(*process, *signal) {
@@ -113,9 +117,11 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             }
         }
     }
+
     if let Some(limit) = session.wait_limit() {
         wait_for_exit(&running, limit)?;
     }
+
     Ok(exit)
 }
 
@@ -146,6 +152,7 @@ pub(super) fn stop_all(
     starter: &str,
 ) -> anyhow::Result<Exit> {
     const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+
     let noun = kind.noun;
     let stopping = find_running(kind.command)?;
     if session.format() == Format::Json {
@@ -157,9 +164,11 @@ pub(super) fn stop_all(
                 .collect::<Vec<Value>>(),
         )?;
     }
+
     if stopping.is_empty() {
         return Err(Failure::new(format!("no {noun} started by {starter} is running")).into());
     }
+
     for (process, _) in &stopping {
         match kill_process(*process, Signal::TERM) {
             Ok(()) | Err(Errno::SRCH) => {}
@@ -172,6 +181,7 @@ pub(super) fn stop_all(
             }
         }
     }
+
     let began = Instant::now();
     while let Some((process, _)) = find_running(kind.command)?
         .into_iter()
@@ -186,5 +196,6 @@ pub(super) fn stop_all(
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+
     Ok(Exit::SUCCESS)
 }

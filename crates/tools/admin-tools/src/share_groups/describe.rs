@@ -71,12 +71,14 @@ async fn offsets(
         .collect_map();
     let mut listed = admin.list_share_group_offsets(&wanted).await;
     let mut all = Vec::new();
+
     for group in groups {
         let offsets = listed
             .remove(&group.group_id)
             .unwrap_or_else(|| Ok(Default::default()))
             .map_err(java_exception::wrap_rethrown)?;
         let mut partitions = Vec::new();
+
         for (partition, offset) in offsets {
             // Kafka's client also skips partitions that cannot be described.
             let Ok(offset) = offset else { continue };
@@ -88,6 +90,7 @@ async fn offsets(
                 lag: offset.and_then(|offset| offset.lag),
             });
         }
+
         let total_lag = Lag::sum(partitions.iter().map(|it| it.lag)).total;
         all.push(GroupOffsets {
             group: group.group_id.clone(),
@@ -96,6 +99,7 @@ async fn offsets(
             partitions,
         });
     }
+
     Ok(all)
 }
 
@@ -129,6 +133,7 @@ fn print_offsets(
             }
         }
     }
+
     Ok(())
 }
 
@@ -159,6 +164,7 @@ fn print_groups(
                         session.warn(comment);
                     }
                 }
+
                 if !members {
                     session
                         .out
@@ -171,5 +177,6 @@ fn print_groups(
             }
         }
     }
+
     Ok(())
 }

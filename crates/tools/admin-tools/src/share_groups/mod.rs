@@ -60,5 +60,6 @@ fn execute(
         Action::ResetOffsets => offsets::reset(session, behavior, options, admin).await,
         Action::DeleteOffsets => offsets::delete(session, behavior, options, admin).await,
     };
+
     connection::with_admin(session, behavior, options, Kind::Share, run_action)
 }

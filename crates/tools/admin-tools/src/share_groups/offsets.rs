@@ -42,6 +42,7 @@ pub(super) async fn reset(
             admin.describe_share_groups(std::slice::from_ref(&group)),
         )
         .await;
+
     match described.into_values().next() {
         Some(Ok(description))
             if !matches!(description.state, GroupState::Empty | GroupState::Dead) =>
@@ -65,17 +66,20 @@ pub(super) async fn reset(
         }
         _ => {}
     }
+
     let partitions = partitions(behavior, options, admin, &group).await?;
     check_partitions(behavior, admin, &partitions).await?;
     let target = target(session, behavior, options, &group)?;
     target
         .groups(session, behavior, options, admin, vec![group.clone()])
         .await?;
+
     let current = if target.needs_committed() {
         start_offsets(admin, &group, &partitions).await?
     } else {
         CommittedOffsets::new()
     };
+
     let offsets = new_offsets(
         session,
         behavior,
@@ -86,19 +90,23 @@ pub(super) async fn reset(
         &current,
     )
     .await?;
+
     let mut old_offsets = OldOffsets::default();
     if should_print_summary(session, behavior, options)
         && let Ok(old) = start_offsets(admin, &group, &offsets.keys().cloned().collect()).await
     {
         old_offsets.record(&group, old, &offsets);
     }
+
     if !options.has("dry-run") {
         java_exception::check_offsets_altered(
             admin.alter_share_group_offsets(&group, &offsets).await,
         )?;
     }
+
     let offsets: BTreeMap<String, NewOffsets> = [(group, offsets)].into();
     old_offsets.print(session, behavior, options, &offsets, resets::reset_plain)?;
+
     // A reset discards the acknowledgements after the start offset, so it cannot be undone.
     old_offsets.explain(session, options, &offsets, false);
     Ok(Exit::SUCCESS)
@@ -195,6 +203,7 @@ pub(super) async fn delete(
     if options.has("dry-run") {
         return preview(session, admin, &group, &topics).await;
     }
+
     let topics: Vec<String> = topics.into_iter().collect();
     let outcomes = session
         .with_progress(
@@ -202,6 +211,7 @@ pub(super) async fn delete(
             admin.delete_share_group_offsets(&group, &topics),
         )
         .await;
+
     // Kafka's client returns the first topic's error as the error of the whole call.
     let first_error = outcomes
         .values()
@@ -220,6 +230,7 @@ pub(super) async fn delete(
                 java_exception::exception(error)
             )),
         };
+
         match text {
             Some(text) if behavior.prints_problems_to_stdout => {
                 writeln!(session.out, "\nError: {text}")?
@@ -232,6 +243,7 @@ pub(super) async fn delete(
             _ => {}
         }
     }
+
     match session.format() {
         Format::Plain => {
             let width = max_width(outcomes.keys().map(String::as_str), 15);
@@ -258,6 +270,7 @@ pub(super) async fn delete(
             print_json(session, &outcomes.iter().map(row).collect::<Vec<_>>())?;
         }
     }
+
     Ok(
         if first_error.is_some() && behavior.reports_failure_in_exit_code {
             Exit::FAILURE
@@ -299,11 +312,13 @@ async fn preview(
         .map(|partition| partition.topic)
         .collect_set();
     let mut exit = Exit::SUCCESS;
+
     for topic in topics.difference(&known) {
         exit = session.report(&anyhow::anyhow!(
             "group '{group}' does not read topic '{topic}'"
         ));
     }
+
     let deletable: Vec<&String> = topics.intersection(&known).collect();
     if session.format() == Format::Json {
         let row = |topic: &&String| json!({"group": group, "topic": topic, "deleted": false});
@@ -316,5 +331,6 @@ async fn preview(
             )?;
         }
     }
+
     Ok(exit)
 }

@@ -88,6 +88,7 @@ pub(super) fn command() -> Command {
             reset_flags::export(),
         ])
         .after_help(EXAMPLES);
+
     args::with_general_args(command)
 }
 
@@ -108,12 +109,15 @@ pub(super) fn parse_action(
     for name in ["members", "verbose", "offsets"] {
         options.require_used_with(name, &["describe"])?;
     }
+
     options.require_used_with("state", &["describe", "list"])?;
     require_servers(session, behavior, options)?;
+
     if options.has("describe") {
         require_groups(options, "describe", "[all-groups], [group]")?;
         check_describe(options)?;
     }
+
     if options.has("delete") {
         if !options.has("group") && !options.has("all-groups") {
             return Err(options.mistake(
@@ -121,6 +125,7 @@ pub(super) fn parse_action(
                 "--delete needs --group GROUP or --all-groups",
             ));
         }
+
         if options.has("group") && options.has("all-groups") {
             let kafkas = "Option [delete] takes either [group] or [all-groups], not both.";
             return Err(options.mistake(kafkas, "--group and --all-groups cannot be used together"));
@@ -130,10 +135,12 @@ pub(super) fn parse_action(
             return Err(options.mistake("Option [delete] does not take the option: [topic]", ours));
         }
     }
+
     check_delete_offsets(options)?;
     if options.has("reset-offsets") {
         check_reset(options)?;
     }
+
     options.conflict("group", &["all-groups", "list"])?;
     options.conflict("topic", &["list", "describe"])?;
     let action = selected_action(options, &ACTIONS).ok_or_else(|| {
@@ -144,6 +151,7 @@ pub(super) fn parse_action(
     if matches!(action, Action::List | Action::Describe) && behavior.checks_arguments_early {
         reject_dry_run(options)?;
     }
+
     Ok(action)
 }
 
@@ -155,6 +163,7 @@ fn check_reset(options: &Options) -> Result<(), Usage> {
             "--reset-offsets needs --group GROUP",
         ));
     }
+
     if !options.has("topic") && !options.has("all-topics") && !options.has("from-file") {
         let kafkas = "Option [reset-offsets] takes one of these options: [all-topics], [topic]";
         return Err(options.mistake(
@@ -163,6 +172,7 @@ fn check_reset(options: &Options) -> Result<(), Usage> {
              --from-file FILE",
         ));
     }
+
     if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
         let kafkas = "Option [reset-offsets] takes one of these options: [to-datetime], \
                       [to-earliest], [to-latest]";
@@ -170,6 +180,7 @@ fn check_reset(options: &Options) -> Result<(), Usage> {
                     --to-offset, --to-current, --from-file";
         return Err(options.mistake(kafkas, ours));
     }
+
     options.conflict("from-file", &["topic", "all-topics"])?;
     check_exclusive(options, &RESET_TARGET_FLAGS)
 }

@@ -67,6 +67,7 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
         Some(13),
         Some(0),
     ];
+
     let columns = |cells: [&str; 6]| format!("\n{}", pad_columns(&cells, &widths));
     let mut lines = columns([
         "GROUP",
@@ -76,6 +77,7 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
         "START-OFFSET",
         "LAG",
     ]);
+
     for row in &group.partitions {
         lines += &columns([
             &group.group,
@@ -86,6 +88,7 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
             &or_dash(&row.lag),
         ]);
     }
+
     lines + "\n"
 }
 
@@ -106,12 +109,14 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
     if group.partitions.is_empty() {
         return format!("{heading}\n");
     }
+
     let mut table = Table::new([
         text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
         number("START-OFFSET").or("START"),
         number("LAG"),
     ]);
+
     for row in &group.partitions {
         let lag = TableCell::with_tone(or_dash(&row.lag), lag_tone(row.lag));
         table.row([
@@ -121,6 +126,7 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
             lag,
         ]);
     }
+
     if group.partitions.len() > 1 {
         let total = TableCell::with_tone(lag.text(), lag_tone(lag.total));
         table.row([
@@ -130,6 +136,7 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
             total,
         ]);
     }
+
     format!("{heading}\n{}", table.render(width, color))
 }
 
@@ -143,6 +150,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
         verbose.then_some(17),
         Some(0),
     ];
+
     let columns = |cells: [&str; 6]| format!("\n{}", pad_columns(&cells, &widths));
     let mut lines = columns([
         "GROUP",
@@ -152,6 +160,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
         "ASSIGNMENT-EPOCH",
         "#MEMBERS",
     ]);
+
     lines += &columns([
         &group.group,
         &coordinator,
@@ -160,6 +169,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
         &group.assignment_epoch.to_string(),
         &group.members.len().to_string(),
     ]);
+
     lines + "\n"
 }
 
@@ -198,6 +208,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
         verbose.then_some(13),
         Some(0),
     ];
+
     let columns = |cells: [&str; 7]| format!("\n{}", pad_columns(&cells, &widths));
     let mut lines = columns([
         "GROUP",
@@ -208,6 +219,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
         "MEMBER-EPOCH",
         "ASSIGNMENT",
     ]);
+
     for member in members {
         // Kafka's tool prints no dash for a member without partitions.
         let assignment = if member.assignment.is_empty() {
@@ -217,6 +229,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
         };
         let count = member.assignment.len().to_string();
         let epoch = member.member_epoch.to_string();
+
         lines += &columns([
             &group.group,
             &member.consumer_id,
@@ -227,6 +240,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
             &assignment,
         ]);
     }
+
     lines + "\n"
 }
 
@@ -275,6 +289,7 @@ mod tests {
             start_offset,
             lag,
         };
+
         let partitions = vec![row(0, Some(6), Some(4)), row(1, None, None)];
         let group = GroupOffsets {
             group: "g".to_owned(),
@@ -325,6 +340,7 @@ mod tests {
             member_epoch: 2,
             assignment,
         };
+
         let group = group(vec![
             member(vec![
                 TopicPartition::new("t", 1),

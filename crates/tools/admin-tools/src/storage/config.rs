@@ -73,6 +73,7 @@ impl NodeConfig {
                 )));
             }
         }
+
         let values = config::broker()
             .parse(properties)
             .map_err(|error| Failure::new(error.to_string()))?;
@@ -83,6 +84,7 @@ impl NodeConfig {
                 .map(<[String]>::to_vec)
                 .unwrap_or_default()
         };
+
         let text = |name: &str| {
             values
                 .get(name)
@@ -99,8 +101,10 @@ impl NodeConfig {
             .unwrap_or_default();
         let mut directories = log_dirs.clone();
         directories.push(metadata_log_dir.clone());
+
         directories.shared_sort();
         directories.dedup();
+
         let has_static_voters = !list("controller.quorum.voters").is_empty();
         if !has_static_voters && list("controller.quorum.bootstrap.servers").is_empty() {
             return Err(Failure::new(
@@ -109,6 +113,7 @@ impl NodeConfig {
                  parseable set of controllers.",
             ));
         }
+
         let controller_listener_names = list("controller.listener.names");
         let controller_address = controller_address(&values, &controller_listener_names)?;
         if is_controller && controller_address.is_none() {
@@ -117,6 +122,7 @@ impl NodeConfig {
                  'listeners' configuration when running the KRaft controller role",
             ));
         }
+
         let node_id = values
             .get(if properties.contains_key("node.id") {
                 "node.id"
@@ -124,6 +130,7 @@ impl NodeConfig {
                 "broker.id"
             })
             .and_then(ConfigValue::as_i32);
+
         Ok(NodeConfig {
             node_id: node_id.unwrap_or(-1),
             is_broker: roles.iter().any(|role| role == "broker"),
@@ -165,6 +172,7 @@ fn controller_address(
             .map(<[String]>::to_vec)
             .unwrap_or_default()
     };
+
     let Some(controller) = names.first() else {
         return Ok(None);
     };
@@ -175,6 +183,7 @@ fn controller_address(
             if !name.eq_ignore_ascii_case(controller) {
                 continue;
             }
+
             let host = if host.is_empty() || host == "0.0.0.0" {
                 "localhost"
             } else {
@@ -186,6 +195,7 @@ fn controller_address(
             )));
         }
     }
+
     Ok(None)
 }
 

@@ -41,6 +41,7 @@ pub(super) fn run(
         "no-initial-controllers",
         "initial-controllers",
     ];
+
     if let [first, second, ..] = exclusive
         .iter()
         .filter(|name| options.has(name))
@@ -51,6 +52,7 @@ pub(super) fn run(
         ))
         .into());
     }
+
     let mut random = Random::from_entropy();
     let cluster_id = options.last("cluster-id").unwrap_or_default().to_owned();
     let known = KnownLevels::from_session(session);
@@ -67,16 +69,19 @@ pub(super) fn run(
         config.unstable_features,
     )?;
     let levels = effective_levels(known, version, asked_levels, !config.has_static_voters)?;
+
     let mut users = options.values("add-scram");
     if let Some(credentials) = &config.scram_credentials
         && users.is_empty()
     {
         users.extend(credentials.expose().trim().split_inclusive(']'));
     }
+
     let bootstrap = bootstrap_records(version, &levels, &users, &mut random)?;
 
     let states = Directories::scan(config);
     states.verify(&cluster_id, config.node_id)?;
+
     if let Some((formatted, _)) = states.formatted.first()
         && !options.has("ignore-formatted")
     {
@@ -86,6 +91,7 @@ pub(super) fn run(
         ))
         .into());
     }
+
     let is_json = session.format() == Format::Json;
     for (directory, _) in states.unreadable.iter().filter(|_| !is_json) {
         writeln!(
@@ -93,9 +99,11 @@ pub(super) fn run(
             "I/O error trying to read log directory {directory}. Ignoring..."
         )?;
     }
+
     if states.new.is_empty() && states.formatted.is_empty() {
         return Err(Failure::new("No available log directories to format.").into());
     }
+
     if states.new.is_empty() {
         match is_json {
             true => print_json(session, &json!({"formatted": []}))?,
@@ -106,6 +114,7 @@ pub(super) fn run(
         }
         return Ok(Exit::SUCCESS);
     }
+
     let directories: Vec<NewDirectory> = sort_like_java_hashmap(states.new)
         .into_iter()
         .map(|path| {
@@ -123,6 +132,7 @@ pub(super) fn run(
             }
         })
         .collect();
+
     let version_name = version.name_of_any().unwrap_or_default();
     if !is_json {
         writeln!(
@@ -130,6 +140,7 @@ pub(super) fn run(
             "Bootstrap metadata: {}",
             bootstrap_text(&bootstrap, version)
         )?;
+
         for directory in &directories {
             let kind = match (&voters, directory.is_metadata) {
                 (_, false) => "data directory",
@@ -146,6 +157,7 @@ pub(super) fn run(
             )?;
         }
     }
+
     let kraft_version = levels.get(KRAFT_VERSION).copied().unwrap_or_default();
     let now_ms = SystemClock::new().now_ms();
     Formatting {
@@ -157,6 +169,7 @@ pub(super) fn run(
         now_ms,
     }
     .write(&directories)?;
+
     if is_json {
         let formatted: Vec<_> = directories
             .iter()
@@ -167,6 +180,7 @@ pub(super) fn run(
             &json!({"formatted": formatted, "metadataVersion": version_name, "features": levels}),
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -202,6 +216,7 @@ pub fn voters(
         .last("initial-controllers")
         .filter(|_| options.has("initial-controllers"))
         .or(configured.filter(|_| !has_other_flag));
+
     if config.has_static_voters && (given.is_some() || options.has("standalone")) {
         return fail(
             "You cannot specify controller.quorum.voters and format the node with \
@@ -210,11 +225,13 @@ pub fn voters(
              instead.",
         );
     }
+
     let listener = config
         .controller_listener_names
         .first()
         .cloned()
         .unwrap_or_default();
+
     let voter = |id, directory_id, host, port| Voter {
         key: ReplicaKey { id, directory_id },
         endpoints: vec![VoterEndpoint {
@@ -224,6 +241,7 @@ pub fn voters(
         }],
         kraft_versions: KRAFT_VERSIONS,
     };
+
     if let Some(text) = given {
         let mut voters = VoterSet::default();
         for text in text.trim().split(',').filter(|text| !text.is_empty()) {
@@ -234,12 +252,14 @@ pub fn voters(
             }
             voters.insert(voter(id, directory_id, host, port));
         }
+
         return if voters.is_empty() {
             fail("No voters given.")
         } else {
             Ok(Some(voters))
         };
     }
+
     if options.has("standalone") {
         if !config.is_controller {
             return fail("You can only use --standalone on a controller.");
@@ -254,12 +274,14 @@ pub fn voters(
             port,
         )])));
     }
+
     if config.is_controller && !config.has_static_voters && !options.has("no-initial-controllers") {
         return fail(
             "Because controller.quorum.voters is not set on this controller, you must specify one \
              of the following: --standalone, --initial-controllers, or --no-initial-controllers.",
         );
     }
+
     Ok(None)
 }
 
@@ -271,6 +293,7 @@ fn parse_dynamic_voter(text: &str) -> Result<(i32, String, u16, Uuid), String> {
     if id.is_empty() {
         return Err("Invalid @ at beginning of dynamic voter string.".to_owned());
     }
+
     let id: i32 = id
         .parse()
         .map_err(|_| "Failed to parse node id in dynamic voter string.")?;
@@ -279,9 +302,11 @@ fn parse_dynamic_voter(text: &str) -> Result<(i32, String, u16, Uuid), String> {
             "Invalid negative node id {id} in dynamic voter string."
         ));
     }
+
     if rest.is_empty() {
         return Err("No hostname found after node id.".to_owned());
     }
+
     let (host, rest) = match rest.strip_prefix('[') {
         Some(rest) => rest
             .split_once(']')
@@ -291,6 +316,7 @@ fn parse_dynamic_voter(text: &str) -> Result<(i32, String, u16, Uuid), String> {
                 .ok_or("No colon following hostname could be found.")?,
         ),
     };
+
     let rest = rest
         .strip_prefix(':')
         .ok_or("Port section must start with a colon.")?;
@@ -335,12 +361,14 @@ fn effective_release(
         (None, None) if unstable => newest.min(LATEST_METADATA_VERSION),
         (None, None) => DEFAULT_RELEASE,
     };
+
     if version > known.stable && !unstable {
         return fail(format!(
             "{METADATA_VERSION} {} is not yet stable.",
             version.name_of_any().unwrap_or_default()
         ));
     }
+
     Ok(version)
 }
 
@@ -363,6 +391,7 @@ fn effective_levels(
             supported.join(", ")
         ));
     }
+
     match (asked.get(KRAFT_VERSION), has_dynamic_quorum) {
         (Some(0), true) => {
             return fail(
@@ -383,8 +412,10 @@ fn effective_levels(
         }
         _ => {}
     }
+
     let mut levels = asked;
     levels.insert(METADATA_VERSION.to_owned(), version.0);
+
     for feature in &FEATURES {
         let default = if feature.name == KRAFT_VERSION {
             i16::from(has_dynamic_quorum)
@@ -393,6 +424,7 @@ fn effective_levels(
         };
         levels.entry(feature.name.to_owned()).or_insert(default);
     }
+
     for (name, &level) in levels.iter().filter(|(name, _)| *name != METADATA_VERSION) {
         let feature = named(name).filter(|feature| known.has_level(feature, level));
         let Some(feature) = feature else {
@@ -407,6 +439,7 @@ fn effective_levels(
             }
         }
     }
+
     Ok(levels)
 }
 
@@ -426,7 +459,9 @@ fn bootstrap_records(
             0,
         )
     };
+
     let mut records = vec![feature(METADATA_VERSION, version.0)];
+
     // kraft.version is stored in a control record, not in a feature level record.
     let others = levels.iter().filter(|(name, level)| {
         ![METADATA_VERSION, KRAFT_VERSION].contains(&name.as_str()) && **level > 0
@@ -435,9 +470,11 @@ fn bootstrap_records(
     if !users.is_empty() && !version.has_scram() {
         return fail("SCRAM is only supported in metadata.version 3.5-IV2 or later.");
     }
+
     for user in users {
         records.push(VersionedRecord::new(scram::parse(user, random)?, 0));
     }
+
     Ok(records)
 }
 
@@ -450,6 +487,7 @@ fn bootstrap_text(records: &[VersionedRecord], version: MetadataVersion) -> Stri
             .collect();
         format!("[{}]", numbers.join(", "))
     };
+
     let record = |record: &VersionedRecord| {
         let text = match &record.record {
             MetadataRecord::FeatureLevel(level) => {
@@ -470,8 +508,10 @@ fn bootstrap_text(records: &[VersionedRecord], version: MetadataVersion) -> Stri
             ),
             other => other.type_name().to_owned(),
         };
+
         format!("ApiMessageAndVersion({text} at version {})", record.version)
     };
+
     let records: Vec<String> = records.iter().map(record).collect();
     format!(
         "BootstrapMetadata(records=[{}], metadataVersionLevel={}, source=format command)",
@@ -520,6 +560,7 @@ impl Directories {
                 }
                 _ => {}
             }
+
             if let Some(id) = meta.node_id.filter(|id| *id != node_id) {
                 return fail(format!(
                     "Stored node id {id} doesn't match previous node id {node_id} in {path}. If \
@@ -527,6 +568,7 @@ impl Directories {
                      to create a new node, you should remove all data in your data directories."
                 ));
             }
+
             if let Some(id) = meta.directory_id
                 && let Some(other) = ids.insert(id, directory)
             {
@@ -536,6 +578,7 @@ impl Directories {
                 ));
             }
         }
+
         Ok(())
     }
 }
@@ -560,6 +603,7 @@ mod tests {
             parse_dynamic_voter("2@[::1]:1:sB2uZnh5TGWkQnRvM7cFWA"),
             Ok((2, "::1".to_owned(), 1, id))
         );
+
         for (text, error) in [
             ("1", "No @ found in dynamic voter string."),
             ("@h", "Invalid @ at beginning of dynamic voter string."),
@@ -591,12 +635,14 @@ mod tests {
             true,
         )
         .expect("levels");
+
         let others = [
             ("eligible.leader.replicas.version", 1),
             ("group.version", 1),
             ("kraft.version", 1),
             ("transaction.version", 1),
         ];
+
         for (name, level) in others.into_iter().chain([
             ("share.version", 0),
             ("streams.version", 0),
@@ -604,6 +650,7 @@ mod tests {
         ]) {
             assert_eq!(all.get(name), Some(&level), "{name}");
         }
+
         let error = |version, pairs: &[&str]| {
             effective_levels(
                 KnownLevels::ALL,

@@ -50,6 +50,7 @@ impl Meta {
                 ));
             }
         };
+
         let node = if version == 0 { "broker.id" } else { "node.id" };
         let node_id = match properties.get(node) {
             Some(id) => Some(
@@ -59,6 +60,7 @@ impl Meta {
             None if version == 0 => None,
             None => return Err(format!("Failed to find {node}")),
         };
+
         let directory_id = match properties.get("directory.id") {
             Some(id) => Some(
                 id.parse()
@@ -66,6 +68,7 @@ impl Meta {
             ),
             None => None,
         };
+
         Ok(Meta {
             version,
             cluster_id: properties.get("cluster.id").cloned(),
@@ -109,6 +112,7 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
             ));
             continue;
         }
+
         found.push(directory);
         match (Meta::read(directory), &first) {
             (None, _) => problems.push(format!("{directory} is not formatted.")),
@@ -126,6 +130,7 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
             (Some(Ok(_)), Some(_)) => {}
         }
     }
+
     if first.as_ref().is_some_and(|meta| meta.version == 0) {
         problems.push(
             "The kafka configuration file appears to be for a cluster in KRaft mode, but the \
@@ -133,12 +138,14 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
                 .to_owned(),
         );
     }
+
     let exit = if problems.is_empty() {
         Exit::SUCCESS
     } else {
         Exit::FAILURE
     };
     let metadata = first.as_ref().map(Meta::properties);
+
     if session.format() == Format::Json {
         let node_id = first.as_ref().and_then(|meta| meta.node_id);
         print_json(
@@ -147,6 +154,7 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
         )?;
         return Ok(exit);
     }
+
     let out = &mut session.out;
     if !found.is_empty() {
         writeln!(
@@ -163,6 +171,7 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
         }
         writeln!(out)?;
     }
+
     if let Some(metadata) = metadata {
         let pairs: Vec<String> = metadata
             .iter()
@@ -170,6 +179,7 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
             .collect();
         writeln!(out, "Found metadata: {{{}}}\n", pairs.join(", "))?;
     }
+
     if !problems.is_empty() {
         writeln!(
             out,
@@ -181,5 +191,6 @@ pub(super) fn run(session: &mut Session, config: &NodeConfig) -> anyhow::Result<
         }
         writeln!(out)?;
     }
+
     Ok(exit)
 }

@@ -27,6 +27,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
             "Failed to find equals sign in SCRAM argument '{argument}'"
         ));
     };
+
     let Some(mechanism) = Mechanism::from_name(name) else {
         return fail(format!("The add-scram mechanism {name} is not supported."));
     };
@@ -36,6 +37,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
     let Some(configs) = configs.strip_suffix(']') else {
         return fail("Expected configuration string to end with ]");
     };
+
     let mut values: BTreeMap<&str, &str> = BTreeMap::new();
     for config in configs.split(',') {
         let Some((name, value)) = config.split_once('=') else {
@@ -50,9 +52,11 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
             .and_then(|value| value.strip_suffix('"'));
         values.insert(name, quoted.unwrap_or(value));
     }
+
     let Some(name) = values.remove("name") else {
         return fail("You must supply 'name' to add-scram");
     };
+
     let salt = match values
         .remove("salt")
         .map(|text| (text, STANDARD.decode(text)))
@@ -61,6 +65,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
         Some((_, Ok(salt))) => Some(salt),
         Some((text, Err(_))) => return fail(format!("Failed to decode given salt: {text}")),
     };
+
     let iterations = match values
         .remove("iterations")
         .map(|text| (text, text.parse::<i32>()))
@@ -69,6 +74,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
         Some((_, Ok(iterations))) => iterations,
         Some((text, Err(_))) => return fail(format!("Failed to parse iterations count: {text}")),
     };
+
     let from_file = match values.remove("password-file") {
         Some(_) if values.contains_key("password") => {
             return fail("You must supply only one of 'password' and 'password-file' to add-scram");
@@ -78,6 +84,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
             .transpose()
             .map_err(|error| Failure::new(error.to_string()))?,
     };
+
     let salted = match (
         values.remove("password").or(from_file.as_deref()),
         values.remove("saltedpassword"),
@@ -95,12 +102,14 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
         // As in Kafka, a plain password takes precedence over a salted password.
         (Some(password), _) => PasswordSource::From(password),
     };
+
     if !values.is_empty() {
         return fail(format!(
             "Unknown SCRAM configurations: {}",
             values.into_keys().collect::<Vec<_>>().join(", ")
         ));
     }
+
     let mechanism_name = format!("{mechanism_name:?}", mechanism_name = JavaName(mechanism));
     if iterations < mechanism.min_iterations() {
         return fail(format!(
@@ -108,12 +117,14 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
             mechanism.min_iterations()
         ));
     }
+
     if iterations > mechanism.max_iterations() {
         return fail(format!(
             "The 'iterations' value must be <= {} for add-scram using {mechanism_name}",
             mechanism.max_iterations()
         ));
     }
+
     let salt = salt.unwrap_or_else(|| random_salt(random));
     let salted = match salted {
         PasswordSource::Already(salted) => salted,
@@ -123,6 +134,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
         stored_key,
         server_key,
     } = Verifiers::of_salted_password(mechanism, &salted);
+
     Ok(UserScramCredentialRecord {
         name: name.to_owned(),
         mechanism: mechanism.code(),

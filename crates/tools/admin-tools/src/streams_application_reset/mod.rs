@@ -50,6 +50,7 @@ const DEFAULT_SERVER: &str = "localhost:9092";
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let config = config(session, options)?;
+
     // Kafka's tool parses the reset target lazily, so it reports errors in it late.
     let target = match target(session, options) {
         Err(error) if !session.compat() => return Err(error),
@@ -57,6 +58,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
     let servers = connect::describe_servers(&config);
     let runtime = runtime()?;
+
     let result = runtime.block_on(async {
         let admin = &connect::admin(
             session,
@@ -67,8 +69,10 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         let _printing = session.report_lost_brokers(admin.cluster());
         reset(session, admin, &request, target, &servers).await
     });
+
     // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
     runtime.shutdown_background();
+
     match result {
         // Kafka's tool does not print its usage for argument errors found during execution.
         Err(error) if session.compat() && error.is::<Usage>() => {
@@ -152,6 +156,7 @@ async fn reset(
         .filter(|topic| !topic.is_internal)
         .map(|topic| topic.name)
         .collect_set();
+
     if request.dry_run && is_plain(session) {
         writeln!(
             session.out,
@@ -159,6 +164,7 @@ async fn reset(
              Tool----"
         )?;
     }
+
     let compat = session.compat();
     let internal_topics = internal_topics(request, &topics);
     if !compat {
@@ -170,14 +176,17 @@ async fn reset(
             check_topic_ownership(admin, &request.application, inferred).await?;
         }
     }
+
     let mut plan = plan_offsets(session, admin, request, target, &topics).await?;
     let has_offsets = !plan.inputs.is_empty() || !plan.intermediates.is_empty();
+
     if !compat && !request.dry_run {
         let topics = internal_topics.as_deref().unwrap_or_default();
         if !confirm(session, request, topics, servers)? {
             return Ok(Exit::FAILURE);
         }
     }
+
     if has_offsets {
         if !request.dry_run {
             commit(admin, request, &plan).await?;
@@ -186,6 +195,7 @@ async fn reset(
             writeln!(session.out, "Done.")?;
         }
     }
+
     plan.internal_topics = internal_topics?;
     if is_plain(session) {
         let kind = if request.internal_topics.is_empty() {
@@ -199,11 +209,13 @@ async fn reset(
             plan.internal_topics.join(", ")
         )?;
     }
+
     let mut exit = if plan.missing.is_empty() {
         Exit::SUCCESS
     } else {
         Exit::FAILURE
     };
+
     if !request.dry_run {
         let mut failed = false;
         for (topic, outcome) in
@@ -218,10 +230,12 @@ async fn reset(
                 );
             }
         }
+
         if failed && compat {
             return Ok(exit);
         }
     }
+
     match session.format() {
         Format::Plain => writeln!(session.out, "Done.")?,
         Format::Table => print_table(session, request, &plan)?,
@@ -242,6 +256,7 @@ async fn reset(
             )?;
         }
     }
+
     Ok(exit)
 }
 
@@ -256,6 +271,7 @@ async fn ensure_inactive(
         .describe_consumer_groups(std::slice::from_ref(group))
         .await
         .remove(group);
+
     let members = match described.unwrap_or_else(|| Err(ErrorCode::GroupIdNotFound.into())) {
         Ok(group) => group.members,
         Err(error) if !error.is(ErrorCode::GroupIdNotFound) => return Err(error.into()),
@@ -269,6 +285,7 @@ async fn ensure_inactive(
             let members = described
                 .and_then(Result::ok)
                 .map_or(0, |group| group.members.len());
+
             if members > 0 {
                 return Err(Failure::new(format!("application '{group}' is running"))
                     .advise(stop_members_hint(members))
@@ -280,6 +297,7 @@ async fn ensure_inactive(
     if members.is_empty() {
         return Ok(());
     }
+
     if !request.force {
         let ids: Vec<&str> = members
             .iter()
@@ -293,15 +311,18 @@ async fn ensure_inactive(
             .advise("stop it, or use --force to remove stale members")
             .into());
     }
+
     if is_plain(session) {
         writeln!(
             session.out,
             "Force deleting all active members in the group: {group}"
         )?;
     }
+
     if request.dry_run && !session.compat() {
         return Ok(());
     }
+
     let members: Vec<MemberToRemove> = members
         .into_iter()
         .map(|member| match member.group_instance_id {
@@ -316,6 +337,7 @@ async fn ensure_inactive(
             },
         })
         .collect();
+
     for (member, outcome) in admin.remove_members_from_group(group, &members).await? {
         match outcome {
             Err(error) if !error.is(ErrorCode::UnknownMemberId) => {
@@ -326,6 +348,7 @@ async fn ensure_inactive(
             _ => {}
         }
     }
+
     Ok(())
 }
 
@@ -338,6 +361,7 @@ fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<S
         .iter()
         .filter(|topic| !is_named(topic) && is_internal_topic(topic, &request.application));
     let inferred: Vec<String> = inferred.cloned().collect();
+
     let Some(foreign) = request
         .internal_topics
         .iter()
@@ -349,6 +373,7 @@ fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<S
             request.internal_topics.clone()
         });
     };
+
     let failure = Failure::new(format!(
         "'{foreign}' is not an internal topic of application '{}'",
         request.application
@@ -369,11 +394,13 @@ async fn check_topic_ownership(
     if topics.is_empty() {
         return Ok(());
     }
+
     // Ignore ListGroups errors, because Kafka's tool works without that request.
     let listed = admin
         .list_groups(&ListGroupsFilter::default())
         .await
         .unwrap_or_default();
+
     for other in listed
         .groups
         .iter()
@@ -387,6 +414,7 @@ async fn check_topic_ownership(
             return Err(failure.advise("specify the topics to delete with --internal-topics"));
         }
     }
+
     Ok(())
 }
 
@@ -402,11 +430,13 @@ async fn plan_offsets(
     let intermediates = &request.intermediate_topics;
     let mut plan = Plan::default();
     let plain = is_plain(session);
+
     if !intermediates.is_empty() {
         session.deprecated(
             "WARN: `--intermediate-topics` is deprecated and will be removed in a future release",
         )?;
     }
+
     if inputs.is_empty() && intermediates.is_empty() {
         if plain {
             writeln!(
@@ -416,6 +446,7 @@ async fn plan_offsets(
         }
         return Ok(plan);
     }
+
     if plain && !inputs.is_empty() {
         writeln!(
             session.out,
@@ -423,6 +454,7 @@ async fn plan_offsets(
             inputs.join(", ")
         )?;
     }
+
     if plain && !intermediates.is_empty() {
         writeln!(
             session.out,
@@ -430,6 +462,7 @@ async fn plan_offsets(
             intermediates.join(", ")
         )?;
     }
+
     for (kind, named, label) in [
         ("input", inputs, "Topic: "),
         ("intermediate", intermediates, "Topic:"),
@@ -447,6 +480,7 @@ async fn plan_offsets(
                 writeln!(session.out, "{label}{topic}")?;
             }
         }
+
         if !session.compat() {
             for topic in &missing {
                 let near = suggest::closest(topic, topics.iter().map(String::as_str));
@@ -458,6 +492,7 @@ async fn plan_offsets(
         }
         plan.missing.extend(missing.into_iter().cloned());
     }
+
     let partitions = partitions(admin, inputs, topics).await?;
     if !partitions.is_empty() {
         let group = &request.application;
@@ -467,6 +502,7 @@ async fn plan_offsets(
                 "Following input topics offsets will be reset to (for consumer group {group})"
             )?;
         }
+
         plan.inputs = offsets::new_offsets(session, admin, group, &partitions, &target?).await?;
         for (it, offset) in plan.inputs.iter().filter(|_| plain) {
             writeln!(
@@ -476,12 +512,14 @@ async fn plan_offsets(
             )?;
         }
     }
+
     let intermediates: Vec<String> = intermediates
         .iter()
         .filter(|topic| !inputs.contains(topic))
         .cloned()
         .collect();
     let partitions = self::partitions(admin, &intermediates, topics).await?;
+
     if !partitions.is_empty() {
         if plain {
             let group = &request.application;
@@ -496,6 +534,7 @@ async fn plan_offsets(
         }
         plan.intermediates = offsets::end_offsets(admin, &partitions).await?;
     }
+
     Ok(plan)
 }
 
@@ -572,6 +611,7 @@ fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow:
     if !offsets.is_empty() {
         resets::reset_table(&[(request.application.clone(), offsets)].into()).print(session)?;
     }
+
     if !plan.internal_topics.is_empty() {
         let mut table = Table::new([text(if request.dry_run {
             "TOPICS TO DELETE"
@@ -584,8 +624,10 @@ fn print_table(session: &mut Session, request: &Request, plan: &Plan) -> anyhow:
         }
         table.print(session)?;
     }
+
     if request.dry_run && !session.quiet() {
         session.warn("this was a dry run; remove --dry-run to apply it");
     }
+
     Ok(())
 }

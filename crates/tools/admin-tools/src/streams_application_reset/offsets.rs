@@ -63,6 +63,7 @@ pub(super) async fn new_offsets(
                 0
             };
             let committed = fetch_committed(admin, application).await?;
+
             // Partitions without a committed offset default to the log end offset.
             let ends = end_offsets(admin, partitions).await?;
             let position = |(partition, end): (TopicPartition, i64)| {
@@ -86,6 +87,7 @@ pub(super) async fn new_offsets(
                         .into(),
                 );
             }
+
             if let Some(foreign) = plan
                 .keys()
                 .find(|partition| !partitions.contains(partition))
@@ -95,9 +97,11 @@ pub(super) async fn new_offsets(
                 ))
                 .into());
             }
+
             plan
         }
     };
+
     clamp_to_log(session, admin, partitions, wanted).await
 }
 
@@ -162,6 +166,7 @@ async fn clamp_to_log(
         };
         offsets.insert(partition, adjusted);
     }
+
     Ok(offsets)
 }
 

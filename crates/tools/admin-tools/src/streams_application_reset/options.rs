@@ -40,6 +40,7 @@ pub(super) fn command() -> Command {
              kafka-streams-application-reset --bootstrap-server localhost:9092 --application-id word-count \\\n      \
              --input-topics lines --dry-run",
         );
+
     args::with_general_args(command)
 }
 
@@ -69,15 +70,18 @@ impl Request {
         if !options.has("application-id") && session.compat() {
             return Err(Usage::new("Missing required option(s) [application-id]").into());
         }
+
         options.require("application-id")?;
         check_exclusive(options, &RESET_TARGET_FLAGS)?;
         options.conflict("config-file", &["command-config"])?;
+
         if options.has("config-file") {
             session.deprecated(
                 "Option --config-file has been deprecated and will be removed in a future version. \
                  Use --command-config instead.",
             )?;
         }
+
         let list = |name: &str| -> Vec<String> {
             let lists = options
                 .values(name)
@@ -88,6 +92,7 @@ impl Request {
                 .map(str::to_owned)
                 .collect()
         };
+
         Ok(Request {
             application: options
                 .value("application-id")?

@@ -41,6 +41,7 @@ pub(super) fn internal_topics(
         .filter(|topic| !inputs.contains(topic));
     let (internal, others): (Vec<&str>, Vec<&str>) =
         made.partition(|topic| is_internal_topic(topic, &group.group_id));
+
     for topic in others {
         let id = &group.group_id;
         if behavior.prints_problems_to_stdout {
@@ -55,6 +56,7 @@ pub(super) fn internal_topics(
             ));
         }
     }
+
     let mut internal: Vec<String> = internal.into_iter().map(str::to_owned).collect();
     internal.shared_sort();
     internal.dedup();
@@ -88,6 +90,7 @@ pub(super) async fn groups(
             }
         }
     }
+
     if options.has("dry-run") {
         let exit = deletion::preview(session, admin, Kind::Streams, &ids).await?;
         if session.format() != Format::Json {
@@ -97,6 +100,7 @@ pub(super) async fn groups(
         }
         return Ok(exit);
     }
+
     let also = match topics.values().map(Vec::len).sum() {
         0 => "all committed offsets".to_owned(),
         count => {
@@ -109,6 +113,7 @@ pub(super) async fn groups(
             format!("all committed offsets, and {count} topics,")
         }
     };
+
     let deleted = deletion::delete(
         session,
         behavior,
@@ -122,6 +127,7 @@ pub(super) async fn groups(
     let Some(deletion) = deleted else {
         return Ok(Exit::FAILURE);
     };
+
     let deleted = deletion.deleted.clone();
     let mut failed: BTreeMap<&str, ClientError> = BTreeMap::new();
     for group in &deleted {
@@ -139,6 +145,7 @@ pub(super) async fn groups(
             failed.entry(group).or_insert(error);
         }
     }
+
     let exit = deletion::print(session, behavior, admin, Kind::Streams, deletion).await?;
     if topics.is_empty() || deleted.is_empty() || session.format() == Format::Json {
         return Ok(
@@ -149,6 +156,7 @@ pub(super) async fn groups(
             },
         );
     }
+
     if failed.is_empty() {
         let cleaned = session.shown(&deletion::quote_names(
             deleted.iter().filter(|group| topics.contains_key(*group)),
@@ -160,10 +168,12 @@ pub(super) async fn groups(
         )?;
         return Ok(exit);
     }
+
     writeln!(
         session.out,
         "Deletion of some associated internal topics failed:"
     )?;
+
     for (group, error) in &failed {
         let words = java_exception::exception(error);
         writeln!(
@@ -171,6 +181,7 @@ pub(super) async fn groups(
             "* Internal topics of the streams group '{group}' could not be deleted due to: {words}"
         )?;
     }
+
     Ok(if behavior.reports_failure_in_exit_code {
         Exit::FAILURE
     } else {
@@ -197,6 +208,7 @@ pub(super) async fn offsets(
         )
         .await;
     }
+
     let described = admin
         .describe_streams_groups(std::slice::from_ref(&id))
         .await
@@ -208,6 +220,7 @@ pub(super) async fn offsets(
         }
         Err(error) => return Err(explain_error(admin, Kind::Streams, &id, error).await),
     };
+
     let partitions = committed_in_inputs(admin, &group)
         .await?
         .into_keys()
@@ -216,6 +229,7 @@ pub(super) async fn offsets(
         partitions,
         missing: BTreeMap::new(),
     };
+
     delete_offsets::delete_for_partitions(
         session,
         behavior,

@@ -40,17 +40,20 @@ pub(super) async fn run(
         },
         _ => View::Offsets,
     };
+
     let verbose = options.has("verbose");
     let ids = group_ids(session, options, admin, Kind::Streams).await?;
     if options.has("topology") {
         return topology::run(session, behavior, admin, &ids).await;
     }
+
     let mut results = session
         .with_progress(
             "Describing groups",
             streams_group_details(admin, &ids, false),
         )
         .await;
+
     if behavior.stops_at_first_error {
         // Kafka's tool describes the groups in command-line order, and stops at the first failure.
         let named: Vec<String> = options
@@ -58,6 +61,7 @@ pub(super) async fn run(
             .into_iter()
             .map(str::to_owned)
             .collect();
+
         for id in if named.is_empty() { ids } else { named } {
             let Some(group) = results.remove(&id) else {
                 continue;
@@ -72,8 +76,10 @@ pub(super) async fn run(
             )
             .await?;
         }
+
         return Ok(Exit::SUCCESS);
     }
+
     let (groups, exit) =
         collect_descriptions(session, behavior, admin, Kind::Streams, results).await?;
     print(session, behavior, admin, groups, view, verbose).await?;
@@ -92,6 +98,7 @@ async fn print(
         let groups: Vec<_> = groups.into_iter().map(|details| details.group).collect();
         return print_offsets(session, behavior, admin, &groups, verbose).await;
     }
+
     let groups: Vec<Group> = groups.into_iter().map(group).collect();
     match (session.format(), view) {
         (Format::Json, _) => print_json(session, &groups)?,
@@ -125,6 +132,7 @@ async fn print(
             }
         }
     }
+
     Ok(())
 }
 
@@ -166,6 +174,7 @@ async fn print_offsets(
             partitions,
         });
     }
+
     match session.format() {
         Format::Json => print_json(session, &shown)?,
         Format::Table => {
@@ -191,6 +200,7 @@ async fn print_offsets(
             }
         }
     }
+
     Ok(())
 }
 

@@ -107,16 +107,19 @@ pub(super) async fn offsets(
     if and_committed {
         partitions.extend(committed.keys().cloned());
     }
+
     let starts = list_offsets(admin, &partitions, OffsetSpec::Earliest).await?;
     let ends = list_offsets(admin, &partitions, OffsetSpec::Latest).await?;
     let row = |partition: TopicPartition| {
         let offset = committed.get(&partition).and_then(Option::as_ref);
         let end = ends.get(&partition).copied().unwrap_or_default();
+
         // A partition without a committed offset is read from its start.
         let next = offset.map_or_else(
             || starts.get(&partition).copied().unwrap_or_default(),
             |offset| offset.offset,
         );
+
         PartitionOffset {
             topic: partition.topic,
             partition: partition.partition,
@@ -126,6 +129,7 @@ pub(super) async fn offsets(
             lag: end - next,
         }
     };
+
     Ok(partitions.into_iter().map(row).collect())
 }
 

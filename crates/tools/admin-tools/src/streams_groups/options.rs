@@ -94,6 +94,7 @@ pub(super) fn command() -> Command {
             ),
         ])
         .after_help(EXAMPLES);
+
     args::with_general_args(command)
 }
 
@@ -117,8 +118,10 @@ pub(super) fn parse_action(
     for name in ["members", "offsets", "topology", "assignor", "verbose"] {
         options.require_used_with(name, &["describe"])?;
     }
+
     options.require_used_with("assignor", &["state"])?;
     require_servers(session, behavior, options)?;
+
     if options.has("describe") {
         require_groups(options, "describe", "[all-groups], [group]")?;
         if options.has("topology")
@@ -134,6 +137,7 @@ pub(super) fn parse_action(
         }
         check_describe(options)?;
     }
+
     if options.has("delete") {
         require_groups(options, "delete", "[all-groups], [group]")?;
         if options.has("input-topic") || options.has("all-input-topics") {
@@ -144,15 +148,19 @@ pub(super) fn parse_action(
             ));
         }
     }
+
     if options.has("delete-offsets") {
         check_delete_offsets(options)?;
     }
+
     if options.has("reset-offsets") {
         require_dry_run_or_execute(options)?;
         require_groups(options, "reset-offsets", "[all-groups], [group]")?;
         check_exclusive(options, &RESET_TARGET_FLAGS)?;
     }
+
     check_internal_topics(options)?;
+
     // Kafka's tool accepts `--dry-run` only with `--reset-offsets`.
     let takes_dry_run = options.has("reset-offsets")
         || (behavior.previews_streams_deletions
@@ -167,9 +175,11 @@ pub(super) fn parse_action(
             ours,
         ));
     }
+
     options.conflict("list", &["members", "offsets"])?;
     options.conflict("group", &["all-groups", "list"])?;
     options.conflict("input-topic", &["list", "describe", "delete"])?;
+
     let action = selected_action(options, &ACTIONS).ok_or_else(|| {
         let text = "Command must include exactly one action: --list, --describe, --delete, \
                     --reset-offsets, or --delete-offsets.";
@@ -187,6 +197,7 @@ pub(super) fn parse_action(
             return Err(Usage::new(text));
         }
     }
+
     Ok(action)
 }
 
@@ -232,5 +243,6 @@ fn check_internal_topics(options: &Options) -> Result<(), Usage> {
             "--delete-internal-topic works only with --reset-offsets and --execute",
         ));
     }
+
     Ok(())
 }

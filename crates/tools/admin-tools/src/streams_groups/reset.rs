@@ -39,6 +39,7 @@ pub(super) async fn run(
             .groups(session, behavior, options, admin, ids)
             .await?;
     }
+
     let execute = options.has("execute");
     let described = session
         .with_progress("Describing groups", admin.describe_streams_groups(&ids))
@@ -47,6 +48,7 @@ pub(super) async fn run(
     let mut all_offsets: BTreeMap<String, NewOffsets> = BTreeMap::new();
     let mut old_offsets = OldOffsets::default();
     let mut internal_topics = InternalTopics::new();
+
     for (id, description) in described {
         let description = match description {
             Ok(group) if !matches!(group.state, GroupState::Empty | GroupState::Dead) => {
@@ -55,6 +57,7 @@ pub(super) async fn run(
                     "Assignments can only be reset if the group '{id}' is inactive, but the \
                      current state is {state}."
                 );
+
                 if behavior.prints_problems_to_stdout {
                     writeln!(session.out, "\nError: {text}")?;
                     all_offsets.insert(id, NewOffsets::new());
@@ -82,6 +85,7 @@ pub(super) async fn run(
                 continue;
             }
         };
+
         let offsets = compute_new_offsets(
             session,
             behavior,
@@ -92,6 +96,7 @@ pub(super) async fn run(
             target.as_ref(),
         )
         .await?;
+
         if let (Ok(group), true) = (&description, execute) {
             let topics = match options.has("delete-all-internal-topics") {
                 true => super::delete::internal_topics(session, behavior, group)?,
@@ -103,13 +108,16 @@ pub(super) async fn run(
             };
             internal_topics.insert(id.clone(), topics);
         }
+
         if should_print_summary(session, behavior, options) {
             old_offsets.record(&id, fetch_committed(admin, &id).await?, &offsets);
         }
         all_offsets.insert(id, offsets);
     }
+
     // A reset that deletes internal topics cannot be undone.
     let can_undo = execute && internal_topics.values().all(Vec::is_empty);
+
     if execute {
         check_all_or_none(options, exit, all_offsets.len())?;
         if !confirm(session, behavior, options, &all_offsets, &internal_topics)? {
@@ -125,6 +133,7 @@ pub(super) async fn run(
             }
         }
     }
+
     old_offsets.print(
         session,
         behavior,
@@ -132,6 +141,7 @@ pub(super) async fn run(
         &all_offsets,
         super::rows::reset_plain,
     )?;
+
     old_offsets.explain(session, options, &all_offsets, can_undo);
     Ok(exit)
 }
@@ -175,6 +185,7 @@ async fn delete_topics_of_reset(
     let Some((topic, error)) = failed.first() else {
         return Ok(true);
     };
+
     if !behavior.prints_problems_to_stdout {
         for (topic, error) in &failed {
             session.report(&anyhow::anyhow!(
@@ -195,6 +206,7 @@ async fn delete_topics_of_reset(
         )?;
         session.warn(format_args!("{topic}: {error}"));
     }
+
     Ok(false)
 }
 
@@ -213,6 +225,7 @@ async fn compute_new_offsets(
             .as_ref()
             .map_err(|error| java_exception::wrap_rethrown(error.clone()))
     };
+
     let partitions: BTreeSet<TopicPartition> = if options.has("all-input-topics") {
         committed_in_inputs(admin, known()?)
             .await?
@@ -231,6 +244,7 @@ async fn compute_new_offsets(
         )
         .into());
     };
+
     let Some(target) = target else {
         let scenarios = "[to-offset], [shift-by], [to-datetime], [by-duration], [to-earliest], \
                          [to-latest], [to-current], [from-file]";
@@ -239,14 +253,17 @@ async fn compute_new_offsets(
         ))
         .into());
     };
+
     if options.has("input-topic") {
         target.check_file_partitions(behavior, id, &partitions)?;
     }
+
     let committed = if target.needs_committed() {
         committed_in_sources(admin, known()?).await?
     } else {
         CommittedOffsets::new()
     };
+
     new_offsets(
         session,
         behavior,
@@ -276,6 +293,7 @@ async fn require_committed(
     if foreign.is_empty() {
         return Ok(partitions);
     }
+
     if behavior.prints_problems_to_stdout {
         writeln!(
             session.out,
@@ -283,6 +301,7 @@ async fn require_committed(
         )?;
         return Ok(BTreeSet::new());
     }
+
     let failure = Failure::new(format!(
         "group '{group}' has no offsets for {}",
         foreign.join(", ")

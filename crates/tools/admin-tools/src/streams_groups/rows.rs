@@ -140,6 +140,7 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
         };
         pad(&[&start[..], rest].concat()) + "\n"
     };
+
     let mut lines = line([
         "GROUP",
         "TOPIC",
@@ -149,6 +150,7 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
         "LOG-END-OFFSET",
         "OFFSET-LAG",
     ]);
+
     for row in &group.partitions {
         lines += &line([
             &group.group,
@@ -160,6 +162,7 @@ pub(super) fn offsets_plain(group: &GroupOffsets, verbose: bool) -> String {
             &row.lag.to_string(),
         ]);
     }
+
     lines
 }
 
@@ -180,6 +183,7 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
     if group.partitions.is_empty() {
         return format!("{heading}\n");
     }
+
     let mut table = Table::new([
         text("TOPIC").cut(Elide::Middle),
         number("PARTITION").or("PART"),
@@ -187,6 +191,7 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
         number("LOG-END-OFFSET").or("END"),
         number("LAG"),
     ]);
+
     for row in &group.partitions {
         table.row([
             TableCell::from(&row.topic),
@@ -196,6 +201,7 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
             TableCell::with_tone(row.lag, lag_tone(Some(row.lag))),
         ]);
     }
+
     if group.partitions.len() > 1 {
         let total = TableCell::with_tone(lag.text(), lag_tone(lag.total));
         table.row([
@@ -206,6 +212,7 @@ pub(super) fn offsets_table(group: &GroupOffsets, width: Option<usize>, color: b
             total,
         ]);
     }
+
     format!("{heading}\n{}", table.render(width, color))
 }
 
@@ -217,6 +224,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> 
     );
     let assignor = group.assignor.as_deref().unwrap_or_default();
     let assignor_width = max_width([assignor], 15);
+
     let line = |[
         id,
         coordinator,
@@ -236,6 +244,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> 
         };
         pad(&[&start[..], epochs, &[(members, 0)]].concat()) + "\n"
     };
+
     let heading = line([
         "GROUP",
         "COORDINATOR (ID)",
@@ -245,6 +254,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool, with_assignor: bool) -> 
         "TARGET-ASSIGNMENT-EPOCH",
         "#MEMBERS",
     ]);
+
     let epoch = group.group_epoch.to_string();
     let target_epoch = group.target_assignment_epoch.to_string();
     heading
@@ -307,6 +317,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
             pad(&[(member, member_width), (protocol, 15), (epoch, 15)])
         )
     };
+
     let mut lines = line([
         "GROUP",
         "TARGET-ASSIGNMENT-EPOCH",
@@ -318,12 +329,14 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
         "CLIENT-ID",
         "ASSIGNMENTS",
     ]);
+
     for member in &group.members {
         let target = if verbose {
             member.target_assignment.text("TARGET-")
         } else {
             String::new()
         };
+
         lines += &line([
             &group.group,
             &group.target_assignment_epoch.to_string(),
@@ -336,6 +349,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
             &(member.assignment.text("") + &target),
         ]);
     }
+
     lines
 }
 
@@ -384,6 +398,7 @@ mod tests {
             assignment: tasks(&[0, 1]),
             target_assignment: tasks(&[0]),
         };
+
         Group {
             group: "g".to_owned(),
             state: "Stable".to_owned(),
@@ -407,6 +422,7 @@ mod tests {
             log_end_offset: 10,
             lag: 10 - current.unwrap_or(0),
         };
+
         let partitions = vec![row(0, Some(4)), row(1, None)];
         let group = GroupOffsets {
             group: "g".to_owned(),

@@ -69,12 +69,14 @@ pub(super) async fn run(
                 .as_ref()
                 .is_err_and(|error| error.is_unsupported_version())
         });
+
     if is_too_old && behavior.explains_problems {
         anyhow::bail!(
             "the brokers cannot describe topologies; --topology needs Kafka 4.4 or later, with \
              streams groups enabled"
         );
     }
+
     let (groups, mut exit) =
         collect_descriptions(session, behavior, admin, Kind::Streams, results).await?;
     let mut topologies = Vec::new();
@@ -83,6 +85,7 @@ pub(super) async fn run(
             exit = report_missing(session, behavior, &details)?;
             continue;
         };
+
         let topology = Topology {
             group: details.group.group_id,
             subtopologies: subtopologies(description)?,
@@ -91,16 +94,20 @@ pub(super) async fn run(
             topologies.push(topology);
             continue;
         }
+
         if session.format() == Format::Table && ids.len() > 1 {
             let group = session.shown(&topology.group);
             writeln!(session.out, "{group}:")?;
         }
+
         let text = format_topology(&topology.subtopologies, &|name| session.shown(name));
         writeln!(session.out, "{text}")?;
     }
+
     if session.format() == Format::Json {
         print_json(session, &topologies)?;
     }
+
     Ok(exit)
 }
 
@@ -130,6 +137,7 @@ fn report_missing(
         writeln!(session.out, "\nError: {problem}")?;
         return Ok(Exit::FAILURE);
     }
+
     Ok(session.report(&anyhow::anyhow!("{problem}{advice}")))
 }
 
@@ -162,12 +170,14 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
                 .push(node.name.clone());
         }
     }
+
     let sorted = |names: &[String]| {
         let mut names = names.to_vec();
         names.shared_sort();
         names
     };
     let mut nodes = Vec::new();
+
     for node in described {
         let (node_type, topics) = match node.node_type {
             1 => (NodeType::Source, sorted(&node.source_topics)),
@@ -178,6 +188,7 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
                 node.name
             ),
         };
+
         nodes.push(Node {
             name: node.name.clone(),
             node_type,
@@ -187,6 +198,7 @@ fn nodes(described: &[TopologyDescriptionNode]) -> anyhow::Result<Vec<Node>> {
             predecessors: sorted(&predecessors.remove(node.name.as_str()).unwrap_or_default()),
         });
     }
+
     Ok(nodes)
 }
 
@@ -199,6 +211,7 @@ fn format_topology(parts: &[Subtopology], shown: &dyn Fn(&str) -> String) -> Str
             shown(&names.join(", "))
         }
     };
+
     let mut text = "Topologies:\n".to_owned();
     for part in parts {
         let note = if part.global {
@@ -207,12 +220,14 @@ fn format_topology(parts: &[Subtopology], shown: &dyn Fn(&str) -> String) -> Str
             ""
         };
         text += &format!("   Sub-topology: {}{note}\n", shown(&part.id));
+
         for node in &part.nodes {
             let (name, to, from) = (
                 shown(&node.name),
                 list(&node.successors, "none"),
                 list(&node.predecessors, "none"),
             );
+
             text += &match node.node_type {
                 NodeType::Source => format!(
                     "    Source: {name} (topics: [{}])\n      --> {to}\n",
@@ -230,7 +245,9 @@ fn format_topology(parts: &[Subtopology], shown: &dyn Fn(&str) -> String) -> Str
                 ),
             };
         }
+
         text.push('\n');
     }
+
     text
 }

@@ -423,6 +423,7 @@ mod tests {
             last_known_elr: Some(vec![]),
             ..Default::default()
         };
+
         TopicDescription {
             topic: "t".into(),
             topic_id: Some("abc".into()),
@@ -519,6 +520,7 @@ mod tests {
             }),
             [1, 2]
         );
+
         assert_eq!(
             filtered_partitions(Filters {
                 at_min_isr: true,

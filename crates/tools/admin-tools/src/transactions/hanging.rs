@@ -61,6 +61,7 @@ pub(super) async fn find(
     } else {
         retain_hanging(session, admin, candidates).await?
     };
+
     let now_ms = SystemClock::new().now_ms();
     let row = |(partition, state): &OpenTxn| {
         vec![
@@ -78,6 +79,7 @@ pub(super) async fn find(
     if !session.compat() && !session.quiet() && !hanging.is_empty() {
         session.warn("'abort --topic TOPIC --partition N --start-offset OFFSET' ends one");
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -106,6 +108,7 @@ async fn partitions(
             listed.into_iter().map(|topic| topic.name).collect()
         }
     };
+
     let mut partitions = Vec::new();
     for batch in topics.chunks(MAX_ITEMS_PER_REQUEST) {
         for (topic, described) in admin.describe_topics(batch).await {
@@ -118,6 +121,7 @@ async fn partitions(
                 };
                 to_user_error(session, what, error.clone(), kafkas_message(&error))
             })?;
+
             let kept = described.partitions.iter().filter(|it| {
                 search
                     .broker
@@ -126,6 +130,7 @@ async fn partitions(
             partitions.extend(kept.map(|it| TopicPartition::new(topic.clone(), it.partition)));
         }
     }
+
     Ok(partitions)
 }
 
@@ -158,6 +163,7 @@ async fn candidates(
                 let words = producers_message(&partition, search.broker, &error);
                 to_user_error(session, what, error, words)
             })?;
+
             let is_old = |state: &ProducerState| {
                 state.current_transaction_start_offset.is_some()
                     && now_ms - state.last_timestamp > search.older_than_ms
@@ -170,6 +176,7 @@ async fn candidates(
             );
         }
     }
+
     Ok(candidates)
 }
 
@@ -194,6 +201,7 @@ pub async fn retain_hanging(
     let listed = admin.list_transactions(&filter).await;
     let listed = listed
         .map_err(|error| to_user_error(session, &what, error.clone(), kafkas_message(&error)))?;
+
     let mut ids: BTreeMap<i64, String> = BTreeMap::new();
     for (_, listings) in listed {
         let listings = listings.map_err(|error| {
@@ -204,6 +212,7 @@ pub async fn retain_hanging(
             .filter(|listing| producer_ids.contains(&listing.producer_id));
         ids.extend(asked.map(|listing| (listing.producer_id, listing.transactional_id)));
     }
+
     let names: Vec<String> = ids.values().cloned().collect();
     let mut described: BTreeMap<String, TransactionDescription> = BTreeMap::new();
     for (id, description) in admin.describe_transactions(&names).await {
@@ -223,6 +232,7 @@ pub async fn retain_hanging(
             }
         }
     }
+
     // The coordinator lists all partitions of an ongoing transaction, but for a completing
     // transaction only the partitions that still need a marker.
     let is_live = |(partition, state): &OpenTxn| {

@@ -168,6 +168,7 @@ fn command() -> Command {
          orders\n  kafka-transactions --bootstrap-server localhost:9092 abort --topic orders \
          --partition 0 --start-offset 42",
     );
+
     args::with_general_args(command).mut_arg("version", |version| version.alias("v"))
 }
 
@@ -176,6 +177,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     if command == FORCE_TERMINATE && session.compat() {
         return Err(Usage(format!("invalid choice: '{command}'")).into());
     }
+
     if let Some(missing) = required_flags(command)
         .iter()
         .find(|option| !options.has(option))
@@ -187,17 +189,21 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             )
             .into());
     }
+
     if !connect::has_servers(session, options) {
         return Err(Usage::new("argument --bootstrap-server is required").into());
     }
+
     let work = Action::read(session, options, command)?;
     let config = match connect::admin_config(session, options, None) {
         Err(error) if session.compat() => return Err(client_creation_error(&error)),
         config => config?,
     };
+
     let result = runtime()?.block_on(async {
         let admin = connect::admin(session, &config, "listTransactions(api=METADATA)").await?;
         let _printing = session.report_lost_brokers(admin.cluster());
+
         match work {
             Action::List(filter) => list(session, &admin, &filter).await,
             Action::Describe(id) => describe(session, &admin, &id).await,
@@ -211,6 +217,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             Action::ForceTerminate(id) => force_terminate(session, options, &admin, &id).await,
         }
     });
+
     match result {
         Err(error) if session.compat() && connect::is_unresolvable(&error) => {
             Err(client_creation_error(&error))
@@ -294,6 +301,7 @@ impl Action {
         let topic = options.last("topic").unwrap_or_default();
         let topic_partition = TopicPartition::new(topic, partition.unwrap_or_default());
         let broker = parse_number(options, "broker-id")?;
+
         Ok(match command {
             "list" => Action::List(ListTransactionsFilter {
                 longer_than_ms: duration_ms(session, options, "duration-filter", 1)?,
@@ -312,12 +320,14 @@ impl Action {
                                 to limit the scope of the search";
                     return Err(Failure::new(text).into());
                 }
+
                 if partition.is_some() && topic.is_none() {
                     return Err(Failure::new(
                         "The --partition argument requires --topic to be provided",
                     )
                     .into());
                 }
+
                 let older_than_ms =
                     duration_ms(session, options, "max-transaction-timeout", 60_000)?
                         .unwrap_or(15 * 60_000);
@@ -340,17 +350,20 @@ impl Transaction {
         if let Some(offset) = start_offset {
             return Ok(Transaction::StartOffset(offset));
         }
+
         let Some(id) = id else {
             let text = "The transaction to abort must be identified either with --start-offset \
                         (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and \
                         --coordinator-epoch (for older brokers)";
             return Err(Failure::new(text).into());
         };
+
         let missing = |name: &str| Failure::new(format!("Missing required argument --{name}"));
         let epoch =
             parse_number(options, "producer-epoch")?.ok_or_else(|| missing("producer-epoch"))?;
         let coordinator_epoch: i32 = parse_number(options, "coordinator-epoch")?
             .ok_or_else(|| missing("coordinator-epoch"))?;
+
         // A producer's first transaction has coordinator epoch -1. Send 0, the lowest valid epoch.
         Ok(Transaction::Producer {
             id,
@@ -403,6 +416,7 @@ async fn list(
         .map_err(|error| to_user_error(session, what, error.clone(), kafkas_message(&error)))?;
     let mut exit = Exit::SUCCESS;
     let mut rows = Vec::new();
+
     for (broker, result) in listed {
         match result {
             Ok(mut listings) => {
@@ -433,6 +447,7 @@ async fn list(
             }
         }
     }
+
     report::print(session, &LIST_COLUMNS, rows)?;
     Ok(exit)
 }
@@ -459,6 +474,7 @@ async fn fetch_transaction(
         .with_progress("Asking the coordinator", admin.describe_transactions(&ids))
         .await;
     let missing = || Err(ErrorCode::UnknownServerError.into());
+
     results.remove(id).unwrap_or_else(missing).map_err(|error| {
         if !session.compat() && error.is(ErrorCode::TransactionalIdNotFound) {
             return Failure::new(format!("no transactional id '{id}'"))
@@ -466,6 +482,7 @@ async fn fetch_transaction(
                 .advise("run 'kafka-transactions list' to see the existing ids")
                 .into();
         }
+
         let reason = match error.code() {
             Some(ErrorCode::TransactionalIdAuthorizationFailed) => "due to authorization failure",
             Some(ErrorCode::TransactionalIdNotFound) => "because the ID could not be found",
@@ -496,6 +513,7 @@ async fn describe(session: &mut Session, admin: &Admin, id: &str) -> anyhow::Res
         .iter()
         .map(ToString::to_string)
         .collect();
+
     let row = vec![
         json!(it.coordinator_id),
         json!(id),
@@ -602,6 +620,7 @@ async fn describe_producers(
                 words,
             )
         })?;
+
     let row = |it: &ProducerState| {
         vec![
             json!(it.producer_id),
@@ -646,6 +665,7 @@ async fn abort(
                     words,
                 )
             })?;
+
             let Some(found) = states
                 .iter()
                 .find(|state| state.current_transaction_start_offset == Some(offset))
@@ -667,6 +687,7 @@ async fn abort(
                 }
                 .into());
             };
+
             (
                 found.producer_id,
                 found.producer_epoch as i16,
@@ -674,28 +695,33 @@ async fn abort(
             )
         }
     };
+
     let what = format!("the transaction of producer {producer_id} in {topic_partition}");
     if options.has("dry-run") {
         return print_dry_run(session, &what, "aborted");
     }
+
     if !session.confirm(
         &format!("Abort {what}, regardless of its coordinator's state?"),
         false,
     )? {
         return Ok(Exit::FAILURE);
     }
+
     let spec = AbortTransactionSpec {
         topic_partition,
         producer_id,
         producer_epoch,
         coordinator_epoch,
     };
+
     admin.abort_transaction(&spec).await.map_err(|error| {
         let AbortTransactionSpec { topic_partition, producer_id, producer_epoch, coordinator_epoch } = &spec;
         let spec = format!(
             "AbortTransactionSpec(topicPartition={topic_partition}, producerId={producer_id}, producerEpoch={producer_epoch}, \
              coordinatorEpoch={coordinator_epoch})"
         );
+
         let reason = match &error {
             ClientError::Api(error) => match error.code {
                 ErrorCode::ClusterAuthorizationFailed => "due to cluster authorization error".to_owned(),
@@ -712,6 +738,7 @@ async fn abort(
         let what = if session.compat() { format!("Failed to abort transaction {spec}") } else { format!("cannot abort {what}") };
         to_user_error(session, what, error, words)
     })?;
+
     print_done(session, &what, "aborted")
 }
 
@@ -733,9 +760,11 @@ async fn force_terminate(
             );
         }
     }
+
     if !session.confirm(&format!("End {what} and fence its producer?"), false)? {
         return Ok(Exit::FAILURE);
     }
+
     let ending = admin.force_terminate_transaction(id);
     session
         .with_progress("Ending the transaction", ending)
@@ -750,6 +779,7 @@ async fn force_terminate(
                 }
                 _ => "due to unexpected error",
             };
+
             let words = match &error {
                 ClientError::Api(_) => {
                     format!("InitProducerId request for transactionalId `{id}` failed {reason}")
@@ -763,6 +793,7 @@ async fn force_terminate(
                 words,
             )
         })?;
+
     print_done(session, &what, "ended")
 }
 

@@ -118,6 +118,7 @@ pub(super) fn print(
                     .map(|column| column.drawn)
                     .collect::<Vec<_>>(),
             );
+
             for row in rows {
                 let cell = |(value, column): (&Value, &Column)| match value
                     .as_i64()
@@ -131,5 +132,6 @@ pub(super) fn print(
             table.print(session)?;
         }
     }
+
     Ok(())
 }

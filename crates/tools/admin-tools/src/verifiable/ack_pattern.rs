@@ -41,11 +41,13 @@ impl AckPattern {
                 ))
             })
         };
+
         let types: Vec<NamedType> = text
             .trim_end_matches(',')
             .split(',')
             .map(named)
             .collect::<Result<_, _>>()?;
+
         if types
             .iter()
             .all(|(_, kind)| *kind == AcknowledgeType::Renew)
@@ -54,6 +56,7 @@ impl AckPattern {
                 "--ack-pattern needs a type besides renew, or records would be renewed forever",
             ));
         }
+
         Ok(AckPattern {
             types,
             open: Mutex::default(),

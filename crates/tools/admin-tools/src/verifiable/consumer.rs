@@ -94,6 +94,7 @@ fn command() -> Command {
         "Example:\n  kafka-verifiable-consumer --bootstrap-server localhost:9092 --topic test \
          --group-id g --max-messages 100",
     );
+
     args::with_general_args(command)
 }
 
@@ -114,6 +115,7 @@ impl Request {
         let max_messages = options.parsed::<i32>("max-messages")?.unwrap_or(-1);
         let session_timeout = options.parsed::<i32>("session-timeout")?;
         super::check_deprecated_config(session, options, "consumer.config")?;
+
         let protocol = options.value("group-protocol")?.unwrap_or("classic");
         let by_broker = protocol.eq_ignore_ascii_case("consumer");
         if !by_broker && !protocol.eq_ignore_ascii_case("classic") {
@@ -122,9 +124,11 @@ impl Request {
             ))
             .into());
         }
+
         let strategy = options
             .value("assignment-strategy")?
             .unwrap_or("org.apache.kafka.clients.consumer.RangeAssignor");
+
         // As in Kafka's tool, even the defaults of these flags override the config file.
         let mut settings = vec![
             (
@@ -144,6 +148,7 @@ impl Request {
                     .to_owned(),
             ),
         ];
+
         if by_broker {
             settings.extend(
                 options
@@ -153,12 +158,14 @@ impl Request {
         } else {
             settings.push(("partition.assignment.strategy", strategy.to_owned()));
         }
+
         settings.extend(session_timeout.map(|ms| ("session.timeout.ms", ms.to_string())));
         settings.extend(
             options
                 .value("group-instance-id")?
                 .map(|id| ("group.instance.id", id.to_owned())),
         );
+
         let mut builder = connect::client_builder(
             session,
             options,
@@ -168,8 +175,10 @@ impl Request {
         for (name, value) in settings {
             builder = builder.flag(name, value);
         }
+
         let config = builder.build().map_err(ConnectError::from)?;
         session.print_config_warnings(config.warnings());
+
         Ok(Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             max_messages: usize::try_from(max_messages).ok(),
@@ -207,6 +216,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     let events = Events::start(session);
     let emitter = events.emitter().clone();
     emitter.emit("startup_complete", json!({}));
+
     let Some(consumer) = consumer else {
         // Kafka's consumer would retry forever, so wait for a signal instead of exiting.
         let exit = signals.next().await;
@@ -215,6 +225,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         events.finish(session)?;
         return Ok(exit);
     };
+
     let listening = emitter.clone();
     consumer.set_rebalance_listener(Box::new(move |event| match event {
         RebalanceEvent::Assigned(partitions) => {
@@ -225,17 +236,20 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
             listening.emit("partitions_revoked", partitions_json(partitions))
         }
     }));
+
     let outcome = read(request, &consumer, &events, &mut signals).await;
     let requested = || emitter.emit("shutdown_requested", json!({}));
     let is_interrupted = matches!(outcome, Ok(Some(_)));
     if is_interrupted {
         requested();
     }
+
     // In Kafka's consumer, leaving the group revokes its partitions too.
     let given_up = consumer.assignment();
     if !given_up.is_empty() {
         emitter.emit("partitions_revoked", partitions_json(&given_up));
     }
+
     tokio::select! {
         closed = consumer.close(request.close_within) => if let Err(error) = closed { session.warn(error) },
         // A second Ctrl-C ends the tool immediately.
@@ -245,8 +259,10 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     if !is_interrupted {
         requested();
     }
+
     drop(consumer);
     events.finish(session)?;
+
     match outcome {
         Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
         // Kafka's tool logs the error and exits with success.
@@ -280,6 +296,7 @@ async fn read(
 ) -> Result<Option<Exit>, ConsumerError> {
     let emitter = events.emitter();
     consumer.subscribe([request.topic.as_str()])?;
+
     let mut left = request.max_messages.unwrap_or(usize::MAX);
     loop {
         let records = tokio::select! {
@@ -291,6 +308,7 @@ async fn read(
         if records.is_empty() {
             continue;
         }
+
         let wanted = left;
         let offsets = emit_records(emitter, &records, request.verbose, &mut left);
         if !request.commits {
@@ -311,6 +329,7 @@ async fn read(
                 Ok(committed) => committed,
                 Err(exit) => return Ok(Some(exit)),
             };
+
             let offsets: Vec<Value> = offsets
                 .iter()
                 .map(|(partition, next)| partition_json(partition, [("offset", next.offset)]))
@@ -346,6 +365,7 @@ fn emit_records(
         let (Some(first), Some(last)) = (run.first(), run.last()) else {
             break;
         };
+
         *left -= run.len();
         let partition = TopicPartition::new(&*first.topic, first.partition);
         let summary = [
@@ -359,6 +379,7 @@ fn emit_records(
             super::emit_record(emitter, record);
         }
     }
+
     emitter.emit(
         "records_consumed",
         json!({"count": records.len(), "partitions": partitions}),

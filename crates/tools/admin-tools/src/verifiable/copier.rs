@@ -94,6 +94,7 @@ fn command() -> Command {
         "Example:\n  kafka-transactional-message-copier --broker-list localhost:9092 --input-topic \
          a --input-partition 0 --output-topic b --transactional-id copier",
     );
+
     args::with_general_args(command)
 }
 
@@ -122,6 +123,7 @@ impl Request {
                 "transactional-id",
             ],
         )?;
+
         super::require_servers(session, options)?;
         let required =
             |name: &str| Ok::<_, Usage>(options.value(name)?.unwrap_or_default().to_owned());
@@ -135,6 +137,7 @@ impl Request {
                 .flag("transaction.timeout.ms", timeout_ms.to_string())
                 // Use small batches so that each transaction has several requests in flight.
                 .flag("batch.size", "512");
+
         let consumer =
             connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?
                 .flag("group.id", &group)
@@ -151,8 +154,10 @@ impl Request {
                     "partition.assignment.strategy",
                     "org.apache.kafka.clients.consumer.RangeAssignor",
                 );
+
         let producer = producer.build().map_err(ConnectError::from)?;
         session.print_config_warnings(producer.warnings());
+
         Ok(Request {
             input: TopicPartition::new(
                 required("input-topic")?,
@@ -227,6 +232,7 @@ impl<'a> Copier<'a> {
             Some(connect::call_timeout(&request.producer)),
         )
         .await?;
+
         if !session.compat() {
             // Check that the topic exists. Otherwise a typo would auto-create it and copy nothing.
             let topic = &request.input.topic;
@@ -236,8 +242,10 @@ impl<'a> Copier<'a> {
                 .await
                 .with_context(|| format!("cannot read --input-topic {topic}"))?;
         }
+
         // Complete any previous copier's transaction first, so that its offsets are stable.
         producer.init_transactions().await?;
+
         let (assigned, rebalances) = mpsc::channel();
         let mut copier = Copier {
             request,
@@ -251,6 +259,7 @@ impl<'a> Copier<'a> {
             failures_in_a_row: 0,
             random: Random::from_entropy(),
         };
+
         if request.is_group_mode {
             copier
                 .consumer
@@ -266,6 +275,7 @@ impl<'a> Copier<'a> {
                 .fetch_end_offsets(std::slice::from_ref(&request.input))
                 .await?;
         }
+
         Ok(copier)
     }
 
@@ -295,6 +305,7 @@ impl<'a> Copier<'a> {
                 return Ok(exit);
             }
         }
+
         Ok(Exit::SUCCESS)
     }
 
@@ -323,11 +334,13 @@ impl<'a> Copier<'a> {
         if records.is_empty() {
             return Ok(());
         }
+
         let group = match self.request.uses_group_metadata {
             true => self.consumer.group_metadata()?,
             false => ConsumerGroupMetadata::new(&self.request.group),
         };
         let commits = !(self.request.has_random_aborts && self.random.one_in(3));
+
         match self.write(records, &group, commits).await {
             Ok(()) if commits => {
                 self.failures_in_a_row = 0;
@@ -349,6 +362,7 @@ impl<'a> Copier<'a> {
                 session.warn(format_args!("repeating a transaction: {error}"));
             }
         }
+
         self.producer.abort_transaction().await?;
         self.rewind(records)
     }
@@ -375,9 +389,11 @@ impl<'a> Copier<'a> {
                 OffsetAndMetadata::from(record.offset + 1),
             );
         }
+
         self.producer
             .send_offsets_to_transaction(&offsets, group)
             .await?;
+
         if commits {
             self.producer.commit_transaction().await
         } else {

@@ -71,6 +71,7 @@ fn command() -> Command {
         "Example:\n  kafka-verifiable-producer --bootstrap-server localhost:9092 --topic test \
          --max-messages 100",
     );
+
     args::with_general_args(command)
 }
 
@@ -117,6 +118,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     super::require(session, options, &["topic"])?;
     super::require_servers(session, options)?;
     let request = Request::read(options)?;
+
     let acks = options.parsed::<i32>("acks")?.unwrap_or(-1);
     if !matches!(acks, -1..=1) {
         let kafkas = format!("argument --acks: invalid choice: '{acks}' (choose from {{0,1,-1}})");
@@ -124,6 +126,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             .mistake(kafkas, format!("--acks takes -1, 0 or 1, not {acks}"))
             .into());
     }
+
     super::check_deprecated_config(session, options, "producer.config")?;
     let mut builder = connect::client_builder(
         session,
@@ -131,6 +134,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         ClientKind::Producer,
         ["command-config", "producer.config"],
     )?;
+
     if options.has("acks") {
         // In Kafka's tool the config file overrides the flag.
         builder = if session.compat() {
@@ -139,18 +143,21 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             builder.flag("acks", acks.to_string())
         };
     }
+
     // Disable retries by default so that tests see every failure. The config file may override it.
     let config = builder
         .set(Source::Environment, "retries", "0")
         .build()
         .map_err(ConnectError::from)?;
     session.print_config_warnings(config.warnings());
+
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
     let result = runtime.block_on(produce(session, &request, &config));
+
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     result
@@ -169,6 +176,7 @@ async fn produce(
     };
     let events = Events::start(session);
     events.emitter().emit("startup_complete", json!({}));
+
     let mut sending = SendLoop {
         request,
         producer: producer.as_ref(),
@@ -178,10 +186,12 @@ async fn produce(
         max_block: config.millis("max.block.ms"),
         clock: SystemClock::new(),
     };
+
     let interrupted = tokio::select! {
         () = sending.all(started, || events.is_broken()) => None,
         exit = signals.next() => Some(exit),
     };
+
     if let Some(producer) = &producer {
         tokio::select! {
             _ = producer.close(CLOSE_TIMEOUT) => {}
@@ -189,6 +199,7 @@ async fn produce(
             _ = signals.next() => {}
         }
     }
+
     let sent = sending.sent;
     let acked = sending.acked.load(Ordering::Relaxed);
     drop(sending);
@@ -249,6 +260,7 @@ impl SendLoop<'_> {
         let acked = Arc::clone(&self.acked);
         let max_block = self.max_block;
         let told = (topic.to_owned(), key.clone(), value.clone());
+
         let callback = move |outcome: Result<RecordMetadata, ClientError>| match outcome {
             Ok(RecordMetadata {
                 topic_partition,
@@ -264,6 +276,7 @@ impl SendLoop<'_> {
             }
             Err(error) => emit_send_error(&emitter, &told, &error, max_block),
         };
+
         let record = ProducerRecord {
             topic,
             timestamp,
@@ -271,6 +284,7 @@ impl SendLoop<'_> {
             value: Some(value.as_bytes()),
             ..Default::default()
         };
+
         let accepted = match self.producer {
             Some(producer) => producer.send_with(record, callback).await.map(drop),
             None => {
@@ -278,6 +292,7 @@ impl SendLoop<'_> {
                 Err(ErrorCode::UnknownTopicOrPartition.into())
             }
         };
+
         if let Err(error) = accepted {
             emit_send_error(
                 &self.emitter,
@@ -297,6 +312,7 @@ fn emit_send_error(
     max_block: Duration,
 ) {
     const TIMEOUT: &str = "TimeoutException";
+
     let not_present = format!(
         "Topic {topic} not present in metadata after {} ms.",
         max_block.as_millis()
@@ -317,6 +333,7 @@ fn emit_send_error(
             error.to_string(),
         ),
     };
+
     let exception = format!("class org.apache.kafka.common.errors.{exception}");
     emitter.emit("producer_send_error", json!({"topic": topic, "key": key, "value": value, "exception": exception, "message": message}));
 }

@@ -78,6 +78,7 @@ fn command() -> Command {
         "Example:\n  kafka-verifiable-share-consumer --bootstrap-server localhost:9092 --topic \
          test --group-id g --max-messages 100",
     );
+
     args::with_general_args(command)
 }
 
@@ -106,6 +107,7 @@ impl Request {
         super::require(session, options, &["topic", "group-id"])?;
         super::require_servers(session, options)?;
         let max_messages = options.parsed::<i32>("max-messages")?.unwrap_or(-1);
+
         let mode = options
             .value("acknowledgement-mode")?
             .unwrap_or("auto")
@@ -121,17 +123,20 @@ impl Request {
                 .into());
             }
         };
+
         let pattern = options
             .value("ack-pattern")?
             .filter(|text| !text.is_empty())
             .map(AckPattern::parse)
             .transpose()?
             .map(Arc::new);
+
         if pattern.is_some() && mode == AckMode::Auto {
             return Err(
                 Usage::new("--ack-pattern needs --acknowledgement-mode sync or async").into(),
             );
         }
+
         let reset = options
             .value("offset-reset-strategy")?
             .filter(|reset| !reset.is_empty())
@@ -150,6 +155,7 @@ impl Request {
             .build()
             .map_err(ConnectError::from)?;
         session.print_config_warnings(consumer.warnings());
+
         Ok(Request {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             group,
@@ -197,6 +203,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     let events = Events::start(session);
     let emitter = events.emitter().clone();
     emitter.emit("startup_complete", json!({}));
+
     let acknowledged = Arc::<AckCounter>::default();
     let listening = emitter.clone();
     let counting = Arc::clone(&acknowledged);
@@ -209,27 +216,34 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
         if let Err(error) = outcome {
             event["error"] = json!(error.to_string());
         }
+
         if let Some(counts) = pattern.as_ref().map(|it| it.record_response(partition.partition, &offsets))
             && outcome.is_ok()
         {
             event["ackTypeCounts"] = json!(counts);
         }
+
         listening.emit("offsets_acknowledged", event);
+
         // Emit the event before counting it, because the tool exits at the limit.
         if outcome.is_ok() {
             counting.count.fetch_add(count, Ordering::Relaxed);
         }
         counting.changed.notify_one();
     })));
+
     let outcome = read(request, &consumer, &events, &acknowledged, &mut signals).await;
+
     // This event was added in Kafka 4.4.
     if matches!(outcome, Ok(Some(_))) && !session.compat() {
         emitter.emit("shutdown_requested", json!({}));
     }
+
     if !events.is_broken() && outcome.is_ok() {
         // Commit the last records explicitly, because no further poll will acknowledge them.
         consumer.commit_async();
     }
+
     tokio::select! {
         () = consumer.close(CLOSE_TIMEOUT) => {}
         // A second Ctrl-C ends the tool immediately.
@@ -238,6 +252,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     emitter.emit("shutdown_complete", json!({}));
     drop(consumer);
     events.finish(session)?;
+
     match outcome {
         Ok(exit) => Ok(exit.unwrap_or(Exit::SUCCESS)),
         // Kafka's tool logs the error and exits with success.
@@ -269,11 +284,13 @@ async fn read(
             Ok(set) => set?,
             Err(exit) => return Ok(Some(exit)),
         }
+
         emitter.emit(
             "offset_reset_strategy_set",
             json!({"offsetResetStrategy": reset}),
         );
     }
+
     consumer.subscribe([request.topic.as_str()]);
     loop {
         let records = tokio::select! {
@@ -287,12 +304,14 @@ async fn read(
         if records.is_empty() {
             continue;
         }
+
         emit_records(emitter, &records, request.verbose);
         if let Some(pattern) = request.pattern.as_ref().filter(|_| !events.is_broken()) {
             for it in &records {
                 consumer.acknowledge(it, pattern.choose(it.record.partition, it.record.offset))?;
             }
         }
+
         match request.mode {
             _ if events.is_broken() => return Ok(None),
             AckMode::Auto => {}
@@ -304,6 +323,7 @@ async fn read(
                     Ok(outcomes) => outcomes,
                     Err(exit) => return Ok(Some(exit)),
                 };
+
                 for partition in outcomes
                     .iter()
                     .filter(|(_, outcome)| outcome.is_err())

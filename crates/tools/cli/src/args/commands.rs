@@ -55,6 +55,7 @@ impl Commands {
             }
             [typed, ..] => typed,
         };
+
         let Some(command) = self.commands.iter().find(|command| command.name == typed) else {
             let near = suggest::closest(typed, self.names());
             let hint = near.map_or_else(
@@ -63,6 +64,7 @@ impl Commands {
             );
             return Err(Usage(format!("invalid choice: '{typed}'; {hint}")));
         };
+
         if let Some(words) = options
             .stray()
             .get(max_operands(command.name).saturating_add(1)..)
@@ -73,12 +75,14 @@ impl Commands {
                 words.join(" ")
             )));
         }
+
         let mut others = self.commands.iter().flat_map(|command| command.options);
         if let Some(option) =
             others.find(|option| options.has(option) && !command.options.contains(option))
         {
             return Err(Usage(format!("{} does not take --{option}", command.name)));
         }
+
         self.check_positions(options, command)?;
         Ok(command.name)
     }

@@ -134,6 +134,7 @@ pub(super) fn read<'a>(
             .get_arguments()
             .find(|arg| arg.get_long() == Some(name))
     };
+
     if name == "zookeeper" && find("bootstrap-server").is_some() {
         // Tutorials run ZooKeeper and the broker on one machine, so suggest the same host.
         let host = attached
@@ -147,6 +148,7 @@ pub(super) fn read<'a>(
              {host}:9092"
         )));
     }
+
     let Some((_, outcome)) = LEGACY_FLAGS.iter().find(|(former, _)| *former == name) else {
         return Ok(None);
     };

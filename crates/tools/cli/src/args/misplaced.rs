@@ -13,6 +13,7 @@ const MAX_TOOLS_IN_HINT: usize = 3;
 /// Returns an error suffix, possibly empty, that names the tools with this or a similar option.
 pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: OtherTools) -> String {
     let mut others = other_tools(command.get_name());
+
     // Prefer tools with similar names, which are the most likely to be confused.
     let common_words = |other: &Command| {
         other
@@ -22,6 +23,7 @@ pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: Other
             .count()
     };
     others.shared_sort_by_key(|other| Reverse(common_words(other)));
+
     let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else {
         return String::new();
     };
@@ -30,10 +32,12 @@ pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: Other
         .filter(|other| shown_options(other).any(|it| it == meant))
         .map(Command::get_name)
         .collect();
+
     if owners.len() > MAX_TOOLS_IN_HINT {
         owners.truncate(MAX_TOOLS_IN_HINT - 1);
         owners.push("others");
     }
+
     let subject = if meant == name {
         "it".to_owned()
     } else {

@@ -45,6 +45,7 @@ pub(super) fn normalize_flag(word: &str) -> Option<(String, Option<String>)> {
     if body.len() == word.len() || !body.starts_with(|letter: char| letter.is_ascii_alphabetic()) {
         return None;
     }
+
     let name_end = body
         .find(|letter: char| letter == '=' || is_hidden_blank(letter))
         .unwrap_or(body.len());
@@ -53,6 +54,7 @@ pub(super) fn normalize_flag(word: &str) -> Option<(String, Option<String>)> {
         .chars()
         .map(|letter| if is_dash(letter) { '-' } else { letter })
         .collect();
+
     // A single leading dash is equivalent to `--`.
     match after.chars().next() {
         Some('=') | None => Some((format!("--{name}{after}"), None)),
@@ -79,6 +81,7 @@ pub(super) fn normalize_value(command: &Command, arg: &Arg, text: String, attach
     let is_key = arg
         .get_value_names()
         .is_some_and(|names| names.iter().any(|name| name == "KEY"));
+
     let mut value = Value { text, rest: None };
     if !is_free_text(arg) {
         // With non-breaking spaces, the shell passes `localhost:9092 --topic t` as one argument.
@@ -93,18 +96,21 @@ pub(super) fn normalize_value(command: &Command, arg: &Arg, text: String, attach
             );
             value.text.truncate(at);
         }
+
         let mut text = value.text.trim_matches(is_hidden_blank);
         if attached {
             text = text.trim_start_matches('=');
         }
         value.text = text.to_owned();
     }
+
     let inner = QUOTES
         .iter()
         .find_map(|&(open, close)| value.text.strip_prefix(open)?.strip_suffix(close));
     if let Some(inner) = inner.filter(|_| !is_key) {
         value.text = inner.to_owned();
     }
+
     value
 }
 

@@ -49,14 +49,17 @@ fn find_by_prefix<'a>(
     if let Some(servers) = find_exact(command, "bootstrap-server").filter(|_| name == "b") {
         return Ok(servers);
     }
+
     let mut candidates: Vec<&Arg> = command
         .get_arguments()
         .filter(|arg| long_names(arg).any(|long| long.starts_with(name)))
         .collect();
+
     // `ottla` subcommands hide the underlying tool's flags that do not apply to them.
     if command.get_arguments().any(|arg| arg.get_short().is_some()) {
         candidates.retain(|arg| !arg.is_hide_set());
     }
+
     later::keep_oldest(command, &mut candidates);
     match candidates[..] {
         [arg] => Ok(arg),
@@ -124,10 +127,12 @@ pub(super) fn rewrite(
         if rewritten.stray.is_empty() {
             rewritten.before_stray = rewritten.words.len();
         }
+
         if word == "--" {
             rewritten.stray.extend(args);
             break;
         }
+
         if !strict && let Some(long) = connection::expand_property(command, &word) {
             word = long;
         } else if let Some((long, rest)) = short_flags::expand(command, &word)? {
@@ -137,6 +142,7 @@ pub(super) fn rewrite(
             word = plain;
             rest.into_iter().for_each(|rest| args.push_front(rest));
         }
+
         let Some(body) = word
             .strip_prefix("--")
             .or_else(|| word.strip_prefix('-'))
@@ -152,6 +158,7 @@ pub(super) fn rewrite(
             rewritten.stray.push(word);
             continue;
         };
+
         let (name, attached) = match body.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
             None => (body, None),
@@ -179,6 +186,7 @@ pub(super) fn rewrite(
                 None => find_by_prefix(command, name, other_tools)?,
             },
         };
+
         let long = arg.get_long().unwrap_or(name);
         let takes = arity(arg);
         let is_attached = attached.is_some();
@@ -218,6 +226,7 @@ pub(super) fn rewrite(
                 }
             },
         };
+
         if !strict && let Some(text) = value {
             let meant = pasted::normalize_value(command, arg, text, is_attached);
             meant
@@ -226,6 +235,7 @@ pub(super) fn rewrite(
                 .for_each(|rest| args.push_front(rest));
             value = Some(meant.text);
         }
+
         if takes == Arity::Values {
             while let Some(next) = args.pop_front_if(|next| !next.starts_with('-')) {
                 rewritten
@@ -233,10 +243,12 @@ pub(super) fn rewrite(
                     .extend(value.replace(next).map(|value| format!("--{long}={value}")));
             }
         }
+
         rewritten.words.push(match value {
             Some(value) => format!("--{long}={value}"),
             None => format!("--{long}"),
         });
     }
+
     Ok(rewritten)
 }

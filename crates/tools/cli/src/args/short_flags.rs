@@ -48,12 +48,14 @@ fn hint(command: &Command, letter: char, word: &str) -> String {
             .filter(|arg| !arg.is_hide_set())
             .filter_map(|arg| arg.get_long())
     };
+
     if let Some((.., hint)) = HINTS
         .iter()
         .find(|(known, flag, _)| *known == letter && flags().any(|long| long == *flag))
     {
         return format!("; {hint}");
     }
+
     let similar: Vec<String> = flags()
         .filter(|long| long.starts_with(&word.to_lowercase()))
         .map(|long| format!("--{long}"))
@@ -77,6 +79,7 @@ pub(super) fn expand(
     let Some(letter) = body.chars().next() else {
         return Ok(None);
     };
+
     // Single-dash long flags, such as `-topic`, are still accepted.
     let is_long = command
         .get_arguments()
@@ -84,6 +87,7 @@ pub(super) fn expand(
     if is_long || command.get_arguments().all(|arg| arg.get_short().is_none()) {
         return Ok(None);
     }
+
     let Some(arg) = command
         .get_arguments()
         .find(|arg| arg.get_short() == Some(letter))
@@ -93,6 +97,7 @@ pub(super) fn expand(
             hint(command, letter, body)
         )));
     };
+
     let long = arg.get_long().unwrap_or_default();
     let rest = &body[letter.len_utf8()..];
     Ok(Some(if rest.is_empty() || rest.starts_with('=') {

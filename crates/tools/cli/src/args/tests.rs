@@ -143,6 +143,7 @@ fn typographic_dashes_and_quotes_are_normalized() {
     ] {
         assert_eq!(rewrite_line(line), Ok("--list".into()), "{line}");
     }
+
     assert_eq!(
         rewrite_line("--bootstrap‑server h:1 ––topic=t"),
         Ok("--bootstrap-server=h:1 --topic=t".into())
@@ -155,6 +156,7 @@ fn typographic_dashes_and_quotes_are_normalized() {
         rewrite_line("--topic “t” --include ‘a|b’ --property “a=b”"),
         Ok("--topic=t --include=a|b --property=a=b".into())
     );
+
     // Free-form values are not normalized.
     assert_eq!(
         rewrite_line("--key “–k” --property a=\u{a0}"),
@@ -183,6 +185,7 @@ fn flags_of_earlier_releases_name_their_successors() {
         read("--broker-list h:1"),
         Ok(("--bootstrap-server=h:1".into(), renamed.into()))
     );
+
     let unneeded = "--new-consumer has no effect: the old consumer was removed";
     assert_eq!(
         read("--new-consumer --list"),
@@ -208,6 +211,7 @@ fn flags_of_earlier_releases_name_their_successors() {
             .unwrap_err()
             .starts_with("--blacklist no longer exists: use --include")
     );
+
     for former in ["--broker-list", "--zookeeper", "--whitelist"] {
         assert!(
             rewrite(
@@ -240,6 +244,7 @@ fn values_are_read_by_name() {
     );
     assert!(!options.has("list"));
     assert_eq!(options.value("topic-id"), Ok(None));
+
     let strict = Options::parse(sample_command(), &line, true).unwrap();
     assert_eq!(
         strict.value("topic"),

@@ -38,6 +38,7 @@ impl Options {
         if !MUTATING_FLAGS.into_iter().any(has) || has("describe") {
             return Ok(());
         }
+
         for (at, word) in &self.stray_after {
             let Some((flag, value)) = self
                 .given
@@ -46,6 +47,7 @@ impl Options {
             else {
                 continue;
             };
+
             if !word.trim().is_empty() && !NON_MUTATING_FLAGS.contains(&flag) {
                 // Do not print the word: it may be the end of a password.
                 let which = if value.contains('=') {
@@ -59,6 +61,7 @@ impl Options {
                 )));
             }
         }
+
         Ok(())
     }
 }

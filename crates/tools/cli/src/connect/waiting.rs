@@ -148,12 +148,14 @@ pub async fn connect_within<C: Client>(
     session.suggestions.lock().user = config.credentials().user().map(str::to_owned);
 
     let config = &with_timeout(session, config);
+
     // Cap the timeout so that the deadline cannot overflow.
     let limit = session
         .wait_limit()
         .or(limit)
         .map(|limit| limit.min(Duration::from_secs(u32::MAX.into())));
     let began = Instant::now();
+
     let first = async {
         let Some(limit) = limit else {
             return C::open(config).await;
@@ -166,6 +168,7 @@ pub async fn connect_within<C: Client>(
             }
             .into())
         };
+
         timeout_at(
             began + limit.max(FIRST_ATTEMPT_TIMEOUT) + GRACE_PERIOD,
             C::open(config),
@@ -173,6 +176,7 @@ pub async fn connect_within<C: Client>(
         .await
         .unwrap_or_else(late)
     };
+
     let mut outcome = match run_credential_command(
         config,
         limit.map(|limit| began + limit.max(FIRST_ATTEMPT_TIMEOUT)),
@@ -189,12 +193,14 @@ pub async fn connect_within<C: Client>(
         }
         Err(error) => Err(error.into()),
     };
+
     let mut failures = 0;
     let mut is_told = session.has_quiet_flag();
     loop {
         if let Ok(client) = &outcome {
             session.track_reachability(client.cluster_handle(), crate::advertised::FLAG);
         }
+
         let Some(cause) = outcome
             .as_ref()
             .err()
@@ -203,9 +209,11 @@ pub async fn connect_within<C: Client>(
         else {
             return outcome;
         };
+
         if limit.is_some_and(|limit| began.elapsed() >= limit) {
             return outcome;
         }
+
         if !is_told && (session.terminals.stderr || began.elapsed() >= NOTICE_DELAY) {
             is_told = true;
             let how_long = limit.map_or_else(
@@ -220,6 +228,7 @@ pub async fn connect_within<C: Client>(
                 printable(&cause.to_string())
             );
         }
+
         let next = async {
             sleep_until(Instant::now() + BACKOFF.exact(failures)).await;
             C::open(config).await

@@ -37,6 +37,7 @@ impl Layout<'_> {
         } else {
             flags.to_string()
         };
+
         let paragraph = |text: &String| {
             let lines = text.lines().map(|line| {
                 if line.starts_with("  ") {
@@ -47,11 +48,13 @@ impl Layout<'_> {
             });
             lines.collect::<Vec<_>>().join("\n")
         };
+
         let exit_codes: Vec<Row> = page
             .exit_codes
             .iter()
             .map(|(code, meaning)| (code.to_string(), (*meaning).to_owned()))
             .collect();
+
         join_sections(&[
             self.prose(&page.about),
             self.usage(),
@@ -79,6 +82,7 @@ impl Layout<'_> {
         };
         let named = |name: &&str| visible().find(|arg| arg.get_long() == Some(*name));
         let mut flags: Vec<&Arg> = self.page.common_flags.iter().filter_map(named).collect();
+
         if flags.is_empty() {
             flags.extend(
                 visible().filter(|arg| {
@@ -86,6 +90,7 @@ impl Layout<'_> {
                 }),
             );
         }
+
         let connects = named(&"bootstrap-server").is_some();
         let shared: Vec<&Arg> = ["bootstrap-server", "output"]
             .iter()
@@ -93,6 +98,7 @@ impl Layout<'_> {
             .filter_map(named)
             .collect();
         flags.retain(|flag| !shared.contains(flag));
+
         let first = |count: usize| [&flags[..count], &shared[..]].concat();
         let fits = |count: &usize| {
             Layout { width: 80, ..*self }
@@ -111,6 +117,7 @@ impl Layout<'_> {
             .get_positionals()
             .filter(|arg| !arg.is_hide_set() && page.commands.is_empty());
         let has_letters = flags.iter().any(|arg| arg.get_short().is_some());
+
         // `ottla` subcommands show the equivalent Kafka command after each example.
         let is_short = self.command.get_name().starts_with("ottla ");
         join_sections(&[
@@ -221,16 +228,19 @@ fn row(arg: &Arg, has_letters: bool) -> Row {
         .iter()
         .map(|value| value.get_name().to_owned())
         .collect();
+
     if !choices
         .iter()
         .all(|choice| help.to_lowercase().contains(&choice.to_lowercase()))
     {
         help = format!("{help} ({})", choices.join(", "));
     }
+
     let value = arg
         .get_value_names()
         .and_then(|names| names.first())
         .map_or("", |name| name.as_str());
+
     // Shorten this common placeholder to keep the column narrow.
     let value = if value == "HOST:PORT,..." {
         "HOST:PORT"
@@ -240,6 +250,7 @@ fn row(arg: &Arg, has_letters: bool) -> Row {
     let Some(long) = arg.get_long() else {
         return (value.to_owned(), help);
     };
+
     let letter = arg.get_short().map_or_else(
         || if has_letters { "    " } else { "" }.to_owned(),
         |letter| format!("-{letter}, "),

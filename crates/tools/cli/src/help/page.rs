@@ -61,6 +61,7 @@ impl Page {
             examples_heading: "Examples:".to_owned(),
             ..Page::default()
         };
+
         let entry = entry(command.get_name()).unwrap_or_default();
         let mut prose = String::new();
         for line in entry.lines() {
@@ -83,6 +84,7 @@ impl Page {
                 None => prose.extend([line, "\n"]),
             }
         }
+
         // Kafka's tools have no separate exit code for a usage error.
         if program.starts_with("ottla") {
             page.exit_codes.entry(2).or_insert("Invalid arguments.");
@@ -92,6 +94,7 @@ impl Page {
                 "Invalid arguments, or the command failed in whole or in part.",
             );
         }
+
         page.exit_codes.retain(|_, meaning| !meaning.is_empty());
         if prose.trim().is_empty() {
             prose = command
@@ -99,6 +102,7 @@ impl Page {
                 .map(ToString::to_string)
                 .unwrap_or_default();
         }
+
         page.add_paragraphs(&prose);
         page.add_paragraphs(
             &command
@@ -106,6 +110,7 @@ impl Page {
                 .map(ToString::to_string)
                 .unwrap_or_default(),
         );
+
         if page.usages.is_empty() {
             let usage = command
                 .clone()
@@ -118,6 +123,7 @@ impl Page {
                 .map(|line| line.trim().to_owned())
                 .collect();
         }
+
         page
     }
 

@@ -39,6 +39,7 @@ impl Addresses {
                 .trim_matches(['[', ']'])
                 .trim_end_matches('.')
                 .to_ascii_lowercase();
+
             let host = match host
                 .parse::<IpAddr>()
                 .map(|ip| ip.to_canonical().to_string())
@@ -51,6 +52,7 @@ impl Addresses {
             };
             (host, port.trim_start_matches('0').to_owned())
         };
+
         Addresses(
             text.split(',')
                 .map(str::trim)

@@ -243,6 +243,7 @@ impl ProfileSelection {
             (variable, ChosenBy::Variable),
             (profiles.current.as_deref(), ChosenBy::Use),
         ];
+
         let lenient = |name: &str, entry: &Entry| {
             KnownProfile::new(
                 name,
@@ -251,6 +252,7 @@ impl ProfileSelection {
                 &seen,
             )
         };
+
         let chosen = match names.into_iter().find_map(|(name, by)| Some((name?, by))) {
             Some((name, by)) if is_as_kafka => profiles
                 .profiles
@@ -262,6 +264,7 @@ impl ProfileSelection {
             }
             None => None,
         };
+
         let guarded = profiles
             .profiles
             .iter()
@@ -269,11 +272,13 @@ impl ProfileSelection {
         let mut guarded: Vec<KnownProfile> =
             guarded.map(|(name, entry)| lenient(name, entry)).collect();
         guarded.shared_sort_by_key(|profile| !profile.read_only);
+
         let consent = Arc::clone(session.consent());
         let local_broker = session.local_broker().cloned();
         let has_empty_variable = session
             .variable("KAFKA_BOOTSTRAP_SERVERS")
             .is_some_and(|servers| servers.trim().is_empty());
+
         Ok(ProfileSelection {
             chosen,
             guarded,
@@ -317,6 +322,7 @@ impl ProfileSelection {
         let chosen = self.chosen.clone();
         let guarded = self.guarded.clone();
         let consent = Arc::clone(&self.consent);
+
         // Deferred until the first change, because the comparison may need DNS lookups.
         let found = OnceLock::new();
         Arc::new(move || {
@@ -335,6 +341,7 @@ impl ProfileSelection {
                         .cloned()
                 }
             });
+
             profile.as_ref().map_or(Ok(()), |profile| {
                 profile.allows_change(
                     format_args!("this would change the schema registry"),
@@ -429,6 +436,7 @@ impl ProfileSelection {
                 if let Some((asked, ChosenBy::Flag)) = &self.chosen {
                     return Err(asked.no_address_error());
                 }
+
                 if self.has_empty_variable {
                     return Err(
                         "KAFKA_BOOTSTRAP_SERVERS is empty; give it an address, or unset it for the \
@@ -436,6 +444,7 @@ impl ProfileSelection {
                             .to_owned(),
                     );
                 }
+
                 let address = local.take();
                 let mut profile = self.choose(Some(address), None)?;
                 profile
@@ -477,10 +486,12 @@ impl ProfileSelection {
         let foreign = given.filter(|given| {
             own.is_some() && !profile.addresses.contains_all(&Addresses::parse(given))
         });
+
         let Some(foreign) = foreign else {
             if own.is_none() && !is_named {
                 return Ok(self.profile_for_other_address(given, None));
             }
+
             // A profile without an address does not override other profiles' guards for this
             // cluster.
             if own.is_none() {
@@ -491,6 +502,7 @@ impl ProfileSelection {
                     ..guarded
                 });
             }
+
             let gives_properties = is_named || (given.is_none() && !self.is_compat);
             let properties = if gives_properties {
                 profile.properties.clone()
@@ -504,6 +516,7 @@ impl ProfileSelection {
                 is_fallback: false,
             });
         };
+
         let name = &profile.name;
         let own = own.unwrap_or_default();
         match by {
@@ -531,9 +544,11 @@ impl ProfileSelection {
         if profile.ask_first && !profile.read_only {
             self.consent.expect_prompt();
         }
+
         // A `--connect-to` flag may redirect the client to a different cluster.
         let is_redirected = self.connect_to.is_some()
             && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
+
         // A previously advertised address may belong to another cluster by now.
         let own = addresses::from_properties(&profile.properties)
             .filter(|own| {
@@ -543,6 +558,7 @@ impl ProfileSelection {
             })
             .filter(|_| !is_redirected)
             .map(|_| cluster_cache_key(&profile.properties));
+
         let profile = profile.clone();
         let consent = Arc::clone(&self.consent);
         let clusters = self.clusters.clone();
@@ -556,6 +572,7 @@ impl ProfileSelection {
         let first_id = Arc::new(OnceLock::<Option<String>>::new());
         let answer = Arc::clone(&reached);
         let first_answer = Arc::clone(&first_id);
+
         let guard = ChangeGuard::by_api(move |api| {
             profile.allows(api, &consent)?;
             let find = |met: &ClusterInfo| {
@@ -571,6 +588,7 @@ impl ProfileSelection {
                             != cluster_cache_key(&profile.properties)
                         && other.matches_cluster(&Addresses::default(), Some(met))
                 };
+
                 others
                     .iter()
                     .find(|other| {
@@ -580,6 +598,7 @@ impl ProfileSelection {
                     })
                     .cloned()
             };
+
             let allows = |other: &KnownProfile| {
                 let advice = "leads to its brokers: check its bootstrap address and that cluster's \
                               advertised.listeners";
@@ -589,6 +608,7 @@ impl ProfileSelection {
             };
             answer.check(find, allows).unwrap_or(Ok(()))
         });
+
         guard.with_cluster_observer(move |id, nodes| {
             let met = cluster_info(id, nodes);
             first_id.get_or_init(|| {
@@ -611,6 +631,7 @@ impl ProfileSelection {
         if self.guarded.is_empty() {
             return Profile::default();
         }
+
         let given = Addresses::parse(given.unwrap_or_default());
         let guarded = self.guarded.clone();
         let also = also.map(|profile| profile.name.clone());
@@ -627,6 +648,7 @@ impl ProfileSelection {
             }
             found
         };
+
         let by_address = find(None);
         let name = by_address
             .as_ref()
@@ -636,6 +658,7 @@ impl ProfileSelection {
         let answer = Arc::clone(&reached);
         let consent = Arc::clone(&self.consent);
         let is_unchosen = self.chosen.is_none();
+
         let guard = ChangeGuard::by_api(move |api| {
             // Creating a topic destroys nothing, so allow it when no profile is selected.
             if is_unchosen && api == Api::CreateTopics {
@@ -646,6 +669,7 @@ impl ProfileSelection {
                 .check(|met| find(Some(met)), allows)
                 .unwrap_or_else(|| by_address.as_ref().map_or(Ok(()), allows))
         });
+
         let guard = guard
             .with_cluster_observer(move |id, nodes| reached.set_identity(cluster_info(id, nodes)));
         Profile {
@@ -713,18 +737,22 @@ mod tests {
                 .iter()
                 .map(|(name, value)| (name.to_string(), value.to_string())),
         );
+
         let mut session = Session::for_test(environment);
         if is_own {
             session.default_to_local_broker();
         }
+
         if let Some(local) = session.local_broker() {
             file.iter().for_each(|(name, _)| local.check_property(name));
         }
+
         let builder = ClientConfig::builder(kind).profile_from(
             ProfileSelection::read(&session, asked)
                 .unwrap()
                 .into_chooser(),
         );
+
         let built = builder
             .environment(
                 session
@@ -733,6 +761,7 @@ mod tests {
             )
             .file(file.iter().copied())
             .build();
+
         built.map_or_else(
             |error| error.to_string(),
             |config| config.bootstrap_servers()[0].to_string(),

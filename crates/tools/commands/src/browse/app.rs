@@ -133,6 +133,7 @@ impl App {
                 }
             }
         }
+
         self.prompt = Some(prompt);
         self.filter();
         Effect::None
@@ -201,23 +202,27 @@ impl App {
             .flat_map(|text| wrap_words(&printable(text), width))
             .collect();
         problems.truncate(height / 4);
+
         let body = Rect {
             y: 1,
             height: height.saturating_sub(3 + problems.len()) as u16,
             ..whole
         };
+
         match &mut self.records {
             _ if self.shows_help => draw_help(canvas, body),
             Some(records) => records.draw(canvas, body),
             None if self.is_on_groups => self.groups.draw(canvas, body),
             None => self.topics.draw(canvas, body),
         }
+
         self.topics
             .request(self.records.is_none() && !self.is_on_groups);
         self.groups
             .request(self.records.is_none() && self.is_on_groups);
 
         self.draw_title(canvas, line(whole, 0));
+
         for (number, text) in problems.iter().enumerate() {
             canvas.put_elided(
                 line(whole, usize::from(body.bottom()) + number),
@@ -225,10 +230,12 @@ impl App {
                 style(Tone::Bad).patch(STRONG_STYLE),
             );
         }
+
         let (status, hints) = self.status_and_hints();
         if height > 2 {
             canvas.put_elided(line(whole, height - 2), &status.text, style(status.tone));
         }
+
         let last = line(whole, (height - 1).max(1));
         match &self.prompt {
             Some(prompt) => prompt.draw(canvas, last),
@@ -273,6 +280,7 @@ impl App {
             .into_iter()
             .chain(self.records.iter().flat_map(Records::path))
             .collect();
+
         for (name, is_current) in [
             ("  Topics", !self.is_on_groups),
             ("  Groups", self.is_on_groups),
@@ -289,6 +297,7 @@ impl App {
                 );
             }
         }
+
         let path = printable(&path.join(" › "));
         if !path.is_empty() {
             rest = canvas.put(rest, " › ", MUTED_STYLE);
@@ -333,6 +342,7 @@ fn draw_help(canvas: &mut Canvas, area: Rect) {
             ..area
         };
         let mut row = 1;
+
         for (title, keys) in sections {
             canvas.put(line(area, row), title, STRONG_STYLE);
             for (number, (keys, meaning)) in keys.iter().enumerate() {

@@ -104,6 +104,7 @@ impl Column {
 fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usize, usize)> {
     /// Optional columns are dropped before a text column gets narrower than this.
     const MIN_READABLE_WIDTH: usize = 22;
+
     let natural = |(at, column): (usize, &Column)| {
         let widest = rows
             .iter()
@@ -118,6 +119,7 @@ fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usiz
                 .min(room),
         )
     };
+
     let mut shown: Vec<(usize, usize)> = columns.iter().enumerate().map(natural).collect();
     let needed = |shown: &[(usize, usize)], of_text: usize| -> usize {
         shown
@@ -132,11 +134,13 @@ fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usiz
             })
             .sum()
     };
+
     while needed(&shown, MIN_READABLE_WIDTH) > room + COLUMN_GAP
         && let Some(last) = shown.iter().rposition(|&(at, _)| columns[at].is_optional)
     {
         shown.remove(last);
     }
+
     let of_text = (4..=room)
         .rev()
         .find(|&of_text| needed(&shown, of_text) <= room + COLUMN_GAP)
@@ -180,6 +184,7 @@ impl Canvas {
         if line.is_empty() {
             return Rect::ZERO;
         }
+
         let style = if self.has_color {
             style
         } else {
@@ -192,6 +197,7 @@ impl Canvas {
             line.width.into(),
             style,
         );
+
         Rect {
             x,
             width: line.right() - x,
@@ -257,11 +263,13 @@ impl Canvas {
         for cell in rows.iter_mut().flatten() {
             cell.text = printable(&cell.text);
         }
+
         let shown = layout(columns, &rows, area.width.into());
         let headings: Vec<TableCell> = columns
             .iter()
             .map(|column| TableCell::with_tone(column.heading, Tone::Strong))
             .collect();
+
         for (number, row) in std::iter::once(&headings).chain(&rows).enumerate() {
             let whole = line(area, number);
             let is_selected = number == selected + 1;
@@ -277,6 +285,7 @@ impl Canvas {
                     width: rest.width.min(width as u16),
                     ..rest
                 };
+
                 match columns[at].cut {
                     Some(part) => self.put(place, &cut(text, place.width.into(), part), style),
                     // Show an ellipsis rather than a misleading truncated number.
@@ -285,6 +294,7 @@ impl Canvas {
                     }
                     None => self.put_right(place, text, style),
                 };
+
                 let used = rest.width.min((width + COLUMN_GAP) as u16);
                 rest = Rect {
                     x: rest.x + used,
@@ -292,10 +302,12 @@ impl Canvas {
                     ..rest
                 };
             }
+
             if is_selected {
                 self.buffer.set_style(whole, SELECTED);
             }
         }
+
         let before: usize = shown
             .iter()
             .rev()
@@ -325,6 +337,7 @@ impl Canvas {
                 Buffer::empty(self.area())
             }
         };
+
         let width = usize::from(self.area().width).max(1);
         for (row, (old, new)) in (0_u16..).zip(
             shown
@@ -341,10 +354,12 @@ impl Canvas {
                 old.fill(Cell::EMPTY);
             }
         }
+
         let changed = shown.diff(&self.buffer);
         if !changed.is_empty() || !diff_escape_codes.is_empty() {
             CrosstermBackend::new(&mut diff_escape_codes).draw(changed.into_iter())?;
         }
+
         Ok(diff_escape_codes)
     }
 }

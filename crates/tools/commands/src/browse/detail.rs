@@ -75,11 +75,13 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
             }
             _ => character.width().unwrap_or(0),
         };
+
         if (used > 0 && used + needed > width) || at - start > MAX_ROW_BYTES {
             start = at;
             used = 0;
             starts.push(start);
         }
+
         used += needed;
         if character == '\n' && at + 1 < text.len() {
             start = at + 1;
@@ -87,6 +89,7 @@ fn row_starts(text: &str, width: usize) -> Vec<usize> {
             starts.push(start);
         }
     }
+
     starts
 }
 
@@ -152,6 +155,7 @@ impl Body {
                 let first = kinds
                     .partition_point(|(at, _)| *at <= start)
                     .saturating_sub(1);
+
                 for (index, &(at, kind)) in kinds
                     .iter()
                     .enumerate()
@@ -172,6 +176,7 @@ impl Body {
                 for (at, byte) in bytes.iter().enumerate() {
                     let _ = write!(digits, "{}{byte:02x} ", if at == 8 { " " } else { "" });
                 }
+
                 let letters: String = bytes
                     .iter()
                     .map(|&byte| {
@@ -182,6 +187,7 @@ impl Body {
                         }
                     })
                     .collect();
+
                 line = canvas.put(line, &format!("{:08x}  ", row * per_row), MUTED_STYLE);
                 line = canvas.put(
                     line,
@@ -312,6 +318,7 @@ impl RecordDetail {
             "Offset",
             &format!("{} of partition {}", row.offset, row.partition),
         );
+
         if row.timestamp >= 0 {
             fact(
                 "Timestamp",
@@ -323,6 +330,7 @@ impl RecordDetail {
                 fact("Local time", &local);
             }
         }
+
         if let Some(problem) = &row.problem {
             fact("Undecoded", &escape::line(problem));
         } else if row.value.as_ref().is_some_and(|value| {
@@ -333,6 +341,7 @@ impl RecordDetail {
                 "it may have a schema, which needs --schema-registry URL",
             );
         }
+
         let mut bodies = vec![facts.into_body(width)];
         if !row.headers.is_empty() {
             bodies.push(Body::Title(
@@ -343,6 +352,7 @@ impl RecordDetail {
                     row.headers.len().to_string()
                 },
             ));
+
             let mut headers = StyledText::default();
             for header in &row.headers {
                 readable::render_tokens(&header.key, Layout::OneLine, &mut |_, text| {
@@ -357,6 +367,7 @@ impl RecordDetail {
             }
             bodies.push(headers.into_body(width));
         }
+
         for (title, part, absent) in [
             ("Key", &row.key, "null"),
             (
@@ -370,6 +381,7 @@ impl RecordDetail {
                 part.as_ref()
                     .map_or_else(|| absent.to_owned(), |part| self.about(part)),
             ));
+
             let bytes = part.as_ref().map(|part| {
                 if self.is_hex {
                     &part.bytes
@@ -377,12 +389,14 @@ impl RecordDetail {
                     part.shown()
                 }
             });
+
             bodies.extend(
                 bytes
                     .filter(|bytes| !bytes.is_empty())
                     .map(|bytes| Body::new(bytes, self.is_hex, width)),
             );
         }
+
         bodies
     }
 

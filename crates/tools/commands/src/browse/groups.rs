@@ -172,6 +172,7 @@ impl Groups {
             Key::Back => self.opened = None,
             _ => {}
         }
+
         ViewRequest::Nothing
     }
 
@@ -200,6 +201,7 @@ impl Groups {
             }
             _ => {}
         }
+
         ViewRequest::Nothing
     }
 
@@ -250,9 +252,11 @@ impl Groups {
                 .get(&opened.name)
                 .map_or((), |group| group.draw(opened, canvas, area));
         }
+
         let names = self
             .catalog
             .visible(usize::from(area.height).saturating_sub(1));
+
         let chart = (usize::from(area.width) / 6).clamp(10, 30);
         let row = |name: &String| {
             let mut row = vec![TableCell::from(name)];
@@ -265,6 +269,7 @@ impl Groups {
             row.resize(GROUP_COLUMNS.len(), TableCell::default());
             row
         };
+
         canvas.table(
             area,
             &GROUP_COLUMNS,
@@ -296,6 +301,7 @@ impl Group {
         let graph: Vec<char> = self.0.lag_graph().chars().collect();
         let graph: String = graph[graph.len().saturating_sub(width)..].iter().collect();
         let eta = rates.seconds_to_catch_up.filter(|seconds| *seconds > 0.0);
+
         vec![
             TableCell::with_tone(
                 self.0.label(),
@@ -335,6 +341,7 @@ impl Group {
             rest = canvas.put(rest, label, MUTED_STYLE);
             rest = canvas.put_elided(rest, &cell.text, style(cell.tone));
         }
+
         canvas.put(line(area, 1), &self.0.lag_graph(), style(lag.tone));
         let notes = self.0.notes();
         let above = area.height.min(3 + notes.len() as u16);
@@ -349,6 +356,7 @@ impl Group {
                 }),
             );
         }
+
         let area = Rect {
             y: area.y + above,
             height: area.height - above,
@@ -356,6 +364,7 @@ impl Group {
         };
         let partitions = &self.0.partitions;
         let height = usize::from(area.height).saturating_sub(1);
+
         if opened.shows_members {
             let row = |member: &Member| -> Vec<TableCell> {
                 let own = partitions
@@ -371,6 +380,7 @@ impl Group {
                     lag,
                 ]
             };
+
             let rows = self.0.members()[opened.selection.visible(self.0.members().len(), height)]
                 .iter()
                 .map(row)
@@ -386,12 +396,14 @@ impl Group {
             }
             return;
         }
+
         let most = partitions
             .iter()
             .filter_map(|(_, row)| self.0.lag_in(&row.position))
             .max()
             .unwrap_or(0)
             .max(1);
+
         let rows = partitions[opened.selection.visible(partitions.len(), height)]
             .iter()
             .map(|(partition, row)| -> Vec<TableCell> {
@@ -413,6 +425,7 @@ impl Group {
                     or_dash(&self.0.member_of(row).map(|member| &member.id)).into(),
                 ]
             });
+
         canvas.table(
             area,
             &PARTITION_COLUMNS,

@@ -35,6 +35,7 @@ impl Key {
                 _ => None,
             };
         }
+
         Some(match event.code {
             KeyCode::Down | KeyCode::Char('j') => Key::Move(ScrollStep::Rows(1)),
             KeyCode::Up | KeyCode::Char('k') => Key::Move(ScrollStep::Rows(-1)),

@@ -86,6 +86,7 @@ impl FilteredList {
             .filter(|_| self.selection.at > 0)
             .map(str::to_owned);
         self.names = names.or(self.names.take());
+
         let names = self.names.as_deref().unwrap_or_default();
         let filter = self.filter.to_lowercase();
         let passes = |at: &usize| {
@@ -99,6 +100,7 @@ impl FilteredList {
             .collect();
         weighed.sort_unstable();
         self.shown = weighed.into_iter().map(|(_, at)| at).collect();
+
         if let Some(row) =
             selected.and_then(|name| self.shown.iter().position(|&at| names[at] == name))
         {

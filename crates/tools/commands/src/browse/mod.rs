@@ -78,6 +78,7 @@ pub(super) fn command() -> Command {
              ottla browse\n  \
              ottla browse orders --profile prod",
     );
+
     REJECTED_FLAGS
         .into_iter()
         .fold(args::with_general_args(command), |command, name| {
@@ -90,10 +91,12 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
         return Ok(Exit::SUCCESS);
     };
+
     let topic = check(session, &options)?;
     session.set_wait_limit(options.wait_limit()?);
     let config = connect::admin_config(session, &options, None)?
         .with_call_timeout(session.wait_limit().unwrap_or(CALL_TIMEOUT));
+
     let registry = match schema_registry::find(session, &options, &BTreeMap::new()) {
         // Invalid registry properties must not prevent browsing topics without schemas.
         Err(error) if !schema_registry::FLAGS.iter().any(|flag| options.has(flag)) => {
@@ -105,12 +108,14 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         }
         found => found?,
     };
+
     let is_committed = options.value("isolation-level")? == Some("read_committed");
     let isolation = if is_committed {
         IsolationLevel::ReadCommitted
     } else {
         IsolationLevel::ReadUncommitted
     };
+
     if !session.terminals.stderr {
         session.log_to_stderr();
     } else if session
@@ -120,10 +125,12 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         session
             .warn("KAFKA_LOG has no effect, because its lines would garble the screen; add 2>FILE");
     }
+
     let runtime = runtime()?;
     let registry =
         registry.or_else(|| runtime.block_on(ottla_cli::local_registry::find(session, &options)));
     let result = runtime.block_on(browse(session, &config, registry, isolation, topic));
+
     // Leak the runtime: a cancelled job may still use its timers at its next await.
     std::mem::forget(runtime);
     result
@@ -134,6 +141,7 @@ fn check(session: &mut Session, options: &Options) -> anyhow::Result<Option<Stri
     for notice in options.notices() {
         session.warn(notice);
     }
+
     session.warn_of_secrets(options);
     if let Some(word) = options.stray().get(1) {
         return Err(Usage(format!(
@@ -141,12 +149,14 @@ fn check(session: &mut Session, options: &Options) -> anyhow::Result<Option<Stri
         ))
         .into());
     }
+
     if let Some((flag, _)) = options.occurrences(&REJECTED_FLAGS).first() {
         return Err(Usage(format!(
             "--{flag} does not apply to a screen; 'ottla consume TOPIC' prints records for scripts"
         ))
         .into());
     }
+
     if !(session.terminals.stdin && session.terminals.stdout)
         || session.variable("TERM") == Some("dumb")
     {
@@ -154,6 +164,7 @@ fn check(session: &mut Session, options: &Options) -> anyhow::Result<Option<Stri
             .advise("'ottla consume TOPIC' prints records without one")
             .into());
     }
+
     Ok(options.stray().first().cloned())
 }
 
@@ -169,6 +180,7 @@ async fn browse(
     if let Some(topic) = &topic {
         require_topic(&admin, topic).await?;
     }
+
     let mut lost = admin.cluster().lost_brokers();
     let updates = Arc::default();
     let context = Context {
@@ -178,6 +190,7 @@ async fn browse(
         runtime: tokio::runtime::Handle::current(),
         updates: Arc::clone(&updates),
     };
+
     let mut app = App::new(
         context,
         config
@@ -185,8 +198,10 @@ async fn browse(
             .map_or_else(|| connect::describe_servers(config), str::to_owned),
         topic,
     );
+
     // Override crossterm's color detection, because the canvas applies ottla's own rules.
     crossterm::style::force_color_output(true);
+
     let mut signals = Signals::listen()?;
     let mut screen = Screen::open()?;
     let mut shown: Option<Canvas> = None;
@@ -198,12 +213,14 @@ async fn browse(
             .first_key_value()
             .map(|(server, reason)| format!("lost {server}: {reason}; trying again"));
         app.draw(&mut canvas, gone);
+
         if screen
             .write(&canvas.diff_escape_codes(shown.as_ref())?)
             .is_err()
         {
             break EXIT_SIGHUP;
         }
+
         shown = Some(canvas);
         tokio::select! {
             biased;
@@ -223,10 +240,12 @@ async fn browse(
             Ok(()) = lost.changed() => {}
         }
     };
+
     drop(screen);
     if app.is_exporting() {
         session.warn("the export was not finished, so no file was written");
     }
+
     Ok(exit)
 }
 

@@ -57,6 +57,7 @@ impl Prompt {
         let at = self.at;
         let end = self.text.len();
         self.mistake = None;
+
         let removed = match (key.code, key.modifiers.contains(KeyModifiers::CONTROL)) {
             (KeyCode::Left, _) | (KeyCode::Char('b'), true) => left..left,
             (KeyCode::Right, _) | (KeyCode::Char('f'), true) => right..right,

@@ -85,6 +85,7 @@ impl Records {
                 .iter_mut()
                 .for_each(|detail| detail.complete(context, &self.window.scope.topic));
         }
+
         let ended = self.export.as_mut()?.update()?;
         let Export { path, tally, .. } = &self.export.take()?;
         Some(match ended {
@@ -122,6 +123,7 @@ impl Records {
             partition,
             search,
         } = &self.window.scope;
+
         match (key, self.detail.as_mut().filter(|_| self.is_opened)) {
             (Key::Back, _) if self.export.is_some() => {
                 self.export = None;
@@ -174,6 +176,7 @@ impl Records {
             (Key::Back, None) if search.is_none() => return ViewRequest::Leave,
             (_, None) => self.key_in_list(context, key),
         }
+
         ViewRequest::Nothing
     }
 
@@ -252,6 +255,7 @@ impl Records {
                         text,
                     ),
                 };
+
                 let offset = offset.parse::<i64>().ok().filter(|offset| *offset >= 0);
                 let offset = offset.ok_or_else(|| {
                     format!("'{}' is not an offset; try 1500 or 0:1500", excerpt(text))
@@ -385,13 +389,16 @@ impl Records {
                 path.display()
             );
         }
+
         if let Some(detail) = self.opened() {
             return detail.status();
         }
+
         let window = &self.window;
         let Some(extent) = window.extent else {
             return "Reading…".to_owned();
         };
+
         let note = match window.missed() {
             Some(offset) => format!(
                 "No {} at offset {offset} · ",
@@ -406,6 +413,7 @@ impl Records {
             }
             None => String::new(),
         };
+
         let Some(search) = &window.scope.search else {
             let reading = if window.is_reading() && !window.is_following {
                 " · Reading…"
@@ -418,6 +426,7 @@ impl Records {
                 pluralize(extent.partitions as i64, "partition")
             );
         };
+
         let found = format!("{} found", count(window.rows.len() as i64));
         let state = match (window.is_complete(), window.is_reading()) {
             (true, _) => format!("{found} in {}", pluralize(extent.records, "record")),
@@ -427,6 +436,7 @@ impl Records {
             }
             (false, false) => format!("{found} so far; more as you scroll"),
         };
+
         format!(
             "{note}{state} · {} {}",
             if search.is_condition() {
@@ -445,6 +455,7 @@ impl Records {
             list.width = area.width * 3 / 5;
             beside.x = list.right() + 3;
             beside.width = area.width - list.width - 3;
+
             for row in 0..usize::from(area.height) {
                 canvas.put(
                     line(
@@ -460,9 +471,11 @@ impl Records {
                 );
             }
         }
+
         if !self.is_opened {
             self.draw_list(canvas, list);
         }
+
         if self.is_opened || area.width >= SPLIT_VIEW_MIN_WIDTH {
             self.select_detail();
             self.detail
@@ -477,10 +490,12 @@ impl Records {
         if window.is_centred {
             window.selection.top = window.selection.at.saturating_sub(height / 2);
         }
+
         let rows: Vec<&Row> = window
             .rows
             .range(window.selection.visible(window.rows.len(), height))
             .collect();
+
         let today = time::utc_text(SystemClock::new().now_ms());
         let cells = |row: &&Row| -> Vec<TableCell> {
             let key = one_line(row.key.as_ref(), MISSING);
@@ -495,8 +510,10 @@ impl Records {
             );
             vec![time, row.partition.into(), row.offset.into(), key, value]
         };
+
         let selected = window.selection.visible_index();
         let values = canvas.table(area, &COLUMNS, rows.iter().map(cells).collect(), selected);
+
         // Apply syntax highlighting over the drawn rows, keeping the table's trailing ellipsis.
         for (number, row) in rows
             .iter()
@@ -512,12 +529,14 @@ impl Records {
                 rest = canvas.restyle_prefix(rest, text, style_of(kind))
             });
         }
+
         if rows.is_empty() && window.is_complete() {
             let why = if window.scope.search.is_some() {
                 "Nothing was found."
             } else {
                 "There are no records. f waits for new ones."
             };
+
             canvas.draw_placeholder(
                 area,
                 if window.is_following {
@@ -526,6 +545,7 @@ impl Records {
                     why
                 },
             );
+
             for (number, text) in window
                 .remarks
                 .iter()

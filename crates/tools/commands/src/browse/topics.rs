@@ -121,6 +121,7 @@ impl Topics {
             }
             _ => {}
         }
+
         ViewRequest::Nothing
     }
 
@@ -159,6 +160,7 @@ impl Topics {
                 Tone::Normal
             },
         )];
+
         if let Some(figures) = self.figures.get(name) {
             let cell = |number: Option<i64>, text: fn(i64) -> String| match number {
                 None => TableCell::with_tone(MISSING, Tone::Quiet),
@@ -171,6 +173,7 @@ impl Topics {
                     },
                 ),
             };
+
             row.extend([
                 figures.partitions.into(),
                 cell(figures.records, count),
@@ -181,6 +184,7 @@ impl Topics {
                 TableCell::with_tone(&figures.warning, Tone::Bad),
             ]);
         }
+
         row.resize(COLUMNS.len(), TableCell::default());
         row
     }

@@ -82,6 +82,7 @@ impl Window {
             incomplete_reason: None,
             remarks: Vec::new(),
         };
+
         window.read(
             context,
             origin,
@@ -91,6 +92,7 @@ impl Window {
                 Direction::Newer
             },
         );
+
         window
     }
 
@@ -182,15 +184,18 @@ impl Window {
             }
             self.add_page(direction, progress);
         }
+
         while let Some(fresh) = self.following.as_mut().and_then(Job::take) {
             if self.is_topic_recreated(fresh.topic_id) {
                 return self.reload_window(context);
             }
             self.add_new_rows(fresh);
         }
+
         if self.extent.is_none() {
             return;
         }
+
         if self.is_following && self.following.is_none() {
             let scope = self.scope.clone();
             let seen = self.newer.edge.clone();
@@ -198,9 +203,11 @@ impl Window {
                 Box::pin(pages::follow(context, scope, seen, reporter))
             }));
         }
+
         if self.paging.is_some() || self.is_stopped {
             return;
         }
+
         let margin = 2 * self.selection.height.max(1);
         if self.newer.has_more() && self.selection.at < margin && !self.is_following {
             self.read(
@@ -241,14 +248,17 @@ impl Window {
             remarks,
         } = progress;
         self.remarks = remarks;
+
         if self.extent.replace(extent).is_none() {
             self.newer.edge = edge.clone();
             self.older.edge = edge.clone();
         }
+
         self.incomplete_reason = incomplete_reason.or(self.incomplete_reason.take());
         if is_last {
             self.paging = None;
         }
+
         if direction == Direction::Older {
             self.older = WindowEdge {
                 edge,
@@ -257,10 +267,12 @@ impl Window {
             self.rows.extend(rows);
             return self.drop_newest();
         }
+
         self.newer = WindowEdge {
             edge,
             left: Some(left),
         };
+
         // Keep the same record selected, or select the first record after a jump.
         let added = rows.len().saturating_sub(usize::from(self.rows.is_empty()));
         (self.selection.at, self.selection.top) =

@@ -35,6 +35,7 @@ pub(super) fn check(
     };
     let paths = fs::list(dir)?;
     metadata.read_snapshots(&paths)?;
+
     for path in &paths {
         match path
             .file_name()
@@ -50,6 +51,7 @@ pub(super) fn check(
             _ => {}
         }
     }
+
     for log in logs.iter() {
         let image = metadata.loader.next();
         let name = &log.topic_partition;
@@ -64,6 +66,7 @@ pub(super) fn check(
             replicated.push(log.dir.clone());
         }
     }
+
     if metadata.is_whole && metadata.loader.next().features.metadata_version.is_some() {
         let image = metadata.loader.next().clone();
         logs.iter()
@@ -85,6 +88,7 @@ pub(super) fn check(
             .filter(|log| !log.was_compacted)
             .for_each(|log| metadata.report_gap(log));
     }
+
     Ok(())
 }
 
@@ -144,11 +148,13 @@ impl MetadataChecker<'_> {
                     continue;
                 }
             };
+
             let records: Result<Vec<_>, _> = snapshot
                 .values
                 .into_iter()
                 .map(|value| MetadataRecord::from_value(value).map(|(record, _)| record))
                 .collect();
+
             match records {
                 Ok(records) => {
                     newest = newest
@@ -158,6 +164,7 @@ impl MetadataChecker<'_> {
                 Err(error) => self.found(path, None, error.to_string()),
             }
         }
+
         // The snapshot at offset 0 holds only bootstrap records, not state.
         if let Some((id, records)) = newest.filter(|(id, _)| id.end_offset > 0) {
             self.loaded_to = id.end_offset;
@@ -168,12 +175,14 @@ impl MetadataChecker<'_> {
             };
             self.is_whole &= self.loader.load_snapshot(&records, provenance).is_ok();
         }
+
         Ok(())
     }
 
     fn read_segment(&mut self, path: &Path) -> Result<(), StorageError> {
         let log = LogFile::open(path)?;
         let mut batches = log.batches(0, u64::MAX);
+
         // Stop silently at a torn or invalid batch, which the log check has already reported.
         while let Ok(Some(batch)) = batches.next_batch() {
             if !batches.is_valid(&batch)? {
@@ -186,9 +195,11 @@ impl MetadataChecker<'_> {
             let Ok(bytes) = batches.bytes(&batch) else {
                 break;
             };
+
             let Ok(view) = BatchView::parse(&bytes) else {
                 break;
             };
+
             let mut records = Vec::new();
             for record in view.records().map_while(Result::ok) {
                 match record.value.map(MetadataRecord::from_value) {
@@ -203,6 +214,7 @@ impl MetadataChecker<'_> {
                     None => {}
                 }
             }
+
             if batch.header.base_offset >= self.loaded_to && self.is_whole {
                 let base_offset = batch.header.base_offset;
                 let epoch = batch.header.partition_leader_epoch;
@@ -212,6 +224,7 @@ impl MetadataChecker<'_> {
                     timestamp_ms: batch.header.max_timestamp,
                     records: &records,
                 };
+
                 if let Err(error) = self.loader.load(&batch_of) {
                     self.found(
                         path,
@@ -221,6 +234,7 @@ impl MetadataChecker<'_> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -266,6 +280,7 @@ impl MetadataChecker<'_> {
             }
             Some(_) => return,
         };
+
         self.findings.push(Finding {
             path: log.dir.clone(),
             position: None,

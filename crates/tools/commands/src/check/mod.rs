@@ -119,6 +119,7 @@ pub(super) fn run(
     if options.has("help") {
         return ottla_cli::help::help(session, command(), options.typed());
     }
+
     options.require_used_with("topic", &["remote"])?;
     options.require_used_with("uploads-end", &["repair", "accept-loss"])?;
     if let Some(bucket) = RemoteOptions::read(session, &options)? {
@@ -127,10 +128,12 @@ pub(super) fn run(
     if let Some(file) = options.value("config")? {
         return start::run(session, &options, file, check_start);
     }
+
     options.require_used_with("override", &["config"])?;
     if options.stray().is_empty() {
         return Err(Usage::new("DIR is missing: the directories (log.dirs) to check").into());
     }
+
     let directories: Vec<PathBuf> = options.stray().iter().map(PathBuf::from).collect();
     if let Some(missing) = directories.iter().find(|directory| !fs::is_dir(directory)) {
         let problem = if fs::exists(missing) {
@@ -140,10 +143,12 @@ pub(super) fn run(
         };
         return Err(Failure::new(format!("{} {problem}", missing.display())).into());
     }
+
     let nodes = nodes::group_by_node(&directories)?;
     options.conflict("restore", &["repair"])?;
     options.conflict("accept-loss", &["repair", "restore"])?;
     let changes = options.has("repair") || options.has("restore") || options.has("accept-loss");
+
     if let Some(option) = ["restore", "accept-loss"]
         .into_iter()
         .find(|option| nodes.len() > 1 && options.has(option))
@@ -153,6 +158,7 @@ pub(super) fn run(
         ))
         .into());
     }
+
     if nodes.len() > 1 && options.has("repair") {
         let failure = Failure::new(
             "--repair works on one node at a time, but these directories belong to several",
@@ -164,12 +170,14 @@ pub(super) fn run(
             )
             .into());
     }
+
     let directories: Vec<PathBuf> = nodes
         .iter()
         .flat_map(|node| node.directories.clone())
         .collect();
     let mut locks = Vec::new();
     let mut is_in_use = false;
+
     for directory in &directories {
         match lock(directory)? {
             Lock::Taken if changes || nodes.len() > 1 => {
@@ -194,6 +202,7 @@ pub(super) fn run(
             Lock::Held { .. } | Lock::None => {}
         }
     }
+
     let mut report = check_nodes(session, &nodes)?;
     if let Some(stray) = options.value("restore")? {
         let end_offset = restore(Path::new(stray), &report.logs)?;
@@ -203,10 +212,12 @@ pub(super) fn run(
         ));
         return Ok(Exit::SUCCESS);
     }
+
     if let Some(name) = options.value("accept-loss")? {
         remove_corruption(session, &options, name, &report)?;
         report = check_nodes(session, &nodes)?;
     }
+
     if is_in_use && !report.findings.is_empty() {
         // Check again: in-progress writes have finished by now, while real corruption remains.
         let again = check_nodes(session, &nodes)?.findings;
@@ -218,22 +229,27 @@ pub(super) fn run(
         }
         report.findings = twice;
     }
+
     if options.has("repair") && !report.findings.is_empty() {
         for log in report.logs.iter().filter(|log| log.repairable > 0) {
             uploads::check_not_uploaded(&options, &report, log, log.end_offset)?;
         }
+
         let first = report.findings.clone();
         for directory in &directories {
             repair_checkpoints(directory)?;
         }
+
         for log in report.logs.iter().filter(|log| log.repairable > 0) {
             repair(log).with_context(|| format!("cannot repair {}", log.dir.display()))?;
         }
+
         let is_stray = |log: &CheckedLog| {
             first
                 .iter()
                 .any(|it| it.repair == Repair::SetAside && it.path == log.dir)
         };
+
         for log in report.logs.iter().filter(|log| is_stray(log)) {
             let aside = set_aside(log)?;
             session.warn(format_args!(
@@ -242,11 +258,13 @@ pub(super) fn run(
                 aside.display()
             ));
         }
+
         report = check_nodes(session, &nodes)?;
         report::print(session, &report, Some(&first))?;
     } else {
         report::print(session, &report, None)?;
     }
+
     Ok(if report.is_clean() {
         Exit::SUCCESS
     } else {
@@ -268,6 +286,7 @@ fn remove_corruption(
         Failure::new(format!("no log for {name} in these directories"))
             .advise("use the format TOPIC-PARTITION")
     })?;
+
     if log.dir.ends_with(CLUSTER_METADATA_DIR) {
         return Err(
             Failure::new("records cannot be dropped from the metadata log")
@@ -275,6 +294,7 @@ fn remove_corruption(
                 .into(),
         );
     }
+
     // An offset gap may mean that a segment lost its last batches.
     uploads::check_not_uploaded(
         options,
@@ -285,6 +305,7 @@ fn remove_corruption(
             .filter(|_| !log.was_compacted)
             .map_or(log.end_offset, |(gap, _)| gap.first_offset),
     )?;
+
     let lost = accept_loss(log)
         .with_context(|| format!("cannot remove the corrupt data from {}", log.dir.display()))?;
     for damage in &lost {
@@ -293,6 +314,7 @@ fn remove_corruption(
             damage.path.display()
         ));
     }
+
     if lost.is_empty() {
         session.warn(format_args!(
             "{name} has no corrupt data followed by valid batches; nothing was changed"
@@ -304,6 +326,7 @@ fn remove_corruption(
             log.dir.display()
         ));
     }
+
     Ok(())
 }
 
@@ -360,6 +383,7 @@ fn check_node(
     for directory in directories {
         checker.check_dir(directory)?;
     }
+
     let counts = checker.counts;
     let mut logs = checker.logs;
     let without_log = checker.without_log;
@@ -367,6 +391,7 @@ fn check_node(
         .iter()
         .map(|directory| directory.join(CLUSTER_METADATA_DIR))
         .find(|directory| fs::is_dir(directory));
+
     if let Some(metadata) = metadata {
         let of_logs = findings.len();
         let mut attempts = 0;
@@ -392,6 +417,7 @@ fn check_node(
                 .map(|(checkpoint, partition)| Finding::without_log(checkpoint, partition)),
         );
     }
+
     bar.finish_and_clear();
     report.count(counts);
     Ok(logs)

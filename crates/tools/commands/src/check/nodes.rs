@@ -26,6 +26,7 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
                 unknown.push(directory);
                 continue;
             };
+
             let (cluster, first) = of_cluster
                 .get_or_insert_with(|| (properties.cluster_id.clone(), directory.clone()));
             if *cluster != properties.cluster_id {
@@ -40,6 +41,7 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
             nodes.entry(properties.node_id).or_default().push(directory);
         }
     }
+
     let mut nodes: Vec<Node> = nodes
         .into_iter()
         .map(|(id, directories)| Node {
@@ -47,6 +49,7 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
             directories,
         })
         .collect();
+
     match &mut nodes[..] {
         [node] => node.directories.extend(unknown),
         _ if unknown.is_empty() => {}
@@ -55,6 +58,7 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
             directories: unknown,
         }),
     }
+
     Ok(nodes)
 }
 

@@ -54,6 +54,7 @@ async fn check(
         .with_progress("Listing the segments", storage.list(topic))
         .await
         .map_err(to_user_error)?;
+
     if listed.is_empty() {
         return Err(no_segments_error(
             &storage,
@@ -62,6 +63,7 @@ async fn check(
                 .unwrap_or_default(),
         ));
     }
+
     let bar = super::bytes_bar(session, || {
         listed.iter().map(|segment| segment.stored_bytes).sum()
     });
@@ -75,6 +77,7 @@ async fn check(
                 .map_err(to_user_error)?,
         );
     }
+
     bar.finish_and_clear();
     print(
         session,
@@ -104,6 +107,7 @@ async fn check_partition<'a>(
     };
     let turns = Arc::new(Semaphore::new(CONCURRENT_SEGMENTS));
     let mut tasks = Vec::new();
+
     for segment in listed {
         if segment.is_whole {
             tasks.push((
@@ -123,6 +127,7 @@ async fn check_partition<'a>(
             ));
         }
     }
+
     let mut described = Vec::new();
     let mut failures = Vec::new();
     for (segment, task) in tasks {
@@ -135,6 +140,7 @@ async fn check_partition<'a>(
         }
         bar.inc(segment.stored_bytes);
     }
+
     if failures
         .iter()
         .any(|(_, error)| matches!(error, RemoteError::Missing { .. }))
@@ -150,9 +156,11 @@ async fn check_partition<'a>(
         failures.retain(|(id, _)| left.contains(id));
         described.retain(|segment: &SegmentMetadata| left.contains(&segment.id));
     }
+
     checked
         .findings
         .extend(failures.iter().map(|(_, error)| error.to_string()));
+
     match check_history(storage, described, &mut checked).await {
         Err(error @ RemoteError::Unavailable(_)) => return Err(error),
         Err(error) if !checked.findings.contains(&error.to_string()) => {
@@ -160,6 +168,7 @@ async fn check_partition<'a>(
         }
         _ => {}
     }
+
     Ok(checked)
 }
 
@@ -188,6 +197,7 @@ async fn check_history(
     let Some(history) = &checked.history else {
         return Ok(());
     };
+
     checked.findings.extend(history.holes().iter().map(|hole| {
         format!(
             "no segment has the offsets {} to {}",
@@ -195,6 +205,7 @@ async fn check_history(
             hole.end - 1
         )
     }));
+
     if !history.others.is_empty() {
         let others = count(history.others.len(), "segment");
         checked.notes.push(format!(
@@ -202,6 +213,7 @@ async fn check_history(
              election)"
         ));
     }
+
     if let Some(txn) = storage
         .open_txns(history)
         .await?
@@ -213,6 +225,7 @@ async fn check_history(
             txn.first_offset
         ));
     }
+
     Ok(())
 }
 
@@ -228,6 +241,7 @@ fn print(
             &json!({"segments": segments, "partitions": partitions}),
         );
     }
+
     for checked in partitions {
         let ListedSegment {
             topic,
@@ -244,12 +258,14 @@ fn print(
             "{topic}-{partition} (topic id {topic_id}): offsets {}",
             offsets.as_deref().unwrap_or("unknown")
         )?;
+
         for (kind, lines) in [("problem", &checked.findings), ("note", &checked.notes)] {
             for line in lines {
                 writeln!(session.out, "  {kind}: {}", escape::line(line))?;
             }
         }
     }
+
     let findings: usize = partitions
         .iter()
         .map(|checked| checked.findings.len())

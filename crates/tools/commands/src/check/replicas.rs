@@ -29,6 +29,7 @@ pub(super) fn compare(
         differences: Vec::new(),
     };
     let mut namesakes: BTreeMap<&TopicPartition, SameNameReplicas<'_>> = BTreeMap::new();
+
     for (node_id, logs) in nodes
         .iter()
         .filter_map(|(node_id, logs)| Some(((*node_id)?, logs)))
@@ -48,6 +49,7 @@ pub(super) fn compare(
             }
         }
     }
+
     for replicas in namesakes.into_values() {
         // Group by topic id, because a topic may have been recreated while a node was down.
         let mut by_id: BTreeMap<Option<Uuid>, Vec<Replica<'_>>> = BTreeMap::new();
@@ -60,5 +62,6 @@ pub(super) fn compare(
             comparison.differences.extend(compare_replicas(&replicas)?);
         }
     }
+
     Ok(comparison)
 }

@@ -144,6 +144,7 @@ fn report_json(report: &Report, first: Option<&[Finding]>) -> Value {
         records,
         bytes,
     } = report.counts;
+
     let all = |findings: &[Finding]| findings.iter().map(finding_json).collect::<Vec<_>>();
     let mut findings = all(&report.findings);
     findings.extend(report.faults().map(difference_json));
@@ -154,11 +155,13 @@ fn report_json(report: &Report, first: Option<&[Finding]>) -> Value {
     if let Some(first) = first {
         document["repaired"] = all(first).into();
     }
+
     if let Some(comparison) = &report.comparison {
         document["nodes"] = comparison.nodes.clone().into();
         document["comparedPartitions"] = comparison.partitions.into();
         document["notes"] = report.notes().map(difference_json).collect();
     }
+
     document
 }
 
@@ -171,6 +174,7 @@ pub(super) fn print(
     if session.format() == Format::Json {
         return print_json(session, &report_json(report, first));
     }
+
     let Counts {
         logs,
         segments,
@@ -178,12 +182,14 @@ pub(super) fn print(
         records,
         ..
     } = report.counts;
+
     let out = &mut session.out;
     let findings = first
         .unwrap_or(&report.findings)
         .iter()
         .cloned()
         .chain(report.faults().map(to_finding));
+
     for finding in findings {
         writeln!(
             out,
@@ -193,15 +199,18 @@ pub(super) fn print(
             describe_repair(&finding.repair)
         )?;
     }
+
     for note in report.notes().take(MAX_NOTES) {
         writeln!(out, "note: {}", note.problem)?;
     }
+
     if let more @ 1.. = report.notes().count().saturating_sub(MAX_NOTES) {
         writeln!(
             out,
             "note: {more} more such partitions; --output json has all"
         )?;
     }
+
     let count = |n: u64, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let read = format!(
         "{}, {}, {}, {}",
@@ -210,6 +219,7 @@ pub(super) fn print(
         count(batches, "batch").replace("batchs", "batches"),
         count(records, "record")
     );
+
     match first {
         Some(_) if report.findings.is_empty() => {
             writeln!(out, "{read}: nothing is wrong after the repair")?
@@ -234,6 +244,7 @@ pub(super) fn print(
             )
         )?,
     }
+
     Ok(())
 }
 
@@ -245,11 +256,13 @@ fn consistency_summary(report: &Report) -> String {
     else {
         return String::new();
     };
+
     let notes = if report.notes().next().is_some() {
         " but for the notes"
     } else {
         ""
     };
+
     match partitions {
         0 => format!(
             ", and the {} nodes have no partition in common",

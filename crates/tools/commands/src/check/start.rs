@@ -29,6 +29,7 @@ pub(super) fn run(
         )
         .into());
     }
+
     let check_start = check_start.ok_or_else(|| {
         Failure::new("--config is not available, because this program does not include a broker")
             .advise("use ottla")
@@ -39,6 +40,7 @@ pub(super) fn run(
         findings,
     } = check_start(file, &options.values("override"));
     let problems = findings.iter().filter(|finding| finding.is_problem).count();
+
     if session.format() == Format::Json {
         let findings: Vec<Value> = findings
             .iter()
@@ -58,6 +60,7 @@ pub(super) fn run(
                 escape::line(&finding.message)
             )?;
         }
+
         let node = node_id.map_or_else(|| "the node".to_owned(), |id| format!("node {id}"));
         let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
         let can = if problems == 0 { "can" } else { "cannot" };
@@ -69,6 +72,7 @@ pub(super) fn run(
             count(warnings, "warning")
         )?;
     }
+
     Ok(if problems == 0 {
         Exit::SUCCESS
     } else {

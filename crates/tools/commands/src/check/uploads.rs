@@ -24,6 +24,7 @@ pub(super) fn check_not_uploaded(
             .parse::<i64>()
             .ok()
     });
+
     // The active segment is not uploaded.
     let mut end = bases.max().unwrap_or(0);
     for given in options.values("uploads-end") {
@@ -39,9 +40,11 @@ pub(super) fn check_not_uploaded(
             end = offset;
         }
     }
+
     if offset.max(log.log_start_offset) >= end || !report.tiered.contains(&log.dir) {
         return Ok(());
     }
+
     let advice = format!(
         "start the broker and read that offset, which it then takes from the store; if the store \
          lacks it, add --uploads-end {name}:{offset}"

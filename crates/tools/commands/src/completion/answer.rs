@@ -69,6 +69,7 @@ impl Completion<'_> {
     ) -> io::Result<()> {
         let typed = self.typed;
         let kept = line.last.strip_suffix(typed).unwrap_or_default();
+
         // Zsh finds the kept prefix by counting its last character back from the cursor.
         let separator = kept.chars().next_back().filter(|_| shell == Shell::Zsh);
         let place = separator
@@ -79,18 +80,22 @@ impl Completion<'_> {
             Candidates::Folders => return writeln!(out, "folders{place}"),
             Candidates::Names(offers) => offers,
         };
+
         // Hide internal topics until the user has typed a character.
         offers.retain(|offer| {
             is_safe_completion(&offer.text) && !(typed.is_empty() && offer.text.starts_with("__"))
         });
+
         // Zsh and fish filter the candidates by the user's own matching rules.
         if matches!(shell, Shell::Bash | Shell::PowerShell) {
             offers.retain(|offer| offer.text.starts_with(typed));
         }
+
         // Fish would insert the tilde without quotes, where it stands for a home directory.
         if shell == Shell::Fish && kept.is_empty() && !typed.starts_with('~') {
             offers.retain(|offer| !offer.text.starts_with('~'));
         }
+
         let is_described = offers.iter().any(|offer| !offer.help.is_empty());
         let kind = match shell {
             Shell::Bash if offers.iter().any(|offer| offer.is_open) => "open",
@@ -103,6 +108,7 @@ impl Completion<'_> {
             _ => "names",
         };
         writeln!(out, "{kind}{place}")?;
+
         // Bash and PowerShell use their own word boundaries for the text to replace.
         let word = variables
             .get("OTTLA_COMPLETE_WORD")
@@ -114,6 +120,7 @@ impl Completion<'_> {
         let only_lists = variables
             .get("OTTLA_COMPLETE_TYPE")
             .is_some_and(|kind| kind == BASH_COMP_TYPE_LIST);
+
         for Candidate {
             text,
             help,
@@ -136,6 +143,7 @@ impl Completion<'_> {
                             text.to_owned()
                         }
                     };
+
                     writeln!(
                         out,
                         "{mark}{}{}{help}",
@@ -154,6 +162,7 @@ impl Completion<'_> {
                 }
             }
         }
+
         Ok(())
     }
 }
@@ -165,10 +174,12 @@ fn bash_replacement(word: &str, line: &Line, rest: &str) -> String {
         .filter(|_| line.end == LastToken::Escape)
         .unwrap_or(word)
         .to_owned();
+
     if line.quote == Some('"') {
         // Bash would treat `!` and the text after it as history expansion.
         text = text.replace('!', r#""\!""#);
     }
+
     for letter in rest.chars() {
         match (line.quote, letter) {
             (Some(quote @ '\''), '\'') | (Some(quote @ '"'), '!') => {
@@ -185,6 +196,7 @@ fn bash_replacement(word: &str, line: &Line, rest: &str) -> String {
             _ => text.push(letter),
         }
     }
+
     // Bash treats a quote at either end of the text as opening or closing the word.
     if let Some(quote) = line.quote {
         if text.ends_with(quote) {
@@ -194,5 +206,6 @@ fn bash_replacement(word: &str, line: &Line, rest: &str) -> String {
             text.insert(0, quote);
         }
     }
+
     text
 }

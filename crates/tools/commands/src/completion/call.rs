@@ -51,6 +51,7 @@ impl Invocation {
         let tool = TOOLS
             .iter()
             .find(|tool| tool.noun() == noun || tool.name == noun);
+
         Some(match (tool, shorts.first()) {
             (Some(tool), Some(_)) => Invocation::from_noun(session, tool, shorts, words),
             (Some(tool), None) => Invocation {
@@ -114,6 +115,7 @@ impl Invocation {
                 ..kafkas
             };
         }
+
         for short in shorts.iter().filter(|short| {
             words
                 .iter()
@@ -130,6 +132,7 @@ impl Invocation {
                 return call.with_short_command(short);
             }
         }
+
         // Both forms are still possible, unless a one-letter flag implies the short form.
         let has_letter = words
             .iter()
@@ -139,6 +142,7 @@ impl Invocation {
         } else {
             kafkas
         };
+
         Invocation {
             verbs: if call.operands.is_empty() {
                 shorts
@@ -177,6 +181,7 @@ impl Invocation {
                     continue;
                 }
             };
+
             let takes_values = arg.get_action().takes_values();
             let count = arg.get_num_args().unwrap_or_default();
             pending = match value {
@@ -187,6 +192,7 @@ impl Invocation {
                 flags.push((arg.get_id().to_string(), value.unwrap_or_default()));
             }
         }
+
         let pending = pending.map(|(arg, is_required)| (arg.clone(), is_required));
         let program = program.to_owned();
         let variables = session.variables().clone();
@@ -252,6 +258,7 @@ impl Invocation {
                     .and_then(|arg| kinds::kind_of_arg(&self.program, arg))
             }
         };
+
         let is_list = self.program == "copy" && self.operands.is_empty();
         Invocation {
             next_operand: next.map(|kind| (kind, is_list)),
@@ -304,6 +311,7 @@ impl Invocation {
         // The target of `ottla copy` may be in a different cluster.
         let is_written = self.program == "copy"
             && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));
+
         let of_target = |(id, value): &(String, String)| {
             let id = id.strip_prefix("to-").filter(|id| {
                 [
@@ -316,12 +324,14 @@ impl Invocation {
             })?;
             Some((id.to_owned(), value.clone()))
         };
+
         let target: Vec<(String, String)> = self
             .flags
             .iter()
             .filter(|_| is_written)
             .filter_map(of_target)
             .collect();
+
         ConnectionArgs::new(
             if target.is_empty() {
                 &self.flags

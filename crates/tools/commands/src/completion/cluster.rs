@@ -80,6 +80,7 @@ impl ConnectionArgs {
                     .find(|name| *name == id)
             }
         };
+
         let flags = flags
             .iter()
             .filter_map(|(id, value)| Some((common_name(id, value)?, value.clone())))
@@ -101,6 +102,7 @@ impl ConnectionArgs {
             args::value("command-property", "NAME=VALUE", ""),
         ]));
         let mut words = Vec::new();
+
         for (name, value) in &self.flags {
             let arg = command.get_arguments().find(|arg| arg.get_id() == *name)?;
             // Read only regular files: reading a pipe would consume the real command's input.
@@ -111,11 +113,13 @@ impl ConnectionArgs {
             }
             words.push(format!("--{name}={value}"));
         }
+
         let options = Options::parse(command, &words, false).ok()?;
         let mut session = Session::for_test(self.variables);
         if self.has_local_broker {
             session.default_to_local_broker();
         }
+
         session.choose(&options);
         Some((session, options))
     }
@@ -161,6 +165,7 @@ pub(super) fn names(
         connect::describe_servers(&config),
         config.profile().unwrap_or_default()
     );
+
     let owner = owner.to_owned();
     let ask = move || {
         let runtime = runtime().ok()?;
@@ -192,6 +197,7 @@ pub(super) fn registry_names(
     let Some(registry) = run_with_timeout(UNCACHED_TIMEOUT, Box::new(find)) else {
         return Vec::new();
     };
+
     let question = format!("{} {subject:?}", registry.url());
     let subject = subject.map(str::to_owned);
     let ask = move || {
@@ -210,6 +216,7 @@ pub(super) fn registry_names(
             }
         })
     };
+
     cache::names(session, &question, Box::new(ask))
 }
 
@@ -277,6 +284,7 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
                 .voters
                 .into_iter();
             let is_id = matches!(names, NameKind::Voters);
+
             voters
                 .map(|voter| {
                     if is_id {
@@ -295,6 +303,7 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
                 .unwrap_or_default()
                 .into_iter()
                 .map(|acl| acl.entry);
+
             if matches!(names, NameKind::AclHosts) {
                 return Some(
                     acls.map(|entry| entry.host)
@@ -303,6 +312,7 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
                         .collect(),
                 );
             }
+
             let mut users = quota_entity_names(admin, "user").await.unwrap_or_default();
             users.extend(
                 admin
@@ -311,6 +321,7 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
                     .unwrap_or_default()
                     .into_keys(),
             );
+
             let principals = users
                 .iter()
                 .map(|user| format!("User:{user}"))
@@ -349,6 +360,7 @@ async fn fetch_names(admin: &Admin, names: NameKind, owner: String) -> Option<Ve
                 .collect()
         }
     };
+
     Some(found.into_iter().collect_set().into_iter().collect())
 }
 

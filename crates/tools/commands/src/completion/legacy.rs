@@ -35,11 +35,13 @@ pub(super) fn run(
             .or_else(|| Invocation::read(session, own, words)))
         .unwrap_or_else(|| Invocation::from_tool(session, &configs::TOOL, words)),
     };
+
     let value = line
         .last
         .split_once('=')
         .filter(|(flag, _)| flag.starts_with('-'))
         .map_or(line.last.as_str(), |(_, value)| value);
+
     let mut arg = None;
     let of_values = match kind {
         "profile-operands" | "schemas-operands" => {
@@ -56,6 +58,7 @@ pub(super) fn run(
         "groups" => Kind::Cluster(NameKind::Groups(kinds::groups(&call.program))),
         other => kinds::entity_name_kind(other).map_or(Kind::Free, Kind::Cluster),
     };
+
     let is_list = matches!(kind, "topics" | "configs" | "new-configs");
     let find = if is_list {
         offers::complete_list_item
@@ -65,6 +68,7 @@ pub(super) fn run(
     let Some(Completion { typed, offers }) = find(session, &call, of_values, arg, value) else {
         return Ok(Exit::FAILURE);
     };
+
     let names = match offers {
         Candidates::Names(offers) => offers.into_iter().map(|offer| offer.text).collect(),
         Candidates::Files | Candidates::Folders => schema_files(typed),
@@ -72,6 +76,7 @@ pub(super) fn run(
     for name in names.iter().filter(|name| is_safe_completion(name)) {
         writeln!(session.out, "{}{name}", &value[..value.len() - typed.len()])?;
     }
+
     Ok(Exit::SUCCESS)
 }
 

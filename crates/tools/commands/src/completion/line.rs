@@ -80,10 +80,12 @@ impl Line {
             is_redirected: false,
             expanded: 0,
         };
+
         while let Some(letter) = reader.letters.next() {
             reader.line.end = LastToken::Text;
             reader.read(letter);
         }
+
         let end = if reader.is_redirected {
             LastToken::Redirection
         } else {
@@ -118,6 +120,7 @@ impl<'a> WordSplitter<'a> {
         } else {
             '\\'
         };
+
         match letter {
             _ if quote == Some(letter) => match self
                 .letters
@@ -203,8 +206,10 @@ impl<'a> WordSplitter<'a> {
         if self.letters.next_if_eq(&'(').is_some() {
             return self.skip_to('(', ')');
         }
+
         let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
         let has_braces = self.letters.next_if_eq(&'{').is_some();
+
         let name = self.take_while(is_of_name);
         let mut value = self.variable(&name);
         if name == "env" && self.letters.next_if_eq(&':').is_some() {
@@ -213,6 +218,7 @@ impl<'a> WordSplitter<'a> {
                 .get(&self.take_while(is_of_name))
                 .map_or("", String::as_str);
         }
+
         let rest = if has_braces {
             self.take_while(|letter| !"}$`{".contains(letter))
         } else {
@@ -221,12 +227,14 @@ impl<'a> WordSplitter<'a> {
         if has_braces && self.letters.next_if_eq(&'}').is_none() {
             return self.skip_to('{', '}');
         }
+
         match rest.strip_prefix(":-") {
             _ if name.is_empty() => return self.push(UNRESOLVED_CHAR),
             Some(default) if value.is_empty() => value = default,
             None if !["", "[@]"].contains(&rest.as_str()) => return self.push(UNRESOLVED_CHAR),
             _ => {}
         }
+
         self.insert(
             value,
             self.shell == Shell::Bash && self.line.quote.is_none(),

@@ -51,6 +51,7 @@ pub(super) fn run(
                 offers: Candidates::Names(Vec::new()),
             };
             let mut answer = complete_line(session, own, &line).unwrap_or(nothing);
+
             // PowerShell does not complete paths after `--flag=`.
             if shell == Shell::PowerShell
                 && answer.typed != line.last
@@ -58,6 +59,7 @@ pub(super) fn run(
             {
                 answer.offers = Candidates::Names(offers::paths(answer.typed, &[""]));
             }
+
             answer.write(&mut session.out, shell, &line, &variables)?;
             Ok(Exit::SUCCESS)
         }
@@ -100,6 +102,7 @@ fn complete_line<'a>(
         _ if typed.contains(UNRESOLVED_CHAR) => return None,
         LastToken::Text | LastToken::Escape => {}
     }
+
     // Variables may be set before the program, as in `KAFKA_PROFILE=test ottla lag`.
     let settings: Vec<(&str, &str)> = line
         .words
@@ -113,6 +116,7 @@ fn complete_line<'a>(
             .into_iter()
             .map(|(name, value)| (name.to_owned(), value.to_owned())),
     );
+
     let session = &Session::for_test(variables);
     let call = match (crate::find_tool(&program.into()), words) {
         (Some(tool), _) => Invocation::from_tool(session, tool, words),
@@ -139,6 +143,7 @@ fn complete_line<'a>(
         }
         (None, _) => Invocation::read(session, own, words)?,
     };
+
     complete_at_cursor(session, call, typed)
 }
 
@@ -174,6 +179,7 @@ fn complete_at_cursor<'a>(
         call.pending = Some((args::resolve_flag(&call.command, flag)?.0.clone(), true));
         typed = value;
     }
+
     // For an optional free-form value, as after `--watch`, complete an operand instead.
     let is_skipped = |(arg, is_required): &(Arg, bool)| {
         !is_required && matches!(kinds::kind_of_arg(&call.program, arg), Some(Kind::Free))
@@ -192,12 +198,14 @@ fn complete_at_cursor<'a>(
             typed,
         );
     }
+
     if !call.verbs.is_empty() {
         return names(typed, verbs(&call));
     }
     let Some((kind, is_list)) = call.next_operand else {
         return names(typed, flags(&call.command)).filter(|_| typed.is_empty());
     };
+
     let find = if is_list {
         offers::complete_list_item
     } else {
@@ -210,12 +218,14 @@ fn complete_at_cursor<'a>(
         call.command.get_positionals().nth(call.operands.len()),
         typed,
     )?;
+
     if let Candidates::Names(offers) = &mut answer.offers
         && answer.typed == typed
     {
         // Omit names that start with `-`, which would be parsed as flags.
         offers.retain(|offer| call.has_only_operands || !offer.text.starts_with('-'));
     }
+
     Some(answer)
 }
 
@@ -242,6 +252,7 @@ fn print_kinds(session: &mut Session, own: &[OwnCommand]) -> anyhow::Result<Exit
             (tool.command)(),
         )
     });
+
     let own = own.iter().map(|own| (own.command)()).map(|it| {
         (
             format!("ottla {}", it.get_name()),
@@ -249,6 +260,7 @@ fn print_kinds(session: &mut Session, own: &[OwnCommand]) -> anyhow::Result<Exit
             it,
         )
     });
+
     let shorts = SHORT_COMMANDS.iter().map(|short| {
         (
             format!("ottla {}", short.name()),
@@ -256,11 +268,13 @@ fn print_kinds(session: &mut Session, own: &[OwnCommand]) -> anyhow::Result<Exit
             short.command(),
         )
     });
+
     // Skip short commands' operands, which `short_operands` matches exhaustively.
     let commands = tools
         .chain(own)
         .map(|command| (command, true))
         .chain(shorts.map(|command| (command, false)));
+
     for ((typed, program, command), has_own_operands) in commands {
         for arg in command.get_arguments().filter(|arg| {
             arg.get_action().takes_values() && (has_own_operands || !arg.is_positional())
@@ -273,5 +287,6 @@ fn print_kinds(session: &mut Session, own: &[OwnCommand]) -> anyhow::Result<Exit
             writeln!(session.out, "{typed}\t{name}\t{kind}")?;
         }
     }
+
     Ok(Exit::SUCCESS)
 }

@@ -32,6 +32,7 @@ pub(super) fn complete_list_item<'a>(
         .filter(|at| !value[*at..].contains(']'))
         .unwrap_or(value.len());
     let (earlier, item) = value.split_at(value[..end].rfind(',').map_or(0, |comma| comma + 1));
+
     let mut answer = match kind {
         // Complete paths here, because the shell would treat the whole list as one path.
         Kind::Files if !earlier.is_empty() => Completion {
@@ -40,6 +41,7 @@ pub(super) fn complete_list_item<'a>(
         },
         _ => complete_value(session, call, kind, arg, item)?,
     };
+
     if let Candidates::Names(offers) = &mut answer.offers
         && answer.typed == item
     {
@@ -49,6 +51,7 @@ pub(super) fn complete_list_item<'a>(
             .collect_set();
         offers.retain(|offer| !listed.contains(offer.text.trim_end_matches('=')));
     }
+
     Some(answer)
 }
 
@@ -76,6 +79,7 @@ pub(super) fn complete_value<'a>(
             offers: Candidates::Names(offers),
         })
     };
+
     let names: Vec<String> = match kind {
         Kind::Free => Vec::new(),
         Kind::Files => {
@@ -229,6 +233,7 @@ pub(super) fn complete_value<'a>(
         }
         Kind::Classes => to_strings(run_class::CLASSES.iter().map(|(_, class, _)| *class)),
     };
+
     answer(typed, names.into_iter().map(Candidate::new).collect())
 }
 
@@ -278,6 +283,7 @@ pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Candidate> {
         .into_iter()
         .flatten()
         .flatten();
+
     let offered = entries.filter_map(|entry| {
         let name = entry
             .file_name()
@@ -292,6 +298,7 @@ pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Candidate> {
             .any(|ending| name.ends_with(ending))
             .then(|| Candidate::new(format!("{folder}{name}")))
     });
+
     offered.collect()
 }
 

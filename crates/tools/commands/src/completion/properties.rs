@@ -43,6 +43,7 @@ pub(super) fn names(pairs: PropertyScope, entity_type: &str) -> Vec<Candidate> {
         PropertyScope::Selectors => client_metrics::SELECTORS.to_vec(),
         PropertyScope::Mechanisms => vec!["SCRAM-SHA-256", "SCRAM-SHA-512"],
     };
+
     let help = |name| {
         documentation::of(name)
             .filter(|_| matches!(pairs, PropertyScope::Entity | PropertyScope::Node))
@@ -87,6 +88,7 @@ pub(super) fn values(pairs: PropertyScope, entity_type: &str, name: &str) -> Vec
         }
         _ => &[],
     };
+
     values.iter().map(|value| (*value).to_owned()).collect()
 }
 

@@ -15,6 +15,7 @@ pub(super) fn read(
     flags: &mut Vec<(String, String)>,
 ) -> Option<(Kind, bool)> {
     let mut words = words.iter().map(String::as_str).peekable();
+
     // The flag that takes the entity's name, or `None` if no name is expected.
     let mut entity = None;
     for operand in short.operands {
@@ -70,6 +71,7 @@ pub(super) fn read(
             short::OperandKind::Operations => (Kind::OperationsAndRoles, None),
             short::OperandKind::Resource => return Some((resource(words), false)),
         };
+
         loop {
             let Some(word) = words.next() else {
                 return Some((kind, matches!(kind, Kind::OperationsAndRoles)));
@@ -80,6 +82,7 @@ pub(super) fn read(
             }
         }
     }
+
     None
 }
 

@@ -49,6 +49,7 @@ pub(super) fn new_topic_configs(
         .inherited_configs
         .iter()
         .filter(|(name, value)| defaults.get(*name) != Some(value));
+
     for (name, value) in source
         .configs
         .iter()
@@ -75,6 +76,7 @@ pub(super) fn new_topic_configs(
         };
         left_out.insert(name.clone(), reason.to_owned());
     }
+
     (set, left_out)
 }
 
@@ -137,6 +139,7 @@ pub(super) fn find_cleanup_risks(
             && number(source.config(name)).is_some_and(|own| (0..=limit).contains(&own))
     };
     let mut found = Vec::new();
+
     if let (Some(limit), Some(oldest)) = (limit("retention.ms"), source.oldest_ms)
         && now_ms.saturating_sub(oldest) > limit
     {
@@ -150,6 +153,7 @@ pub(super) fn find_cleanup_risks(
             is_as_source: is_as_source("retention.ms", limit),
         });
     }
+
     if let Some(limit) = limit("retention.bytes")
         && source.partitions.iter().any(|extent| {
             extent
@@ -167,6 +171,7 @@ pub(super) fn find_cleanup_risks(
             is_as_source: is_as_source("retention.bytes", limit),
         });
     }
+
     if has(policy, "compact") && !has(source_policy, "compact") {
         let what =
             "the target is compacted, and will keep only the last record of each key".to_owned();
@@ -176,6 +181,7 @@ pub(super) fn find_cleanup_risks(
             is_as_source: false,
         });
     }
+
     found
 }
 

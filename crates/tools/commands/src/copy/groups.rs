@@ -94,6 +94,7 @@ impl SourceGroups {
                 ))
                 .into());
             }
+
             groups.extend(
                 listed
                     .groups
@@ -102,6 +103,7 @@ impl SourceGroups {
                     .map(|group| group.group_id),
             );
         }
+
         Ok(read(admin, &groups, &|topic| self.topics.contains(topic))
             .await
             .map_err(|error| advised(one_line(&error)))?)
@@ -143,6 +145,7 @@ pub(super) async fn find_skipped(
     if overwrites {
         return Ok(skipped);
     }
+
     for (group, offsets) in read(admin, &names, &|topic| topic == name)
         .await?
         .remove(name)
@@ -154,6 +157,7 @@ pub(super) async fn find_skipped(
                 .get(&group)
                 .and_then(|ours| ours.get(partition))
         };
+
         if !offsets.iter().all(|(partition, found)| {
             ours(partition).is_some_and(|ours| ours.contains(&found.offset))
         }) {
@@ -163,6 +167,7 @@ pub(super) async fn find_skipped(
             });
         }
     }
+
     Ok(skipped)
 }
 
@@ -178,6 +183,7 @@ pub(super) async fn commit(
     if groups.is_empty() {
         return Ok((SkippedGroups::new(), refused));
     }
+
     // Check again, because a group may have become active since planning.
     let skipped = find_skipped(
         &topic.admin,
@@ -189,9 +195,11 @@ pub(super) async fn commit(
     .await?;
     groups.retain(|group, _| !skipped.contains_key(group));
     sink.journal.translate(groups)?;
+
     // Journal both the old and new offsets, because a crash may leave either in the target.
     let mut before = sink.journal.notes().clone();
     let mut after = sink.journal.notes().clone();
+
     for (group, offsets) in &*groups {
         for (partition, new) in offsets {
             let known = before
@@ -205,6 +213,7 @@ pub(super) async fn commit(
             }
         }
     }
+
     sink.journal.write_meta(before.clone())?;
     for (group, offsets) in &*groups {
         let entry = |(partition, new): (&i32, &GroupOffset)| {
@@ -217,6 +226,7 @@ pub(super) async fn commit(
                 },
             )
         };
+
         let known = after.committed.entry(group.clone()).or_default();
         match set_offsets(
             &topic.admin,
@@ -236,6 +246,7 @@ pub(super) async fn commit(
             }
         }
     }
+
     sink.journal.write_meta(after)?;
     groups.retain(|group, _| !refused.contains_key(group));
     Ok((skipped, refused))

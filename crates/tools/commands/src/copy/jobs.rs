@@ -48,6 +48,7 @@ pub(super) async fn run(
     for job in &jobs {
         job.plan.present(session, is_list);
     }
+
     if options.has("dry-run") {
         match is_json {
             true => print_json(
@@ -62,6 +63,7 @@ pub(super) async fn run(
         }
         return Ok(Exit::SUCCESS);
     }
+
     let topics = pluralize(jobs.len(), "topic");
     if !session.confirm(
         &if is_list {
@@ -73,6 +75,7 @@ pub(super) async fn run(
     )? {
         return Ok(Exit::FAILURE);
     }
+
     let mut signals = LazySignals::default();
     let mut results = Vec::new();
     let mut total = CopyProgress::default();
@@ -99,6 +102,7 @@ pub(super) async fn run(
                 .await
             }
         };
+
         let topic = &origin.description.topic;
         let outcome = if is_list {
             add_topic_context(topic, outcome)
@@ -113,6 +117,7 @@ pub(super) async fn run(
             }
         };
         (total.records, total.bytes) = (total.records + tally.records, total.bytes + tally.bytes);
+
         match (is_json, is_list) {
             (true, _) => results.push(plan.json(Some(tally))),
             (false, true) => {
@@ -121,6 +126,7 @@ pub(super) async fn run(
             (false, false) => print_line(session, &format!("Copied {}.", plan.result(tally))),
         }
     }
+
     if is_json {
         let printed = print_json(session, &results_json(results, is_list, false));
         ignore_closed_stdout(session, printed.is_ok());
@@ -134,6 +140,7 @@ pub(super) async fn run(
             ),
         );
     }
+
     Ok(exit)
 }
 

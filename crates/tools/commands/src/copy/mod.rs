@@ -77,6 +77,7 @@ async fn copy(
     if is_list {
         selection::allow_many_open_files();
     }
+
     let (origins, aim) = match route {
         CopyMode::Groups {
             source,
@@ -146,6 +147,7 @@ async fn copy(
                     .advise("create it first")
                     .into());
             }
+
             let side = ClusterConnection::connect_default(session, options).await?;
             (
                 open_topics(
@@ -170,6 +172,7 @@ async fn copy(
         }
     };
     origin::check_named_groups(options, &origins)?;
+
     let mut planned = Vec::new();
     for origin in origins {
         let topic = origin.description.topic.clone();
@@ -180,6 +183,7 @@ async fn copy(
             job?
         });
     }
+
     jobs::run(session, options, planned, is_list).await
 }
 
@@ -208,6 +212,7 @@ async fn plan_job(
         to_file::plan_copy(options, &origin, path)
             .map(|(plan, sink)| (plan, Destination::File(Box::new(sink))))
     };
+
     let (plan, destination) = match aim {
         CopyTarget::File(path) => into_file(path)?,
         CopyTarget::Dir(dir) => into_file(&selection::topic_file_path(dir, topic))?,
@@ -223,6 +228,7 @@ async fn plan_job(
             (plan, Destination::Topic(Box::new(prepared)))
         }
     };
+
     Ok(Job {
         origin,
         plan,

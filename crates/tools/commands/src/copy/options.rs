@@ -159,6 +159,7 @@ pub(crate) fn command() -> Command {
              ottla copy --include 'shop.*' --to-dir backup\n  \
              ottla copy --from-group billing --to-group billing-v2",
     );
+
     args::with_general_args(command)
 }
 
@@ -236,10 +237,12 @@ impl CopyMode {
         options.require_used_with("overwrite", &["to-file", "to-dir"])?;
         options.conflict("group", &["all-groups", "no-groups"])?;
         options.conflict("no-groups", &["all-groups", "overwrite-offsets"])?;
+
         for mode in ["to-file", "to-dir", "from-group"] {
             options.conflict(mode, &TARGET_CLUSTER_FLAGS)?;
             options.conflict(mode, &TARGET_TOPIC_FLAGS)?;
         }
+
         options.conflict("to-file", &["from-file", "overwrite-offsets"])?;
         options.conflict(
             "from-group",
@@ -253,10 +256,12 @@ impl CopyMode {
                 "allow-gaps",
             ],
         )?;
+
         options.conflict(
             "from-group",
             &["from", "to", "include", "exclude", "to-dir", "from-dir"],
         )?;
+
         let names = options.stray();
         if names.first().is_some_and(|name| name.contains(','))
             || ["include", "exclude", "to-dir", "from-dir"]
@@ -265,12 +270,14 @@ impl CopyMode {
         {
             return CopyMode::parse_multi_topic(options);
         }
+
         let has_one_topic = ["to-file", "from-file", "from-group"]
             .iter()
             .any(|mode| options.has(mode));
         if let Some(extra) = names.get(if has_one_topic { 1 } else { 2 }) {
             return Err(Usage(format!("unexpected argument '{extra}'")));
         }
+
         names.iter().try_for_each(|name| check_name(name))?;
         let first = names.first().cloned();
         if let (Some(source), Some(target)) =
@@ -285,8 +292,10 @@ impl CopyMode {
                 topic: first,
             });
         }
+
         options.require_used_with("to-connect-to", &TARGET_CLUSTER_FLAGS)?;
         let has_other_cluster = TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name));
+
         if let Some(path) = options.value("from-file")? {
             reject_two_clusters(options)?;
             return Ok(CopyMode::FromFile {
@@ -294,6 +303,7 @@ impl CopyMode {
                 target: first,
             });
         }
+
         let source = first
             .ok_or_else(|| Usage::new("TOPIC is missing, as in 'ottla copy orders orders-test'"))?;
         match (options.value("to-file")?, names.get(1)) {
@@ -331,6 +341,7 @@ impl CopyMode {
                 )));
             }
         }
+
         options.conflict("to-dir", &["from-dir", "overwrite-offsets"])?;
         let named: Vec<&str> = match options.stray() {
             [] => Vec::new(),
@@ -346,16 +357,19 @@ impl CopyMode {
             }
         };
         named.iter().try_for_each(|name| check_name(name))?;
+
         let selection = Selection::new(options, &named)?;
         if let Some(dir) = options.value("from-dir")? {
             reject_two_clusters(options)?;
             return Ok(CopyMode::SeveralFromDir(selection, dir.into()));
         }
+
         if named.is_empty() && !options.has("include") {
             return Err(Usage::new(
                 "TOPIC or --include is missing; --include '.*' selects all topics",
             ));
         }
+
         match options.value("to-dir")? {
             Some(dir) => Ok(CopyMode::SeveralToDir(selection, dir.into())),
             None if TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) => {

@@ -64,6 +64,7 @@ impl CopySource {
             )
             .await);
         };
+
         if !options.has("no-configs") {
             let entries = side.configs(name).await.map_err(|error| {
                 Failure::new(one_line(&error))
@@ -71,6 +72,7 @@ impl CopySource {
             })?;
             configs::describe(&entries, &mut description);
         }
+
         // Read group offsets first, so that none is beyond the end of the copy.
         if wants_groups(options, has_groups) {
             description.groups = session
@@ -80,6 +82,7 @@ impl CopySource {
                 )
                 .await?;
         }
+
         let ranges = topic.ranges(IsolationLevel::ReadCommitted).await?;
         let ends = topic
             .list(OffsetSpec::Latest, IsolationLevel::ReadUncommitted)
@@ -87,12 +90,14 @@ impl CopySource {
         let stable = topic
             .list(OffsetSpec::Latest, IsolationLevel::ReadCommitted)
             .await?;
+
         // Records that arrive between these calls must not look like an open transaction.
         let open_transactions = (0..)
             .zip(ends.iter().zip(&stable))
             .filter(|(_, (end, stable))| stable.offset < end.offset)
             .map(|it| it.0);
         let open_transactions = open_transactions.collect();
+
         description.partitions = ranges
             .iter()
             .map(|range| PartitionRange {
@@ -101,6 +106,7 @@ impl CopySource {
                 bytes: None,
             })
             .collect();
+
         add_sizes_and_times(&topic, &mut description).await?;
         let mut origin = CopySource {
             source: Source::from_topic(topic.clone(), &description, options.has("allow-gaps")),
@@ -130,14 +136,17 @@ impl CopySource {
             ))
             .into());
         }
+
         let name = (
             format!("file {path}, a copy of topic '{topic}'"),
             json!({"file": path, "topic": topic}),
         );
+
         if options.has("no-configs") {
             description.configs.clear();
             description.inherited_configs.clear();
         }
+
         let source = Source::from_file(archive, &description, options.has("allow-gaps"));
         let whole = description.partitions.clone();
         let period = Period::default();
@@ -188,6 +197,7 @@ impl CopySource {
         let mut plan = Plan::new(self.name.0.clone(), self.name.1.clone());
         plan.awaits_groups = self.awaits_groups;
         plan.period = self.period;
+
         let mut begins_early = false;
         let mut cut_partitions = 0;
         for (partition, (extent, whole)) in
@@ -197,6 +207,7 @@ impl CopySource {
             plan.resumes |= copied(partition).is_some();
             cut_partitions +=
                 usize::from(copied(partition).is_none() && whole.start < extent.start);
+
             if sent_until > whole.end {
                 let text = format!(
                     "partition {partition} of the source ends at offset {}, but was copied up to \
@@ -207,6 +218,7 @@ impl CopySource {
                     "the source is older than the target, or has lost records; choose a new target",
                 ));
             }
+
             if sent_until > extent.end {
                 let text = format!(
                     "--to ends partition {partition} at offset {}, but it was copied up to \
@@ -215,14 +227,17 @@ impl CopySource {
                 );
                 return Err(Failure::new(text).advise("choose a later time, or a new target"));
             }
+
             if position < whole.start {
                 if !options.has("allow-gaps") {
                     return Err(deleted_offsets_error(partition, &(position..whole.start)));
                 }
                 plan.gaps.push((partition, position..whole.start));
             }
+
             // Detect a gap caused by a relative time (`-2h`) passing the resume offset.
             begins_early |= position.max(whole.start) < extent.start;
+
             // These gaps were already accepted when the file was written.
             let accepted = self
                 .description
@@ -231,6 +246,7 @@ impl CopySource {
                 .into_iter()
                 .flatten()
                 .filter(|lost| position < lost.end);
+
             plan.gaps
                 .extend(accepted.map(|lost| (partition, lost.start.max(position)..lost.end)));
             let left = extent.end - position.max(whole.start);
@@ -241,12 +257,14 @@ impl CopySource {
                 .zip(extent.bytes)
                 .map(|(sum, bytes)| sum + (bytes as f64 * share) as u64);
         }
+
         if begins_early {
             plan.warnings.push(
                 "the copy goes on where an earlier run has ended, which is before --from"
                     .to_owned(),
             );
         }
+
         if plan.resumes && cut_partitions > 0 {
             let partitions = pluralize(cut_partitions, "partition");
             plan.warnings.push(format!(
@@ -254,6 +272,7 @@ impl CopySource {
                  have"
             ));
         }
+
         if self.late > 0 {
             plan.warnings.push(format!(
                 "the timestamps are out of order, so the copy ends before at least {} of its range \
@@ -261,6 +280,7 @@ impl CopySource {
                 pluralize_with_commas(self.late, "record")
             ));
         }
+
         if let Some(first) = self.open_transactions.first() {
             plan.warnings.push(format!(
                 "the copy ends before an open transaction in {} (such as {first}); run it again \
@@ -268,6 +288,7 @@ impl CopySource {
                 pluralize(self.open_transactions.len(), "partition")
             ));
         }
+
         Ok(plan)
     }
 }
@@ -283,11 +304,13 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
         .map(|listed| listed.timestamp)
         .filter(|time| *time >= 0)
         .min();
+
     let latest = topic
         .list(OffsetSpec::MaxTimestamp, IsolationLevel::ReadUncommitted)
         .await
         .unwrap_or_default();
     description.newest_ms = latest.iter().map(|listed| listed.timestamp).max();
+
     let partitions: Vec<_> = (0..topic.partitions)
         .map(|partition| topic.partition(partition))
         .collect();
@@ -296,11 +319,13 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
         .collect();
     leaders.sort_unstable();
     leaders.dedup();
+
     let described = topic
         .admin
         .describe_log_dirs(&leaders, Some(&partitions))
         .await;
     let mut sizes = BTreeMap::<_, i64>::new();
+
     for (partition, replica) in described
         .into_values()
         .flatten()
@@ -310,6 +335,7 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
         let largest = sizes.entry(partition).or_default();
         *largest = replica.size.max(*largest);
     }
+
     ottla_admin_tools::tiered::add_remote_bytes(&topic.admin, &mut sizes).await;
     for (partition, size) in sizes {
         if let Some(extent) = description
@@ -320,6 +346,7 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
             extent.bytes = size.try_into().ok();
         }
     }
+
     Ok(())
 }
 
@@ -330,6 +357,7 @@ pub(super) fn check_named_groups(options: &Options, origins: &[CopySource]) -> R
             .iter()
             .any(|origin| origin.description.groups.contains_key(group))
     };
+
     let Some(lacking) = options
         .values("group")
         .into_iter()
@@ -337,6 +365,7 @@ pub(super) fn check_named_groups(options: &Options, origins: &[CopySource]) -> R
     else {
         return Ok(());
     };
+
     let topics = if let [only] = origins {
         format!("topic '{}'", only.description.topic)
     } else {

@@ -92,6 +92,7 @@ impl Plan {
                 if resumes { " more" } else { "" }
             ),
         };
+
         let mut groups: Vec<String> = self
             .groups
             .keys()
@@ -102,6 +103,7 @@ impl Plan {
             (self.groups.len() > MAX_GROUPS_LISTED)
                 .then(|| format!("{} more", self.groups.len() - MAX_GROUPS_LISTED)),
         );
+
         let groups = if self.awaits_groups {
             "none; within a cluster only with --group or --all-groups".to_owned()
         } else {
@@ -118,6 +120,7 @@ impl Plan {
             ("Meanwhile", format_configs(&self.temporary)),
             ("Groups", groups),
         ]);
+
         rows.extend(
             self.left_out
                 .iter()
@@ -128,6 +131,7 @@ impl Plan {
                 .iter()
                 .map(|(group, reason)| ("Left out", format!("group '{group}': {reason}"))),
         );
+
         let lost = |(partition, offsets): &(i32, Range<i64>)| {
             format!(
                 "offsets {} to {} of partition {partition}",
@@ -156,9 +160,11 @@ impl Plan {
                 text.extend([&paint(&label, Tone::Strong, session.color()), &line, "\n"]);
             }
         }
+
         if has_others && !text.is_empty() {
             text.push('\n');
         }
+
         // Ignore a closed stdout, which would otherwise exit with success before copying.
         let _ = session
             .out
@@ -204,9 +210,11 @@ impl Plan {
             "gaps": self.gaps.iter().map(gap).collect::<Vec<_>>(),
             "warnings": self.warnings,
         });
+
         if self.period != Period::default() {
             document["time"] = json!({"from": self.period.from, "to": self.period.to});
         }
+
         document
     }
 }

@@ -37,6 +37,7 @@ pub(super) async fn predict_offset_change(
     if starts_differ || sink.is_some_and(offsets_differ) || ends_with_marker(origin).await {
         return Some(warning(origin, "will differ from the source's").await);
     }
+
     let is_compacted = origin
         .description
         .config("cleanup.policy")
@@ -58,6 +59,7 @@ async fn ends_with_marker(origin: &CopySource) -> bool {
     let Some(topic) = &origin.topic else {
         return false;
     };
+
     let mut last_offsets = Vec::new();
     for (partition, extent) in (0..)
         .zip(&origin.description.partitions)
@@ -77,11 +79,13 @@ async fn ends_with_marker(origin: &CopySource) -> bool {
             },
         ));
     }
+
     let mut positions: Vec<_> = last_offsets
         .iter_mut()
         .map(|(partition, position)| (&*partition, position))
         .collect();
     let cluster = topic.admin.cluster();
+
     Scanner::new(
         cluster,
         cluster.call_timeout(),
@@ -90,6 +94,7 @@ async fn ends_with_marker(origin: &CopySource) -> bool {
     )
     .find_next_records(&mut positions)
     .await;
+
     positions
         .iter()
         .any(|(_, position)| position.next == NextRecord::Nothing)
@@ -103,6 +108,7 @@ pub(super) async fn warning(origin: &CopySource, differ: &str) -> String {
     let Some(topic) = &origin.topic else {
         return text;
     };
+
     let described = topic
         .admin
         .describe_consumer_groups(
@@ -114,21 +120,25 @@ pub(super) async fn warning(origin: &CopySource, differ: &str) -> String {
                 .collect::<Vec<_>>(),
         )
         .await;
+
     let groups = described
         .into_values()
         .flatten()
         .map(GroupStatus::from)
         .filter(GroupStatus::commits_without_members);
     let mut names: Vec<String> = groups.map(|group| format!("'{}'", group.name)).collect();
+
     if names.len() > MAX_GROUPS_LISTED {
         let more = names.split_off(MAX_GROUPS_LISTED).len();
         names.push(format!("{more} more"));
     }
+
     if !names.is_empty() {
         text += &format!(
             " (groups that commit without members, as Flink does: {})",
             join_names(names, "and")
         );
     }
+
     text
 }

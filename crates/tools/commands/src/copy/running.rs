@@ -53,6 +53,7 @@ pub(super) async fn run(
     bar.set_style(ProgressStyle::with_template(
         "{wide_bar} {percent:>3}% {msg}, {eta} left",
     )?);
+
     let tally = Cell::new(CopyProgress::default());
     let stops = Cell::new(false);
     let show = |now: CopyProgress| {
@@ -61,6 +62,7 @@ pub(super) async fn run(
         bar.set_message(format!("{} records, {rate}/s", HumanCount(now.records)));
         bar.set_position(total.saturating_sub(now.left));
     };
+
     let outcome = {
         let mut pumping = pin!(run_copy(source, sink, backoff, &stops, &show));
         tokio::select! {
@@ -74,6 +76,7 @@ pub(super) async fn run(
             pumped = &mut pumping => pumped.map(|()| Ok(tally.get())),
         }
     };
+
     bar.finish_and_clear();
     for (partition, lost) in std::mem::take(&mut source.gaps) {
         if !plan.gaps.contains(&(partition, lost.clone())) {
@@ -86,11 +89,13 @@ pub(super) async fn run(
             ));
         }
     }
+
     if let Ok(Err(_)) = outcome {
         session.warn(format_args!(
             "stopped after {} records; run the same command to resume",
             HumanCount(tally.get().records)
         ));
     }
+
     outcome
 }

@@ -91,6 +91,7 @@ impl Selection {
                 chosen.push(topic);
             }
         }
+
         if chosen.is_empty() {
             let advice = if self.include.is_some() {
                 "--include must match a whole name, as 'orders.*' does"
@@ -101,6 +102,7 @@ impl Selection {
                 .advise(advice)
                 .into());
         }
+
         Ok(chosen)
     }
 
@@ -138,6 +140,7 @@ impl Selection {
                 .file_name()
                 .to_string_lossy()
                 .into_owned();
+
             if let Some(topic) = name.strip_suffix(FILE_EXTENSION) {
                 all.insert(topic.to_owned());
             } else if let Some(topic) = name
@@ -151,6 +154,7 @@ impl Selection {
                 ));
             }
         }
+
         self.select_from(all, &dir.display().to_string())
     }
 }

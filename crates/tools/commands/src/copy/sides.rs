@@ -46,12 +46,14 @@ impl ClusterConnection {
         if !TARGET_CLUSTER_FLAGS.iter().any(|name| options.has(name)) {
             return Ok(None);
         }
+
         let properties = match options.value("to-command-config")? {
             Some(path) => connect::properties_file(session, path)?,
             None => BTreeMap::new(),
         };
         let name = options.value("to-profile")?;
         let servers = options.value("to-bootstrap-server")?;
+
         if name.is_none() && servers.is_none() && !properties.contains_key("bootstrap.servers") {
             return Err(Usage::new(
                 "--to-command-config has no bootstrap.servers; add --to-bootstrap-server or \
@@ -59,18 +61,22 @@ impl ClusterConnection {
             )
             .into());
         }
+
         let mut builder = ClientConfig::builder(ClientKind::Admin)
             .profile_from(profile::target_chooser(session, name)?)
             .file(properties);
         if let Some(servers) = servers {
             builder = builder.flag("bootstrap.servers", servers);
         }
+
         let config = builder.build().map_err(ConnectError::from)?;
         session.set_cluster(config.profile());
         for warning in config.warnings() {
             session.warn(warning);
         }
+
         let side = ClusterConnection::connect(session, &config, true).await?;
+
         // Without `--to-profile`, label the target by address: its guard profile may be the
         // source's.
         Ok(Some(if name.is_some() {
@@ -135,6 +141,7 @@ impl ClusterConnection {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => None,
             found => found?,
         };
+
         Ok(found.map(|found| {
             let topic = Topic {
                 admin: self.admin.clone(),
@@ -142,6 +149,7 @@ impl ClusterConnection {
                 id: found.topic_id,
                 partitions: found.partitions.len() as i32,
             };
+
             // Use the minimum, because a partition has extra replicas during a reassignment.
             let replicas = found
                 .partitions

@@ -64,6 +64,7 @@ impl PlannedTopic {
                 .filter(|values| !values.is_empty())
                 .ok_or(unknown)
         };
+
         let num_partitions = Some(source.partitions.len().try_into()?);
         let mut topic = NewTopic {
             name: name.to_owned(),
@@ -71,6 +72,7 @@ impl PlannedTopic {
             replication_factor: replicas,
             ..NewTopic::default()
         };
+
         let plain = match request(side, &topic, true).await {
             // The cluster's default replication factor exceeds its number of brokers.
             Err(error) if replicas.is_none() && error.is(ErrorCode::InvalidReplicationFactor) => {
@@ -86,6 +88,7 @@ impl PlannedTopic {
             }
             plain => plain,
         };
+
         let plain = plain.with_context(refused)?;
         let brokers = side
             .admin
@@ -95,6 +98,7 @@ impl PlannedTopic {
             .len()
             .try_into()
             .unwrap_or(i16::MAX);
+
         let replicas = replicas.unwrap_or_else(|| {
             source
                 .replication_factor
@@ -104,6 +108,7 @@ impl PlannedTopic {
         let (set, left_out) = configs::new_topic_configs(source, given, &values(plain)?, replicas);
         topic.configs = set;
         topic.replication_factor = Some(replicas);
+
         let values = values(request(side, &topic, true).await.with_context(refused)?)?;
         Ok(PlannedTopic {
             topic,
@@ -128,6 +133,7 @@ impl PlannedTopic {
                     .topic_id
             }
         };
+
         Ok(Topic {
             admin: side.admin.clone(),
             name,
@@ -147,6 +153,7 @@ pub(super) async fn init_journal_meta(side: &ClusterConnection) -> anyhow::Resul
         ..Default::default()
     };
     let mut attempts = cluster.attempts("initProducerId");
+
     loop {
         let answer = cluster.send_to_any(&request).await;
         match answer.and_then(|answer| ApiError::check(answer.error_code, None).map(|()| answer)) {
@@ -175,6 +182,7 @@ async fn alter(
         },
         value,
     };
+
     let changes = BTreeMap::from([(
         ConfigResource::topic(&topic.name),
         values.map(operation).collect(),
@@ -203,6 +211,7 @@ pub(super) async fn override_configs(
             .entry(name.clone())
             .or_insert_with(|| own.get(name).cloned());
     }
+
     sink.journal.write_meta(notes)?;
     alter(
         &sink.topic,
@@ -211,10 +220,12 @@ pub(super) async fn override_configs(
             .map(|(name, value)| (name.clone(), Some(value.clone()))),
     )
     .await?;
+
     let mut backoff = RetryBackoff::new(&sink.topic);
     while let Err(error) = check_leaders(&sink.topic, temporary).await {
         backoff.pause(error).await?;
     }
+
     Ok(())
 }
 
@@ -234,6 +245,7 @@ async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
         resources: vec![resource],
         ..Default::default()
     };
+
     for leader in leaders {
         let found = topic
             .admin
@@ -243,6 +255,7 @@ async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
             .results
             .into_iter()
             .flat_map(|result| result.configs);
+
         if found
             .filter(|config| {
                 config.value.is_some() && config.value.as_ref() == wanted.get(&config.name)
@@ -259,6 +272,7 @@ async fn check_leaders(topic: &Topic, wanted: &Configs) -> anyhow::Result<()> {
             );
         }
     }
+
     Ok(())
 }
 

@@ -23,6 +23,7 @@ pub(super) fn plan_copy(
         sink.position(partition)
             .map(|position| (position, position))
     })?;
+
     // A file may start after the topic's log start offset only with `--from`.
     let begins_later = |(partition, extent): (i32, &PartitionRange)| {
         Some((
@@ -31,6 +32,7 @@ pub(super) fn plan_copy(
                 .filter(|start| *start > extent.start)?,
         ))
     };
+
     if let Some((partition, start)) = (0..)
         .zip(&origin.description.partitions)
         .find_map(begins_later)
@@ -44,6 +46,7 @@ pub(super) fn plan_copy(
             .advise("use the --from that created the file, or another file name")
             .into());
     }
+
     let state = match (path.exists(), options.has("overwrite")) {
         (false, _) => "new",
         (true, false) => "to be extended",
@@ -72,6 +75,7 @@ pub(super) async fn copy(
             .as_ref()
             .context("only a topic can be copied into a file")?,
     );
+
     match running::run(
         session,
         plan,

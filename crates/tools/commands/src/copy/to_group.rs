@@ -31,6 +31,7 @@ pub(super) async fn copy(
         topic.as_slice(),
     )
     .await?;
+
     if let Some(reason) = groups::find_active(&side.admin, &[target.to_owned()])
         .await
         .remove(target)
@@ -40,6 +41,7 @@ pub(super) async fn copy(
         ))
         .into());
     }
+
     let before = all_offsets(&side.admin, target).await?;
     let rows: Vec<_> = offsets
         .iter()
@@ -51,6 +53,7 @@ pub(super) async fn copy(
             )
         })
         .collect();
+
     let is_dry = options.has("dry-run");
     if let Some((partition, ..)) = rows
         .iter()
@@ -64,6 +67,7 @@ pub(super) async fn copy(
             .advise("add --overwrite-offsets to replace it, and --dry-run to compare first")
             .into());
     }
+
     if session.format() != Format::Json {
         let mut table = Table::new([
             text("TOPIC").cut(Elide::Middle),
@@ -71,6 +75,7 @@ pub(super) async fn copy(
             number("OLD-OFFSET"),
             number("NEW-OFFSET"),
         ]);
+
         for (partition, old, new) in &rows {
             table.row([
                 TableCell::from(&partition.topic),
@@ -79,9 +84,11 @@ pub(super) async fn copy(
                 new.into(),
             ]);
         }
+
         // Ignore a closed stdout, which would otherwise exit with success before copying.
         let _ = table.print(session).and_then(|()| session.out.flush());
     }
+
     if !is_dry {
         if !session.confirm(&format!("Set these offsets for group '{target}'?"), false)? {
             return Ok(Exit::FAILURE);
@@ -93,6 +100,7 @@ pub(super) async fn copy(
             ))
         })?;
     }
+
     if session.format() == Format::Json {
         let rows =
             rows.iter().map(|(it, old, new)| json!({"topic": it.topic, "partition": it.partition, "oldOffset": old, "newOffset": new}));
@@ -111,5 +119,6 @@ pub(super) async fn copy(
             printable(target)
         )?;
     }
+
     Ok(Exit::SUCCESS)
 }

@@ -96,6 +96,7 @@ async fn check_missing_records(
             "name a new topic, or add {flag} to continue without those records"
         ))
     };
+
     if let Some((partition, offsets)) = sink.find_skipped_range(&origin.description) {
         let first = offsets.start;
         let last = offsets.end - 1;
@@ -108,11 +109,13 @@ async fn check_missing_records(
         }
         warnings.push(text);
     }
+
     if let deleted @ 1.. = usize::try_from(sink.deleted(&origin.description).await?)? {
         let text = format!(
             "topic '{name}' has deleted {} of an earlier run, and no record is copied twice",
             pluralize(deleted, "record")
         );
+
         // Allow for the target's retention: equal settings still delete at different times, and a
         // nightly backup file can hold records that the target has already expired.
         let cleanups = configs::find_cleanup_risks(
@@ -130,6 +133,7 @@ async fn check_missing_records(
         }
         warnings.push(text);
     }
+
     Ok(warnings)
 }
 
@@ -155,6 +159,7 @@ impl Target {
                 is_owned: true,
             });
         };
+
         if origin.topic.is_some() && found.key() == source.key() {
             let failure = Failure::new(format!(
                 "topic '{name}' at {} is the source itself",
@@ -164,6 +169,7 @@ impl Target {
                 .advise("name another topic or cluster as the target")
                 .into());
         }
+
         let has = topic.partitions as usize;
         let needs = source.partitions.len();
         if has != needs {
@@ -175,6 +181,7 @@ impl Target {
                 ),
                 false => "name a new topic, because a key must stay in its partition".to_owned(),
             };
+
             return Err(Failure::new(format!(
                 "topic '{name}' has {}, and the source {needs}",
                 pluralize(has, "partition")
@@ -182,9 +189,11 @@ impl Target {
             .advise(advice)
             .into());
         }
+
         let entries = side.configs(name).await?;
         let values = ottla_admin_tools::config_values::values(&entries);
         let own = ottla_admin_tools::config_values::topic_overrides(&entries);
+
         let journal = Journal::open(&journal_path(dir, source, &found))?;
         let is_changed = |name: &String| {
             journal
@@ -201,6 +210,7 @@ impl Target {
             .advise("change it with kafka-configs")
             .into());
         }
+
         if replicas.is_some_and(|replicas| replicas != found.replication_factor) {
             return Err(Failure::new(format!(
                 "topic '{name}' exists, with replication factor {}",
@@ -208,6 +218,7 @@ impl Target {
             ))
             .into());
         }
+
         let Some(journal) = journal else {
             let ranges = topic.ranges(IsolationLevel::ReadUncommitted).await?;
             let is_empty = ranges.iter().all(|range| range.is_empty());
@@ -220,6 +231,7 @@ impl Target {
                     .advise("name a new topic, or add --append to write all records after them")
                     .into());
             }
+
             return Ok(Target {
                 state: State::Unused(topic, ranges.iter().map(|range| range.end).collect()),
                 values,
@@ -227,11 +239,13 @@ impl Target {
                 is_owned: is_empty,
             });
         };
+
         let mut backoff = RetryBackoff::new(&topic);
         let mut sink = TopicSink::new(topic, journal, write_options(options, &values));
         while let Err(error) = sink.settle().await {
             backoff.pause(error).await?;
         }
+
         let is_owned = sink.journal.notes().owns_target && !sink.is_shared();
         Ok(Target {
             state: State::Begun(Box::new(sink)),
@@ -261,6 +275,7 @@ impl Target {
                 .and_then(|sink| Some((sink.position(partition)?, sink.sent_end_offset(partition))))
         };
         let mut plan = origin.plan(options, &copied)?;
+
         let state = match &self.state {
             State::Missing(draft) => {
                 plan.configs = draft.topic.configs.clone();
@@ -274,6 +289,7 @@ impl Target {
             State::Unused(..) => "which exists and keeps its configs".to_owned(),
             State::Begun(_) => "after the records of an earlier run".to_owned(),
         };
+
         let is_new = matches!(self.state, State::Missing(_));
         let for_programs = json!({"topic": name, "clusterId": side.cluster_id(), "created": is_new, "partitions": origin.description.partitions.len()});
         plan.target = (
@@ -284,19 +300,23 @@ impl Target {
             self.sink()
                 .and_then(|sink| unverified_warning(sink.assumed)),
         );
+
         if let Some(sink) = self.sink() {
             plan.warnings
                 .extend(check_missing_records(options, origin, sink, &self.values).await?);
         }
+
         if plan.offsets > 0 {
             self.sink().map_or(Ok(()), TopicSink::check_sole_writer)?;
             self.check_configs(options, origin, name, &mut plan)?;
         }
+
         let notes = self
             .sink()
             .map(|sink| sink.journal.notes().clone())
             .unwrap_or_default();
         plan.groups = origin.description.groups.clone();
+
         plan.skipped = groups::find_skipped(
             &side.admin,
             name,
@@ -305,6 +325,7 @@ impl Target {
             options.has("overwrite-offsets"),
         )
         .await?;
+
         if let Some((group, reason)) = plan
             .skipped
             .first_key_value()
@@ -315,8 +336,10 @@ impl Target {
             ))
             .into());
         }
+
         plan.groups
             .retain(|group, _| !plan.skipped.contains_key(group));
+
         if self.has_foreign_records(options) && !plan.groups.is_empty() {
             if options.has("group") || options.has("all-groups") {
                 plan.warnings.push(
@@ -333,6 +356,7 @@ impl Target {
                 );
             }
         }
+
         let ends = if let State::Unused(_, ends) = &self.state {
             ends.as_slice()
         } else {
@@ -375,6 +399,7 @@ impl Target {
                 "set {TIMESTAMP_TYPE}=CreateTime with kafka-configs for the copy"
             )));
         }
+
         for cleanup in configs::find_cleanup_risks(
             &self.values,
             &origin.description,
@@ -396,6 +421,7 @@ impl Target {
                     ),
                 }));
             }
+
             plan.warnings.push(format!(
                 "{}{}",
                 cleanup.what,
@@ -406,6 +432,7 @@ impl Target {
                 }
             ));
         }
+
         Ok(())
     }
 
@@ -429,6 +456,7 @@ impl Target {
         fs::create_dir_all(dir)
             .and_then(|()| tempfile::tempfile_in(dir))
             .map_err(unwritable)?;
+
         let (topic, ends) = match self.state {
             State::Missing(draft) => (draft.create(side).await?, vec![0; source.partitions.len()]),
             State::Unused(topic, ends) => (topic, ends),
@@ -447,6 +475,7 @@ impl Target {
                 return Ok(*sink);
             }
         };
+
         let partitions: Vec<(i64, i64)> = source
             .partitions
             .iter()
@@ -513,16 +542,20 @@ pub(super) async fn copy(
     let mut sink = target
         .open(options, &origin.description, &side, &dir)
         .await?;
+
     if is_new {
         CommittedChanges::of_topic(&name, ExpectedTopic::Created(sink.topic.id))
             .wait_for_brokers(session, &side.admin)
             .await;
     }
+
     if !plan.temporary.is_empty() {
         target::override_configs(&mut sink, &plan.temporary, &own).await?;
     }
+
     // The plan has already warned about these records.
     sink.assumed = 0;
+
     let backoff = RetryBackoff::new(&sink.topic);
     let signals = signals.listen()?;
     let ran = running::run(
@@ -534,10 +567,12 @@ pub(super) async fn copy(
         signals,
     )
     .await;
+
     if let Some(warning) = unverified_warning(sink.assumed) {
         session.warn(&warning);
         plan.warnings.push(warning);
     }
+
     let changed = &sink.journal.notes().changed_configs;
     if !matches!(ran, Ok(Ok(_))) && !changed.is_empty() {
         // Keep the temporary configs, because an in-flight request still needs them.
@@ -546,10 +581,12 @@ pub(super) async fn copy(
             join_names(changed.keys(), "and")
         ));
     }
+
     let tally = match ran? {
         Ok(tally) => tally,
         Err(exit) => return Ok(Outcome::Interrupted(exit)),
     };
+
     let finishing = async {
         target::restore_configs(&mut sink).await?;
         groups::commit(
@@ -559,6 +596,7 @@ pub(super) async fn copy(
         )
         .await
     };
+
     let (skipped, refused) = match signals
         .run_deferring_signal(running::SHUTDOWN_TIMEOUT, finishing)
         .await
@@ -572,11 +610,13 @@ pub(super) async fn copy(
             return Ok(Outcome::Interrupted(exit));
         }
     };
+
     if !plan.warns_of_renumbering && renumbering::offsets_differ(&sink) {
         let warning = renumbering::warning(origin, "differ from the source's").await;
         session.warn(format_args!("{name}: {warning}"));
         plan.warnings.push(warning);
     }
+
     // The plan included these groups, so skipping one is a failure.
     let exit = if skipped.is_empty() && refused.is_empty() {
         Exit::SUCCESS
@@ -584,10 +624,12 @@ pub(super) async fn copy(
         Exit::FAILURE
     };
     plan.skipped.extend(skipped.into_iter().chain(refused));
+
     for (group, reason) in &plan.skipped {
         session.warn(format_args!(
             "the offsets of group '{group}' were not copied: {reason}"
         ));
     }
+
     Ok(Outcome::Copied(tally, exit))
 }

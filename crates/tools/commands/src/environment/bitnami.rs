@@ -111,6 +111,7 @@ pub(super) fn run_value_commands(variables: ContainerEnv<'_>) -> anyhow::Result<
             .output();
         let output = output.with_context(|| format!("cannot run {variable}"))?;
         let value = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+
         if !output.status.success() || value.is_empty() {
             bail!(
                 "{variable} has printed no value for {property} ({})",
@@ -119,6 +120,7 @@ pub(super) fn run_value_commands(variables: ContainerEnv<'_>) -> anyhow::Result<
         }
         all.insert(property.to_owned(), value);
     }
+
     Ok(all)
 }
 
@@ -180,6 +182,7 @@ pub(super) fn configure_security(
              KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP"
         );
     }
+
     let is_property =
         |variable: &str| variables::property(variable).is_some_and(|name| set.contains_key(&name));
     if let Some((former, current)) = RENAMED_VARIABLES
@@ -188,8 +191,10 @@ pub(super) fn configure_security(
     {
         bail!("{former} is a variable of older images; set {current} instead");
     }
+
     let mut layers = PropertyLayers { set, mounted };
     configure_tls(variables, listeners, &mut layers)?;
+
     if !listeners
         .iter()
         .any(|listener| listener.protocol.starts_with("SASL"))
@@ -208,11 +213,14 @@ pub(super) fn configure_security(
         }
         return Ok(());
     }
+
     let accounts = Accounts::read(variables).map_err(Error::msg)?;
     if accounts.is_empty() {
         return Ok(());
     }
+
     layers.add_default("sasl.enabled.mechanisms", MECHANISMS);
+
     // A mounted JAAS file takes precedence over the credential variables.
     if mounted_file(variables, "kafka_jaas.conf").is_none() {
         for listener in listeners
@@ -222,6 +230,7 @@ pub(super) fn configure_security(
             add_jaas_entries(listener, &accounts, &mut layers);
         }
     }
+
     Ok(())
 }
 
@@ -239,6 +248,7 @@ fn configure_tls(
             value => Ok(value),
         }
     };
+
     let mut is_asked_for = false;
     for (variable, name) in variables
         .0
@@ -256,10 +266,12 @@ fn configure_tls(
         layers.add(&format!("listener.name.{name}.ssl.client.auth"), &value);
         is_asked_for = true;
     }
+
     if let Some(value) = client_auth(CLIENT_AUTH)? {
         layers.add("ssl.client.auth", &value);
         is_asked_for = true;
     }
+
     let secured: Vec<&Listener> = listeners
         .iter()
         .filter(|listener| listener.protocol.ends_with("SSL"))
@@ -267,21 +279,25 @@ fn configure_tls(
     if secured.is_empty() {
         return Ok(());
     }
+
     let store_type = get(STORE_TYPE)?.map_or_else(|| "JKS".to_owned(), |text| text.to_uppercase());
     if !["JKS", "PEM"].contains(&store_type.as_str()) {
         bail!("{STORE_TYPE}={store_type}: expected JKS or PEM");
     }
+
     let ending = store_type.to_lowercase();
     let lack = |layers: &PropertyLayers<'_>, configs: &[&str]| {
         secured
             .iter()
             .any(|listener| !layers.has_any(listener, configs))
     };
+
     if let Some(keystore) = mounted_file(variables, &format!("certs/kafka.keystore.{ending}")) {
         // Bitnami's image requires client certificates by default, unless a config file is mounted.
         if !Path::new(&properties_file(variables)).exists() {
             layers.add_default("ssl.client.auth", "required");
         }
+
         is_asked_for = true;
         if lack(
             layers,
@@ -307,6 +323,7 @@ fn configure_tls(
             }
         }
     }
+
     let trusted = [
         "ssl.truststore.location",
         "ssl.truststore.certificates",
@@ -315,10 +332,12 @@ fn configure_tls(
     ];
     let truststore = get(TRUSTSTORE)?
         .or_else(|| mounted_file(variables, &format!("certs/kafka.truststore.{ending}")));
+
     if let Some(truststore) = truststore.filter(|_| lack(layers, &trusted)) {
         layers.add_default("ssl.truststore.type", &store_type);
         layers.add("ssl.truststore.location", &truststore);
     }
+
     if let Some(password) = get(STORE_PASSWORD)? {
         layers.add("ssl.key.password", &password);
         if store_type == "JKS" {
@@ -326,6 +345,7 @@ fn configure_tls(
             layers.add("ssl.truststore.password", &password);
         }
     }
+
     // Without a truststore, the node would accept any certificate from a public CA.
     let wants_certificate = |listener: &Listener| {
         let own = layers.get(&format!("listener.name.{}.ssl.client.auth", listener.name));
@@ -336,6 +356,7 @@ fn configure_tls(
         })
         .is_some_and(|value| value != "none")
     };
+
     if let Some(listener) = secured.iter().find(|listener| {
         is_asked_for && wants_certificate(listener) && !layers.has_any(listener, &trusted)
     }) {
@@ -345,6 +366,7 @@ fn configure_tls(
             listener.name.to_uppercase()
         );
     }
+
     Ok(())
 }
 
@@ -369,6 +391,7 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Prope
             &accounts.clients[..],
         )
     };
+
     let login = own
         .map(|own| {
             format!(
@@ -378,6 +401,7 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Prope
             )
         })
         .unwrap_or_default();
+
     let user = |account: &Account| {
         format!(
             " {}={}",
@@ -385,12 +409,14 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Prope
             quote_jaas(&account.password)
         )
     };
+
     let users: String = clients.iter().chain(own).map(user).collect();
     let mechanisms = layers
         .get(&enabled)
         .or_else(|| layers.get("sasl.enabled.mechanisms"))
         .unwrap_or_default()
         .to_lowercase();
+
     for mechanism in mechanisms.split(',').map(str::trim) {
         let module = match mechanism {
             "plain" if !users.is_empty() => {

@@ -71,9 +71,11 @@ pub(super) fn check_zookeeper(
     if text("zookeeper.metadata.migration.enable").eq_ignore_ascii_case("true") {
         bail!("zookeeper.metadata.migration.enable=true: migrate to KRaft with Kafka 3.9 first");
     }
+
     let has_zookeeper = !text("zookeeper.connect").is_empty();
     if text("process.roles").is_empty() {
         let number = |name: &str| text(name).parse::<i64>().unwrap_or(0);
+
         // Without a ZooKeeper setting, only a replica count that would break groups implies other
         // brokers.
         let counts = |name: &str| {
@@ -83,6 +85,7 @@ pub(super) fn check_zookeeper(
                 name == "offsets.topic.replication.factor" && !is_formatted
             }
         };
+
         // Single-broker configs often lower the internal replication factors but not the minimum
         // ISR.
         let is_left = |name: &str| {
@@ -92,11 +95,13 @@ pub(super) fn check_zookeeper(
             .keys()
             .find(|name| counts(name) && number(name) > 1 && !is_left(name))
             .map(|name| format!("{name}={}", text(name)));
+
         // A cluster's first broker typically has an id such as 0, 1, 101 or 1001.
         let is_later = number("node.id") % 100 > 1
             && !has_address_of_sole_broker(text("advertised.listeners"));
         let id = (has_zookeeper && !is_formatted && is_later)
             .then(|| format!("the id {}", text("node.id")));
+
         if let Some(sign) = replicas.or(id) {
             let (cause, remedy) = match has_zookeeper {
                 true => (
@@ -112,8 +117,10 @@ pub(super) fn check_zookeeper(
             );
         }
     }
+
     if given.keys().any(|name| name.starts_with("zookeeper.")) {
         session.warn("Kafka 4 does not use ZooKeeper: KAFKA_ZOOKEEPER_CONNECT is ignored");
     }
+
     Ok(())
 }

@@ -191,6 +191,7 @@ fn properties_from_env(
             ]
             .iter()
             .any(|it| name.contains(it));
+
             let twin = variable
                 .strip_prefix("KAFKA_CFG_")
                 .map(|rest| format!("KAFKA_{rest}"));
@@ -202,6 +203,7 @@ fn properties_from_env(
             all.entry(name).or_insert_with(|| written_to_a_file(value));
         }
     }
+
     for (store, key) in [("ssl.keystore", "ssl.key"), ("ssl.truststore", "")] {
         if let Some(name) = all.remove(&format!("{store}.filename")) {
             all.insert(format!("{store}.location"), format!("{SECRETS_DIR}/{name}"));
@@ -215,6 +217,7 @@ fn properties_from_env(
             }
         }
     }
+
     Ok(all)
 }
 
@@ -249,12 +252,14 @@ fn merge_properties(
 ) -> BTreeMap<String, String> {
     let mut all = with_newer_names(file);
     all.extend(with_newer_names(set));
+
     let says_where = LISTENER_CONFIGS.iter().any(|name| all.contains_key(*name));
     for (name, value) in defaults {
         if !(says_where && LISTENER_CONFIGS.contains(&name.as_str())) {
             all.entry(name).or_insert(value);
         }
     }
+
     if let Some(node) = all.get("node.id").filter(|_| !says_where)
         && let Some((_, address)) = all
             .get("controller.quorum.voters")
@@ -263,6 +268,7 @@ fn merge_properties(
         let voters = format!("{node}@{address}");
         all.insert("controller.quorum.voters".to_owned(), voters);
     }
+
     let is_controller_only = all
         .get("process.roles")
         .is_some_and(|roles| roles.trim() == "controller");
@@ -273,6 +279,7 @@ fn merge_properties(
         };
         all.insert("listeners".to_owned(), listeners);
     }
+
     all
 }
 
@@ -354,6 +361,7 @@ mod tests {
             ),
             ("broker.id", "4"),
         ]);
+
         let all = merge_properties(defaults(), BTreeMap::new(), advertised);
         assert_eq!(all["listeners"], "IN://0.0.0.0:29092,OUT://0.0.0.0:9092");
         assert!(
@@ -363,6 +371,7 @@ mod tests {
             "{all:?}"
         );
         assert_eq!(all["node.id"], "4");
+
         let controller = merge_properties(
             defaults(),
             BTreeMap::new(),

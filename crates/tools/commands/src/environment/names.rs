@@ -28,6 +28,7 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
             .filter(|item| !item.is_empty())
             .collect()
     };
+
     let controllers = list("controller.listener.names");
     let protocols = list("listener.security.protocol.map");
     let inter_broker = [
@@ -42,6 +43,7 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
     names.extend(controllers.iter().cloned());
     names.shared_sort();
     names.dedup();
+
     let listener = |name: String| {
         let mapped = protocols
             .iter()
@@ -56,6 +58,7 @@ pub(super) fn listeners(properties: &Properties) -> Vec<Listener> {
             name,
         }
     };
+
     names.into_iter().map(listener).collect()
 }
 
@@ -76,6 +79,7 @@ pub(super) fn restore_listener_names(
         .chain(mapped)
         .collect();
     let mut all = Properties::new();
+
     for (name, value) in set {
         if let Some(whole) = restore_name(&name, &listeners).filter(|whole| *whole != name) {
             all.entry(whole).or_insert(value);
@@ -89,6 +93,7 @@ pub(super) fn restore_listener_names(
             all.insert(name, value);
         }
     }
+
     Ok(all)
 }
 
@@ -101,6 +106,7 @@ fn restore_name(name: &str, listeners: &[String]) -> Option<String> {
         variables::is_known(whole)
             || variables::strip_prefixes(whole).starts_with("ssl.") && !whole.ends_with(".file")
     };
+
     let of = |listener: &String| {
         let spellings = [listener.clone(), listener.replace(['_', '-'], ".")];
         let rest = spellings
@@ -109,6 +115,7 @@ fn restore_name(name: &str, listeners: &[String]) -> Option<String> {
         Some((listener.len(), format!("listener.name.{listener}.{rest}")))
             .filter(|(_, whole)| is_setting(whole))
     };
+
     listeners
         .iter()
         .filter_map(of)

@@ -42,17 +42,20 @@ pub(super) fn choose(
 ) {
     let mountinfo = read_mountinfo();
     let is_mounted = |place: &str| mounts(&mountinfo).any(|(_, point)| point == place);
+
     let Some(default) = defaults
         .get_mut("log.dirs")
         .filter(|_| !set.contains_key("log.dirs"))
     else {
         return;
     };
+
     match VOLUMES.into_iter().rfind(|(place, _)| is_mounted(place)) {
         Some((_, dir)) => dir.clone_into(default),
         None if is_bitnamis => {}
         None => return,
     }
+
     let dir = default.as_str();
     if mounted
         .get("log.dirs")

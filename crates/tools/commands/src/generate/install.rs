@@ -42,6 +42,7 @@ pub(crate) fn run(
         Some(dir) => PathBuf::from(dir),
         None => default_root()?,
     };
+
     let section = root.join("man1");
     let pages = man::pages(own)?;
     let written = fs::create_dir_all(&section).and_then(|()| {
@@ -59,6 +60,7 @@ pub(crate) fn run(
         pages.len(),
         section.display()
     )?;
+
     session.out.flush()?;
     let root = root.canonicalize()?;
     if is_on_manpath(&root) == Some(false) {
@@ -67,6 +69,7 @@ pub(crate) fn run(
             root.display()
         ));
     }
+
     Ok(Exit::SUCCESS)
 }
 

@@ -60,6 +60,7 @@ pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>>
             .iter()
             .map(|tool| (tool.name.to_owned(), (tool.command)())),
     );
+
     let ottla = Command::new("ottla")
         .about("Kafka as one native program: the broker and its command-line tools");
     let mut overview = Page::new(&ottla, "ottla");
@@ -70,6 +71,7 @@ pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>>
         pages.push((format!("{name}.1"), render(&program, &page, command)?));
         overview.commands.push((format!("{name}(1)"), page.about));
     }
+
     pages.push(("ottla.1".to_owned(), render("ottla", &overview, ottla)?));
     Ok(pages)
 }
@@ -83,6 +85,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
             escape_roff(usage.trim_start_matches(program))
         )
     };
+
     let paragraph = |text: &String| {
         let line = |line: &str| {
             if line.starts_with("  ") {
@@ -93,6 +96,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
         };
         format!(".PP\n{}", text.lines().map(line).collect::<String>())
     };
+
     let has = |flag: &&str| {
         program == "ottla"
             || command
@@ -110,6 +114,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
                 .filter(|_| !program.starts_with("ottla ")),
         ),
     );
+
     let introduction = Some(&page.examples_heading)
         .filter(|heading| *heading != "Examples:")
         .map(paragraph);
@@ -119,6 +124,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
             code(&examples::wrap_command(line, EXAMPLE_COLUMNS))
         )
     });
+
     let sections: [(&str, String); 9] = [
         (
             "NAME",
@@ -153,6 +159,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
         ),
         ("SEE ALSO", see_also(program)),
     ];
+
     // Disable hyphenation, which would break searching for and copying flags.
     let mut roff = format!(
         ".TH {} 1 \"\" \"Kafka {KAFKA_VERSION}\" \"Kafka tools\"\n.nh\n.ad l\n",
@@ -161,6 +168,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
     for (heading, text) in sections.iter().filter(|(_, text)| !text.is_empty()) {
         roff.extend([".SH \"", heading, "\"\n", text.trim_start_matches(".PP\n")]);
     }
+
     Ok(roff)
 }
 
@@ -193,6 +201,7 @@ fn see_also(program: &str) -> String {
         .filter(|it| it != program)
         .map(|it| format!("\\fB{}\\fR(1)", escape_roff(&it.replace(' ', "-"))))
         .collect();
+
     if links.is_empty() {
         String::new()
     } else {

@@ -29,8 +29,10 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
     if facts.brokers.len() < 2 && !facts.brokers.values().any(has_directories) {
         return None;
     }
+
     let mut check = Check::new(BALANCE_CHECK);
     add_balancer(&mut check, &facts.balancer);
+
     if let Some(reason) = skip_reason(facts) {
         return Some(Check {
             applies: false,
@@ -38,8 +40,10 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
             ..check
         });
     }
+
     // Other checks report this missing data too, so it does not change the exit code.
     check.skip(facts.unlisted_topics.as_ref());
+
     for broker in facts.brokers.values() {
         if let Broker::Running {
             disks: Err(gap), ..
@@ -48,6 +52,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
             check.skip(Some(gap));
         }
     }
+
     if check.gaps.is_empty() {
         let known = check.findings.len();
         add_findings(
@@ -61,6 +66,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
                 .for_each(|it| BALANCER_HINT.clone_into(&mut it.advice));
         }
     }
+
     check.summary = "the load is spread evenly enough".to_owned();
     Some(check)
 }
@@ -80,6 +86,7 @@ fn add_balancer(check: &mut Check, status: &Value) {
             one["partition"]
         ));
     }
+
     let advice = "'ottla cluster balancer status' shows the progress";
     check.list(
         Status::Warning,
@@ -88,6 +95,7 @@ fn add_balancer(check: &mut Check, status: &Value) {
         "being copied to replace lost replicas",
         advice,
     );
+
     // The state names one problem at most, and none while other partitions are moving.
     for it in status["unmended"]
         .as_array()
@@ -101,6 +109,7 @@ fn add_balancer(check: &mut Check, status: &Value) {
             check.warn("balancerBlocked", message.to_owned(), advice);
         }
     }
+
     let kind = match status["state"].as_str() {
         Some("misconfigured") => "balancerMisconfigured",
         Some("stalled") => "balancerStalled",
@@ -108,6 +117,7 @@ fn add_balancer(check: &mut Check, status: &Value) {
         Some("paused") => "balancerPaused",
         _ => return,
     };
+
     let message = status["message"]
         .as_str()
         .unwrap_or_default()
@@ -131,11 +141,13 @@ fn skip_reason(facts: &Snapshot) -> Option<&'static str> {
             None
         }
     });
+
     let is_shifting = disks
         .flatten()
         .flat_map(|disk| &disk.topics)
         .flat_map(|topic| &topic.partitions)
         .any(|it| it.is_future_key);
+
     if facts.partitions().any(|(_, partition)| {
         partition
             .replica_nodes
@@ -170,6 +182,7 @@ fn planner_input(facts: &Snapshot) -> Cluster {
             ..Partition::default()
         }));
     }
+
     let mut cluster = Cluster::new(partitions);
     for (id, broker) in &facts.brokers {
         let Broker::Running {
@@ -178,6 +191,7 @@ fn planner_input(facts: &Snapshot) -> Cluster {
         else {
             continue;
         };
+
         let directories = Some(disks.iter().map(|disk| directory(&cluster, disk)).collect());
         cluster.add(
             *id,
@@ -189,6 +203,7 @@ fn planner_input(facts: &Snapshot) -> Cluster {
             },
         );
     }
+
     cluster
 }
 
@@ -210,6 +225,7 @@ fn directory(cluster: &Cluster, disk: &Disk) -> Directory {
                 .map(stored),
         );
     }
+
     let space = u64::try_from(disk.total_bytes)
         .ok()
         .zip(u64::try_from(disk.usable_bytes).ok());
@@ -237,6 +253,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
             _ => {}
         }
     }
+
     check.list(
         Status::Warning,
         "rackSkew",
@@ -244,6 +261,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
         "unevenly spread over the racks",
         REBALANCE_HINT,
     );
+
     let copies_nothing = plan.moves.iter().all(|it| it.copies.is_empty());
     for (measure, kind) in [
         (LoadMetric::Leaders, "leaderSkew"),
@@ -255,6 +273,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
         {
             continue;
         }
+
         let (mean, brokers) = plan.skewed(measure);
         let mut items = AffectedItems::new("broker");
         for share in brokers {
@@ -272,6 +291,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
                 }
             ));
         }
+
         let mean = if measure == LoadMetric::Bytes {
             HumanBytes(mean as u64).to_string()
         } else {
@@ -286,6 +306,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
                 }
             )
         };
+
         check.list(
             Status::Warning,
             kind,
@@ -298,11 +319,13 @@ fn add_findings(check: &mut Check, plan: &Plan) {
             },
         );
     }
+
     let lopsided = lopsided
         .into_iter()
         .filter(|(_, bytes)| *bytes >= MIN_SKEW_BYTES)
         .map(|(id, _)| id)
         .collect();
+
     for (kind, brokers, state) in [
         (
             "volumeSkew",

@@ -25,6 +25,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
             pluralize_with_commas(report.refused, "partition")
         ));
     }
+
     let advice = "restart each with the other brokers' settings for tiered storage, or move those \
                   replicas away";
     check.list(
@@ -34,6 +35,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
         "refusing tiered partitions",
         advice,
     );
+
     let advice = "their consumers wait; bring the store or the object back, or give up all \
                   records up to its end; see 'ottla delete-records --help'";
     with_cause(
@@ -43,6 +45,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
         Status::Problem,
         ["remoteReadFailing", "unreadable", advice],
     );
+
     let advice = "the disks keep what is not uploaded, and may fill; the broker's log has more";
     for (id, problem) in facts
         .tiers
@@ -51,6 +54,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     {
         check.fail("bucketUnusable", format!("broker {id}: {problem}"), advice);
     }
+
     with_cause(
         &mut check,
         facts,
@@ -62,6 +66,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
             advice,
         ],
     );
+
     let advice = "look for an open transaction, a slow store, or a low \
                   remote.log.manager.copy.max.bytes.per.second";
     check.list(
@@ -71,14 +76,17 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
         "behind with uploads",
         advice,
     );
+
     let backup = check_backups(&mut check, facts);
     list_unrestorable_topics(&mut check, facts);
     check.add_notices(facts, USERS_NOT_BACKED_UP, Status::Warning, true);
+
     for broker in facts.brokers.values() {
         if let Broker::Running { disks, .. } = broker {
             check.skip(disks.as_ref().err());
         }
     }
+
     check.skip(facts.unlisted_topics.as_ref());
     check.skip(facts.unlisted_uploads.as_ref());
     let pending = facts
@@ -122,6 +130,7 @@ fn with_cause(
             first = first.or(cause(it));
         }
     }
+
     check.list(severity, kind, items, state, advice);
     if let (Some(first), Some(finding)) = (first, check.findings.last_mut()) {
         finding.message = format!("{}; {first}", finding.message);
@@ -142,6 +151,7 @@ fn late_uploads(facts: &Snapshot) -> AffectedItems {
             it.stalled_ms / 60_000
         ));
     }
+
     for upload in facts
         .uploads
         .iter()
@@ -155,6 +165,7 @@ fn late_uploads(facts: &Snapshot) -> AffectedItems {
             segment_bytes,
             ..
         } = upload;
+
         let bytes = (*local_bytes as f64 * *pending as f64 / (*local).max(1) as f64) as i64;
         if bytes > segment_bytes.saturating_mul(MAX_PENDING_SEGMENTS) {
             items.add(format_args!(
@@ -163,6 +174,7 @@ fn late_uploads(facts: &Snapshot) -> AffectedItems {
             ));
         }
     }
+
     items
 }
 
@@ -176,6 +188,7 @@ fn check_backups(check: &mut Check, facts: &Snapshot) -> String {
     {
         let behind_s = backup.behind_ms / 1000;
         oldest_s = oldest_s.max(Some(behind_s));
+
         if backup.problem.is_some()
             || backup.behind_ms > backup.interval_ms.saturating_add(MAX_UPLOAD_DELAY_MS)
         {
@@ -190,6 +203,7 @@ fn check_backups(check: &mut Check, facts: &Snapshot) -> String {
             );
         }
     }
+
     let mut without = AffectedItems::new("broker");
     for (id, broker) in facts.brokers.iter().filter(|_| oldest_s.is_some()) {
         if matches!(broker, Broker::Running { disks: Ok(_), .. })
@@ -201,6 +215,7 @@ fn check_backups(check: &mut Check, facts: &Snapshot) -> String {
             without.add(format_args!("{id}"));
         }
     }
+
     let advice = "a restore would lack the groups and compacted partitions that they lead; run \
                   ottla there with remote.backup.enable=true";
     check.list(
@@ -210,6 +225,7 @@ fn check_backups(check: &mut Check, facts: &Snapshot) -> String {
         "without backups",
         advice,
     );
+
     oldest_s
         .map(|seconds| format!("; the backup is {seconds} s old"))
         .unwrap_or_default()
@@ -241,6 +257,7 @@ fn list_unrestorable_topics(check: &mut Check, facts: &Snapshot) {
                 "to include one, set remote.storage.enable=true and remote.log.copy.disable=false",
             ),
         };
+
         let reported = facts.tiers.values().flat_map(|report| &report.unrestorable);
         let topics: BTreeSet<String> = reported
             .filter(|(_, it)| **it == reason)

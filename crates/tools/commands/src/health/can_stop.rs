@@ -41,6 +41,7 @@ pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
     } else {
         vec![check_quorum(facts, node), check_partitions(facts, node)]
     };
+
     Report {
         cluster_id: facts.cluster_id.clone(),
         node: Some(node),
@@ -50,11 +51,13 @@ pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
 
 fn check_quorum(facts: &Snapshot, node: i32) -> Check {
     let mut check = Check::new("quorum");
+
     // Even a broker-only node needs the quorum to move its partitions' leadership.
     check.require_leader(&facts.quorum);
     let Quorum::Led(leader) = &facts.quorum else {
         return check;
     };
+
     let voters = &leader.log.current_voters;
     let majority = leader.majority();
     let is_unreachable = |id: i32| matches!(facts.brokers.get(&id), Some(Broker::Unreachable(_)));
@@ -68,6 +71,7 @@ fn check_quorum(facts: &Snapshot, node: i32) -> Check {
         "{left} of {} would be left, and it needs {majority}",
         pluralize(voters.len(), "voter")
     );
+
     if left >= majority {
         check.summary = outcome;
     } else {
@@ -87,6 +91,7 @@ fn check_quorum(facts: &Snapshot, node: i32) -> Check {
             check.mark_permanent();
         }
     }
+
     check
 }
 
@@ -96,6 +101,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         check.summary = format!("node {node} serves none");
         return check;
     }
+
     check.skip(facts.unlisted_topics.as_ref());
     let [
         mut offline,
@@ -104,6 +110,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         mut below_anyway,
         mut damaged,
     ] = ["partition"; 5].map(AffectedItems::new);
+
     let mut total = 0;
     for (topic, partition) in facts
         .partitions()
@@ -111,6 +118,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
     {
         total += 1;
         let left = facts.in_sync(partition).filter(|id| *id != node).count();
+
         for id in facts.in_sync(partition).filter(|id| *id != node) {
             // A broker may accept connections but never respond, for example if its disk hangs.
             if let Some(Broker::Running {
@@ -120,6 +128,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
                 check.skip(gap.may_pass.then_some(gap));
             }
         }
+
         let name = format!("{}-{}", topic.name, partition.partition_index);
         if left > 0
             && !facts.is_damaged(node, &name)
@@ -129,6 +138,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         {
             damaged.add(format_args!("{name}"));
         }
+
         // If all other replicas are already in sync, waiting will not help.
         let is_whole = left + 1 == partition.replica_nodes.len();
         let items = match outage(topic, partition, left) {
@@ -144,6 +154,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         };
         items.add(format_args!("{name}"));
     }
+
     let advice = "waiting does not help; add replicas with kafka-reassign-partitions, or stop the \
                   node anyway if they may pause and no other line objects";
     check.list(
@@ -153,6 +164,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         "with no replica to spare would go offline",
         advice,
     );
+
     let state = "with no replica to spare would fall below min.insync.replicas";
     check.list(
         Status::Problem,
@@ -161,6 +173,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         state,
         advice,
     );
+
     check.mark_permanent();
     let advice = "start the other brokers, and wait until their replicas have caught up";
     check.list(
@@ -170,6 +183,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         "would go offline",
         advice,
     );
+
     check.list(
         Status::Problem,
         "wouldFallBelowMinIsr",
@@ -177,6 +191,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         "would fall below min.insync.replicas",
         advice,
     );
+
     let advice = "wait until the other brokers have repaired them from this one; 'ottla health' \
                   says how that goes";
     check.list(
@@ -186,10 +201,12 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         "would have only damaged replicas",
         advice,
     );
+
     check.summary = format!(
         "{} would keep enough replicas in sync",
         pluralize(total, "partition")
     );
+
     // A reassignment removes a replica only after its replacement is in sync, so it is safe.
     let is_moving = |topic: &str, index: &i32| {
         facts
@@ -203,11 +220,13 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
             it.replica_nodes.contains(&node) && is_moving(&topic.name, &it.partition_index)
         })
         .count();
+
     if moves > 0 {
         check.summary += &format!(
             "; it takes part in {}, which may be delayed or begun again",
             pluralize(moves, "move")
         );
     }
+
     check
 }

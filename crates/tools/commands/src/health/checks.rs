@@ -46,10 +46,13 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
         check_transactions(facts),
         internal_topics,
     ];
+
     if !facts.tiers.is_empty() || !facts.uploads.is_empty() || facts.unlisted_uploads.is_some() {
         checks.push(super::bucket::evaluate(facts));
     }
+
     checks.extend((!facts.services.is_empty()).then(|| check_services(facts)));
+
     // Append these checks last, to keep the other checks' JSON positions stable.
     checks.extend(super::balance::evaluate(facts));
     checks.extend(check_quarantine(facts));
@@ -107,6 +110,7 @@ pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
         format!("no broker answers: {}", excerpt(&cause.reason)),
         cause.advice.as_deref().unwrap_or(advice),
     );
+
     let mut checks = vec![nodes];
     let others = [
         "quorum",
@@ -116,6 +120,7 @@ pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
         "transactions",
         "internal topics",
     ];
+
     for name in others
         .into_iter()
         .take(if node.is_some() { 2 } else { others.len() })
@@ -125,6 +130,7 @@ pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
             ..Check::new(name)
         });
     }
+
     Report {
         cluster_id: None,
         node,
@@ -143,8 +149,10 @@ fn check_nodes(facts: &Snapshot) -> Check {
             Broker::Fenced => fenced.add(format_args!("{id}")),
         }
     }
+
     let advice = "check the process, the network and advertised.listeners, and stop no other node";
     check.name_brokers("brokerUnreachable", silent, "unreachable", advice);
+
     if let Some((id, _)) = facts
         .brokers
         .iter()
@@ -164,6 +172,7 @@ fn check_nodes(facts: &Snapshot) -> Check {
         }
         check.name_brokers("brokerFenced", fenced, "down", &advice);
     }
+
     check.skip(facts.unlisted_brokers.as_ref());
     check.summary = format!(
         "{} running, none fenced",
@@ -193,6 +202,7 @@ fn check_services(facts: &Snapshot) -> Check {
             pluralize(*ends as usize, "time"),
             utc_text(ended_ms)
         );
+
         match state {
             State::Restarting if *ends == 0 => {
                 let colon = if cause.is_empty() { "" } else { ": " };
@@ -227,11 +237,13 @@ fn check_services(facts: &Snapshot) -> Check {
             State::Starting => starting.push(name.as_str()),
         }
     }
+
     if !starting.is_empty() {
         let verb = if starting.len() == 1 { "is" } else { "are" };
         let reason = format!("{} {verb} still starting", starting.join(", "));
         check.skip(Some(&DataGap::transient(reason)));
     }
+
     check.summary = format!(
         "{} running",
         facts
@@ -241,6 +253,7 @@ fn check_services(facts: &Snapshot) -> Check {
             .collect::<Vec<_>>()
             .join(", ")
     );
+
     check
 }
 
@@ -289,6 +302,7 @@ fn check_share_groups(facts: &Snapshot) -> Option<Check> {
     blocked
         .keys()
         .for_each(|group| groups.add(format_args!("{group}")));
+
     let (group, reason) = blocked.first_key_value()?;
     let advice = format!(
         "repair each queue, or its group stops consuming; for {}, {reason}",
@@ -301,6 +315,7 @@ fn check_share_groups(facts: &Snapshot) -> Option<Check> {
         "unable to write dead letters",
         &advice,
     );
+
     Some(check)
 }
 
@@ -310,6 +325,7 @@ fn check_quorum(facts: &Snapshot) -> Check {
     let Quorum::Led(leader) = &facts.quorum else {
         return check;
     };
+
     let mut silent = AffectedItems::new("voter");
     let mut lagging = AffectedItems::new("voter");
     let mut are_all_down = true;
@@ -345,6 +361,7 @@ fn check_quorum(facts: &Snapshot) -> Check {
             ));
         }
     }
+
     let voters = leader.log.current_voters.len();
     let advice = format!(
         "start {}, and stop no other: the quorum needs {} of {voters}",
@@ -360,6 +377,7 @@ fn check_quorum(facts: &Snapshot) -> Check {
         "behind",
         "wait; if the lag stays, check the voter's disk and network",
     );
+
     check.summary = format!(
         "node {} leads, {} up to date",
         leader.log.leader_id,
@@ -373,6 +391,7 @@ fn check_partitions(facts: &Snapshot) -> Check {
     let mut check = Check::new("partitions");
     check.skip(facts.unlisted_topics.as_ref());
     let [mut offline, mut below, mut under] = ["partition"; 3].map(AffectedItems::new);
+
     // The brokers with out-of-sync replicas, for each of the three problem categories.
     let mut missing: [BTreeSet<i32>; 3] = Default::default();
     let mut total = 0;
@@ -390,6 +409,7 @@ fn check_partitions(facts: &Snapshot) -> Check {
         let effective_min_isr = topic.effective_min_isr(partition);
         total += 1;
         moving += usize::from(adding.is_some());
+
         let (items, brokers) = if !facts.is_responding(partition.leader_id) {
             (&mut offline, &mut missing[0])
         } else if effective_min_isr
@@ -406,12 +426,14 @@ fn check_partitions(facts: &Snapshot) -> Check {
         items.add(format_args!("{}-{}", topic.name, partition.partition_index));
         brokers.extend(partition.replica_nodes.iter().copied().filter(is_missing));
     }
+
     let advice = offline_advice(facts, &missing[0]);
     let are_down = missing
         .each_ref()
         .map(|ids| !ids.is_empty() && ids.iter().all(|id| facts.is_down(*id)));
     let [_, of_below, of_under] = missing.map(|ids| format_brokers(&ids));
     check.list(Status::Problem, "offline", offline, "offline", &advice);
+
     let advice = format!("writes with acks=all fail until replicas on {of_below} catch up");
     check.list(
         Status::Problem,
@@ -420,6 +442,7 @@ fn check_partitions(facts: &Snapshot) -> Check {
         "below min.insync.replicas",
         &advice,
     );
+
     let advice = format!("stop no other broker until the replicas on {of_under} catch up");
     check.list(
         Status::Problem,
@@ -428,12 +451,14 @@ fn check_partitions(facts: &Snapshot) -> Check {
         "under-replicated",
         &advice,
     );
+
     for (kind, is_effect) in ["offline", "underMinIsr", "underReplicated"]
         .into_iter()
         .zip(are_down)
     {
         check.mark_effect(kind, is_effect);
     }
+
     check.add_notices(facts, COPY_FAILED, Status::Problem, false);
     check.add_notices(facts, UNCLEAN_ELECTION, Status::Warning, false);
 
@@ -515,6 +540,7 @@ fn check_disks(facts: &Snapshot) -> Check {
             continue;
         };
         check.skip(disks.as_ref().err());
+
         for disk in disks.iter().flatten() {
             total += 1;
             if disk.is_offline {
@@ -533,6 +559,7 @@ fn check_disks(facts: &Snapshot) -> Check {
                 let percent = i128::from(disk.total_bytes - disk.usable_bytes) * 100
                     / i128::from(disk.total_bytes);
                 fullest = percent.max(fullest);
+
                 if percent >= NEARLY_FULL_PERCENT {
                     let items = if disk.usable_bytes < FULL_BELOW_BYTES {
                         &mut full
@@ -548,6 +575,7 @@ fn check_disks(facts: &Snapshot) -> Check {
             }
         }
     }
+
     check.list(
         Status::Problem,
         "diskOffline",
@@ -555,6 +583,7 @@ fn check_disks(facts: &Snapshot) -> Check {
         "offline",
         "repair or replace each, and restart its broker",
     );
+
     check.list(
         Status::Problem,
         "diskStalled",
@@ -562,6 +591,7 @@ fn check_disks(facts: &Snapshot) -> Check {
         "not answering",
         "look at each disk; its replicas resume when it responds",
     );
+
     for (id, damage) in &facts.damage {
         for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
             let first = &of_log[0];
@@ -575,6 +605,7 @@ fn check_disks(facts: &Snapshot) -> Check {
                 .advice
                 .as_deref()
                 .unwrap_or("wait: the broker is repairing it from another replica");
+
             check.fail(
                 "logDamaged",
                 format!(
@@ -585,6 +616,7 @@ fn check_disks(facts: &Snapshot) -> Check {
             );
         }
     }
+
     for (id, damage) in facts
         .damage
         .iter()
@@ -605,14 +637,17 @@ fn check_disks(facts: &Snapshot) -> Check {
             );
         }
     }
+
     let advice = "add space, lower retention or move replicas; 'ottla log-dirs --describe' shows \
                   what takes the space";
+
     let mut blocked = AffectedItems::new("replica");
     for (id, report) in &facts.damage {
         for partition in &report.blocked_compactions {
             blocked.add(format_args!("{partition} on broker {id}"));
         }
     }
+
     check.list(
         Status::Warning,
         "compactionBlocked",
@@ -620,6 +655,7 @@ fn check_disks(facts: &Snapshot) -> Check {
         "without space for compaction",
         advice,
     );
+
     check.list(Status::Problem, "diskFull", full, "full", advice);
     check.list(
         Status::Warning,
@@ -628,6 +664,7 @@ fn check_disks(facts: &Snapshot) -> Check {
         "nearly full",
         advice,
     );
+
     check.skip(missing_broker_gap(facts).as_ref());
     check.summary = format!(
         "{} online, the fullest at {fullest} %",
@@ -713,6 +750,7 @@ fn check_quarantine(facts: &Snapshot) -> Option<Check> {
 fn check_certificates(facts: &Snapshot) -> Check {
     let mut check = Check::new("certificates");
     let [mut expired, mut expiring] = ["certificate"; 2].map(AffectedItems::new);
+
     // Certificate owners by (expiry, subject). Brokers may share a certificate or a CA.
     let mut owners: BTreeMap<(i64, &str), String> = BTreeMap::new();
     let mut has_tls = false;
@@ -741,6 +779,7 @@ fn check_certificates(facts: &Snapshot) -> Check {
             _ => {}
         }
     }
+
     if !has_tls && expired.count == 0 {
         return Check {
             applies: false,
@@ -748,6 +787,7 @@ fn check_certificates(facts: &Snapshot) -> Check {
             ..check
         };
     }
+
     for ((end_ms, subject), owner) in &owners {
         if *end_ms < facts.now_ms + EXPIRES_SOON_DAYS * DAY_MS {
             let items = if *end_ms < facts.now_ms {
@@ -758,6 +798,7 @@ fn check_certificates(facts: &Snapshot) -> Check {
             items.add(format_args!("{subject} {owner} ({})", utc_text(*end_ms)));
         }
     }
+
     check.list(
         Status::Problem,
         "certificateExpired",
@@ -765,6 +806,7 @@ fn check_certificates(facts: &Snapshot) -> Check {
         "expired",
         RENEW_HINT,
     );
+
     check.list(
         Status::Warning,
         "certificateExpiring",
@@ -772,6 +814,7 @@ fn check_certificates(facts: &Snapshot) -> Check {
         &format!("expiring within {EXPIRES_SOON_DAYS} days"),
         RENEW_HINT,
     );
+
     check.skip(missing_broker_gap(facts).as_ref());
     if let Some((end_ms, _)) = owners.keys().next() {
         check.summary = format!(
@@ -779,6 +822,7 @@ fn check_certificates(facts: &Snapshot) -> Check {
             end_ms.saturating_sub(facts.now_ms) / DAY_MS
         );
     }
+
     check
 }
 

@@ -68,11 +68,13 @@ pub(super) async fn collect_snapshot(
         }
     };
     cluster.close();
+
     if cluster.is_of_controllers() {
         return Err(Failure::new("controllers do not describe partitions")
             .advise("specify brokers with --bootstrap-server")
             .into());
     }
+
     let options = ConnectionOptions {
         setup_timeout: limit,
         request_timeout: limit,
@@ -94,6 +96,7 @@ pub(super) async fn collect_snapshot(
         .collect();
     let mut visits = BrokerProbes::default();
     let (quorum, ()) = tokio::join!(quorum(&routes), visits.add(&routes));
+
     let (source, metadata) = match visits.newest_metadata(&quorum).await {
         Ok(found) => found,
         Err(unreachable) => {
@@ -104,6 +107,7 @@ pub(super) async fn collect_snapshot(
             }));
         }
     };
+
     // Recompute the live brokers, because the bootstrap server's metadata may have been stale.
     let running: BTreeSet<i32> = metadata.brokers.iter().map(|it| it.node_id).collect_set();
     visits.brokers.retain(|id, _| running.contains(id));
@@ -128,8 +132,10 @@ pub(super) async fn collect_snapshot(
         tiers,
         sizes,
     } = visits;
+
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
+
     // Find live brokers that are unlisted because they lack this listener. An ISR member is live,
     // unless it is the last member and is listed as fenced.
     for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
@@ -139,6 +145,7 @@ pub(super) async fn collect_snapshot(
             }
         }
     }
+
     let mut topics = Vec::new();
     let mut unlisted_topics = None;
     for topic in metadata.topics {
@@ -156,16 +163,19 @@ pub(super) async fn collect_snapshot(
             _ => topics.push((name, topic.partitions)),
         }
     }
+
     if !brokers
         .values()
         .all(|broker| matches!(broker, Broker::Running { disks: Ok(_), .. }))
     {
         stored_topics.insert(UNUSED_NAME.to_owned());
     }
+
     let unlisted_topics = check_topics_visible(&source, stored_topics)
         .await
         .err()
         .or(unlisted_topics);
+
     let names: Vec<&str> = topics.iter().map(|(name, _)| name.as_str()).collect();
     let (default_min_isr, min_isrs) = largest_min_isrs(&source, &connections, &names).await;
     let topics = topics
@@ -204,14 +214,17 @@ pub(super) async fn collect_snapshot(
         uploads: Vec::new(),
         unlisted_uploads: None,
     };
+
     if is_whole {
         let (found, gap) = hanging::find(&connections, &facts).await;
         facts.hanging = found;
         facts.unlisted_hanging = gap;
+
         // Markers cannot be written while a broker is down, which is reported already.
         if facts.brokers.keys().all(|&id| facts.is_responding(id)) {
             facts.incomplete = incomplete::find(&connections, limit).await;
         }
+
         if !facts.tiers.is_empty()
             || facts
                 .topics
@@ -222,6 +235,7 @@ pub(super) async fn collect_snapshot(
                 uploads::find(&source, &connections, &facts, &sizes).await;
         }
     }
+
     // List reassignments last, because a timeout at the controller closes the connection.
     if facts
         .partitions()
@@ -238,6 +252,7 @@ pub(super) async fn collect_snapshot(
             }
         };
     }
+
     if is_whole && matches!(facts.quorum, Quorum::Led(_)) {
         facts.balancer = send_once(&source, &balancer_status::request())
             .await
@@ -245,6 +260,7 @@ pub(super) async fn collect_snapshot(
             .and_then(|it| balancer_status::extract_status(&it))
             .into();
     }
+
     Ok(Ok(facts))
 }
 
@@ -371,6 +387,7 @@ impl BrokerProbes {
             let route = route.clone();
             tasks.spawn(async move { (id, route.probe().await) });
         }
+
         for (id, outcome) in tasks.join_all().await {
             let broker = match outcome {
                 Ok((connection, broker, stored)) => {
@@ -403,6 +420,7 @@ impl BrokerProbes {
                 None
             }
         };
+
         let open = self
             .connections
             .iter()
@@ -420,6 +438,7 @@ impl BrokerProbes {
                 },
             });
         };
+
         // In version 0 an empty list means all topics.
         let topics = (source.version_of::<MetadataRequest>() == Ok(0)).then(Vec::new);
         let request = MetadataRequest {
@@ -429,6 +448,7 @@ impl BrokerProbes {
         let answer = send_once(&source, &request)
             .await
             .and_then(|it| check_error_code(it.error_code, DESCRIBE_CLUSTER).map(|()| it));
+
         match answer {
             Ok(metadata) if !metadata.brokers.is_empty() => Ok((source, metadata)),
             Ok(_) => Err(Unreachable {
@@ -454,6 +474,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
         ottla_tiered_storage::report::add_request_tag(&mut unknown_tagged_fields);
         quarantine::add_field(&mut unknown_tagged_fields, &Value::Null);
     }
+
     let response = send_once(
         connection,
         &DescribeLogDirsRequest {
@@ -468,6 +489,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
     stored.services = service_report::from_fields(&response.unknown_tagged_fields);
     stored.notices = notices::from_fields(&response.unknown_tagged_fields);
     stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
+
     // Before version 3, a denied request returns an empty list without an error code.
     let is_refused = response.error_code == 0 && response.results.is_empty();
     check_error_code(
@@ -478,6 +500,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
         },
         DESCRIBE_CLUSTER,
     )?;
+
     let mut disks = Vec::new();
     for it in response.results {
         for topic in &it.topics {
@@ -490,6 +513,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
             }));
             stored.topics.push(topic.name.clone());
         }
+
         disks.push(Disk {
             path: it.log_dir,
             is_offline: it.error_code != 0,
@@ -499,6 +523,7 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
             topics: it.topics,
         });
     }
+
     Ok(disks)
 }
 
@@ -514,6 +539,7 @@ async fn quorum(routes: &[(i32, BrokerConnector)]) -> Quorum {
                 .unwrap_or_else(Quorum::Unknown)
         });
     }
+
     let best = tasks
         .join_all()
         .await
@@ -538,6 +564,7 @@ async fn describe_quorum(route: &BrokerConnector) -> Fetched<Quorum> {
         partitions,
         ..Default::default()
     }];
+
     let response = match connection
         .send(&DescribeQuorumRequest {
             topics,
@@ -559,12 +586,14 @@ async fn describe_quorum(route: &BrokerConnector) -> Fetched<Quorum> {
         }
         Err(error) => return Err(DataGap::transient(error.to_string())),
     };
+
     let log = response
         .topics
         .into_iter()
         .flat_map(|topic| topic.partitions)
         .next()
         .unwrap_or_default();
+
     match check_error_code(response.error_code, DESCRIBE_CLUSTER)
         .and_then(|()| check_error_code(log.error_code, DESCRIBE_CLUSTER))
     {
@@ -583,6 +612,7 @@ async fn fenced_brokers(source: &Connection) -> Fetched<Vec<i32>> {
             "Kafka before 4.0 does not list a fenced broker that has no replicas",
         ));
     }
+
     let response = send_once(
         source,
         &DescribeClusterRequest {
@@ -606,6 +636,7 @@ async fn check_topics_visible(source: &Connection, names: BTreeSet<String>) -> F
     if names.is_empty() {
         return Ok(());
     }
+
     let topics = names
         .into_iter()
         .take(MAX_ITEMS_PER_REQUEST)
@@ -613,6 +644,7 @@ async fn check_topics_visible(source: &Connection, names: BTreeSet<String>) -> F
             name: Some(name),
             ..Default::default()
         });
+
     // Versions that always auto-create topics cannot encode this request, so it is not sent.
     let request = MetadataRequest {
         topics: Some(topics.collect()),
@@ -620,6 +652,7 @@ async fn check_topics_visible(source: &Connection, names: BTreeSet<String>) -> F
         ..Default::default()
     };
     let denied = ErrorCode::TopicAuthorizationFailed.code();
+
     if send_once(source, &request)
         .await?
         .topics
@@ -630,6 +663,7 @@ async fn check_topics_visible(source: &Connection, names: BTreeSet<String>) -> F
             "{DENIED_PREFIX} Describe on some topics"
         )));
     }
+
     Ok(())
 }
 
@@ -650,6 +684,7 @@ async fn largest_min_isrs(
 ) -> (usize, Vec<Fetched<usize>>) {
     let told = min_isrs(source, names).await;
     let mut of_brokers: Fetched<usize> = Ok(0);
+
     // Querying one topic without an override is enough to learn each broker's default.
     let heir = told.iter().position(|it| {
         matches!(
@@ -660,6 +695,7 @@ async fn largest_min_isrs(
             })
         )
     });
+
     if let Some(heir) = heir {
         for connection in connections.values() {
             if connection.is_closed() {
@@ -671,6 +707,7 @@ async fn largest_min_isrs(
             }
         }
     }
+
     let mut values = Vec::new();
     for min_isr in told {
         values.push(match min_isr {
@@ -681,6 +718,7 @@ async fn largest_min_isrs(
             own => own.map(|it| it.replicas),
         });
     }
+
     (of_brokers.unwrap_or(0), values)
 }
 

@@ -152,6 +152,7 @@ async fn open_transactions(
             ));
             continue;
         };
+
         let mut requests = Vec::new();
         for batch in partitions.chunks(MAX_ITEMS_PER_REQUEST) {
             let mut request = DescribeProducersRequest::default();
@@ -166,10 +167,12 @@ async fn open_transactions(
         }
         tasks.spawn(query_leader(connection.clone(), leader, requests));
     }
+
     for (open, of_leader) in tasks.join_all().await {
         found.extend(open);
         gap = gap.or(of_leader);
     }
+
     (found, gap)
 }
 
@@ -187,6 +190,7 @@ async fn query_leader(
         if request.topics.is_empty() {
             continue;
         }
+
         let response = match send_once(&connection, &request).await {
             Ok(response) => response,
             Err(gap) => return (found, Some(gap)),
@@ -196,6 +200,7 @@ async fn query_leader(
                 gap = gap.or_else(|| {
                     check_error_code(partition.error_code, "Read on some topics").err()
                 });
+
                 for producer in partition.active_producers {
                     if producer.current_txn_start_offset >= 0 {
                         found.push(OpenTxn {
@@ -210,6 +215,7 @@ async fn query_leader(
             }
         }
     }
+
     (found, gap)
 }
 
@@ -237,11 +243,13 @@ async fn latest_offsets(
     isolation: IsolationLevel,
 ) -> Fetched<BTreeMap<TopicPartition, i64>> {
     const LATEST: i64 = -1;
+
     let mut request = ListOffsetsRequest {
         replica_id: -1,
         isolation_level: isolation as i8,
         ..Default::default()
     };
+
     for topic in topics {
         let latest = |index: &i32| ListOffsetsPartition {
             partition_index: *index,
@@ -255,6 +263,7 @@ async fn latest_offsets(
             ..Default::default()
         });
     }
+
     let mut offsets = BTreeMap::new();
     for topic in send_once(connection, &request).await?.topics {
         for partition in topic
@@ -268,6 +277,7 @@ async fn latest_offsets(
             );
         }
     }
+
     Ok(offsets)
 }
 
@@ -279,6 +289,7 @@ async fn find_coordinated(
     suspects: &BTreeSet<OpenTxn>,
 ) -> Fetched<BTreeSet<(i64, TopicPartition)>> {
     const PERMISSION: &str = "Describe on all transactional ids";
+
     if facts
         .brokers
         .values()
@@ -291,12 +302,14 @@ async fn find_coordinated(
             "a transaction coordinator does not answer",
         ));
     }
+
     let producer_ids: BTreeSet<i64> = suspects.iter().map(|open| open.producer_id).collect_set();
     let list = ListTransactionsRequest {
         producer_id_filters: producer_ids.into_iter().collect(),
         ..Default::default()
     };
     let mut live = BTreeSet::new();
+
     for connection in connections.values() {
         let listed = send_once(connection, &list).await?;
         check_error_code(listed.error_code, PERMISSION)?;
@@ -306,6 +319,7 @@ async fn find_coordinated(
             .map(|it| it.transactional_id)
             .collect();
         transactional_ids.push(UNUSED_NAME.to_owned());
+
         let described = send_once(
             connection,
             &DescribeTransactionsRequest {
@@ -314,6 +328,7 @@ async fn find_coordinated(
             },
         )
         .await?;
+
         for state in described.transaction_states {
             match ErrorCode::from_code(state.error_code) {
                 ErrorCode::TransactionalIdNotFound => {}
@@ -321,6 +336,7 @@ async fn find_coordinated(
                     && code != ErrorCode::TransactionalIdAuthorizationFailed => {}
                 _ => check_error_code(state.error_code, PERMISSION)?,
             }
+
             for topic in state.topics {
                 for partition in topic.partitions {
                     live.insert((
@@ -331,5 +347,6 @@ async fn find_coordinated(
             }
         }
     }
+
     Ok(live)
 }

@@ -79,6 +79,7 @@ pub(super) fn command() -> Command {
              ottla health --bootstrap-server kafka:9092\n  \
              ottla health --profile prod --can-stop 2 --wait 5m",
         );
+
     args::with_general_args(command)
 }
 
@@ -119,24 +120,29 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
         return Ok(Exit::SUCCESS);
     };
+
     for notice in options.notices() {
         session.warn(notice);
     }
+
     let question = HealthArgs::read(&options)?;
     let config =
         connect::admin_config(session, &options, None)?.with_call_timeout(question.answer_within);
     session.log_to_stderr();
     let runtime = runtime()?;
     let report = runtime.block_on(poll_report(session, &config, &question));
+
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
     let mut report = report?;
     report.complete_advice(&session.connection_flags());
+
     match print(session, &report) {
         // Other tools exit with 0 on a closed pipe, but here that would mean "healthy".
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),
         printed => printed?,
     }
+
     Ok(match report.status() {
         Status::Problem => Exit::FAILURE,
         Status::Unknown => EXIT_NOT_CHECKED,
@@ -164,9 +170,11 @@ async fn poll_report(
             (Ok(facts), Some(node)) => can_stop::evaluate(&facts, node),
             (Err(unreachable), node) => checks::unreachable(&unreachable, node),
         };
+
         if question.fails_on_warning {
             report.count_warnings_as_problems();
         }
+
         let Some((kind, obstacle)) = report.obstacle() else {
             if question.can_stop.is_some()
                 && report.status() == Status::Ok
@@ -177,10 +185,12 @@ async fn poll_report(
             }
             return Ok(report);
         };
+
         let left = question.wait.saturating_sub(began.elapsed());
         if left.is_zero() || report.is_final() {
             return Ok(report);
         }
+
         if kind != told && !session.quiet() {
             session.warn(format_args!("waiting: {obstacle}"));
             told = kind;

@@ -60,6 +60,7 @@ pub(super) async fn topic_configs(
     keys: &[&str],
 ) -> Vec<Fetched<Vec<DescribeConfigsResourceResult>>> {
     const TOPIC: i8 = 2;
+
     let resource = |name: &&str| DescribeConfigsResource {
         resource_type: TOPIC,
         resource_name: (*name).to_owned(),
@@ -68,6 +69,7 @@ pub(super) async fn topic_configs(
     };
     let mut values = Vec::new();
     let right = format!("DescribeConfigs on some topics, to read {}", keys[0]);
+
     for batch in names.chunks(MAX_ITEMS_PER_REQUEST) {
         let request = DescribeConfigsRequest {
             resources: batch.iter().map(resource).collect(),
@@ -84,10 +86,12 @@ pub(super) async fn topic_configs(
                 break;
             }
         };
+
         for name in batch {
             let (code, configs) = results.remove(*name).unwrap_or_default();
             values.push(check_error_code(code, &right).map(|()| configs));
         }
     }
+
     values
 }

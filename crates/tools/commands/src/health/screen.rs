@@ -65,6 +65,7 @@ pub(super) fn lines(report: &Report, width: Option<usize>, color: bool) -> Vec<S
         }
         lines
     };
+
     let mut lines = render(&FULL_DETAIL);
     for detail in &REDUCED_DETAIL {
         if lines.len() <= MAX_LINES {
@@ -73,6 +74,7 @@ pub(super) fn lines(report: &Report, width: Option<usize>, color: bool) -> Vec<S
         lines = render(detail);
         lines.push("This is shortened to one screen; --output json has all findings.".to_owned());
     }
+
     lines
 }
 
@@ -117,9 +119,11 @@ fn add_check(
             texts.push((None, format!("→ {}", finding.advice)));
         }
     }
+
     if texts.is_empty() && !check.findings.is_empty() {
         texts.push((Some(check.status()), "see nodes".to_owned()));
     }
+
     for gap in check
         .gaps
         .iter()
@@ -130,9 +134,11 @@ fn add_check(
             format!("not checked, because {}", gap.reason),
         ));
     }
+
     if texts.is_empty() || check.status() == Status::Ok {
         texts.insert(0, (Some(check.status()), check.summary.clone()));
     }
+
     let mut name = check.name;
     for (mut status, text) in texts {
         let mut text = printable(&text).to_string();
@@ -145,11 +151,13 @@ fn add_check(
             let quoted = format!("'{command}'");
             text = text.replace(&quoted, &quoted.replace(' ', UNBREAKABLE_SPACE));
         }
+
         let mut parts = wrap_words(&text, room);
         if parts.len() > detail.lines {
             let rest = parts.split_off(detail.lines - 1).join(" ");
             parts.push(rest);
         }
+
         for part in parts {
             let (label, tone) = status
                 .take()

@@ -204,6 +204,7 @@ fn a_partition_counts_once_under_its_worst_state() {
 fn an_offline_partition_asks_for_brokers_only_if_one_is_down() {
     let mut facts = healthy_snapshot();
     facts.topics = vec![topic("t", &[(&[3], &[])])];
+
     let advice = |facts: &Snapshot| {
         let mut findings = checks::check_cluster(facts)
             .checks
@@ -215,11 +216,13 @@ fn an_offline_partition_asks_for_brokers_only_if_one_is_down() {
             .advice
     };
     assert!(advice(&facts).contains("unclean election"));
+
     facts.brokers.insert(3, unreachable_broker());
     assert_eq!(
         advice(&facts),
         "nobody can read or write them; bring back broker 3"
     );
+
     facts.topics = vec![topic("t", &[(ALL_NODES, &[])])];
     assert!(
         advice(&facts)
@@ -296,6 +299,7 @@ fn the_quarantine_is_a_warning_only_if_its_space_is_needed() {
         facts
             .brokers
             .insert(2, with_disks(Ok(vec![disk(100, usable_bytes)])));
+
         facts.quarantine.insert(
             2,
             vec![ReportedEntry {
@@ -534,6 +538,7 @@ fn missing_data_is_never_reported_as_ok() {
     fn gap() -> DataGap {
         DataGap::permanent("of a reason")
     }
+
     let changes: [fn(&mut Snapshot); 6] = [
         |facts| facts.unlisted_brokers = Some(gap()),
         |facts| facts.unlisted_topics = Some(gap()),
@@ -550,6 +555,7 @@ fn missing_data_is_never_reported_as_ok() {
             )])
         },
     ];
+
     for change in changes {
         let mut facts = healthy_snapshot();
         change(&mut facts);
@@ -564,11 +570,13 @@ fn missing_data_is_never_reported_as_ok() {
                 .any(|line| line.ends_with("not checked, because of a reason"))
         );
     }
+
     let transient = checks::check_cluster(&Snapshot {
         unlisted_hanging: Some(DataGap::transient("loading")),
         ..healthy_snapshot()
     });
     assert_eq!(transient.obstacle(), Some(("notChecked", "loading")));
+
     let old = ReplicaState {
         last_fetch_timestamp: -1,
         ..voter(1, 100, 0, 0)
@@ -616,6 +624,7 @@ fn only_permanent_problems_end_the_wait() {
             "1 partition would fall below min.insync.replicas: t-0",
         ]
     );
+
     let two_voters = Snapshot {
         quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 0, 0)]),
         ..healthy_snapshot()
@@ -722,6 +731,7 @@ fn worst_case_report_for_200_000_partitions_fits_one_screen() {
         topic(&"long\n\u{1b}".repeat(40), &states.repeat(50_000)),
         topic("__transaction_state", &[(&[1], &[1])]),
     ];
+
     facts.brokers.extend((10..100).map(|id| {
         (
             id,
@@ -732,10 +742,12 @@ fn worst_case_report_for_200_000_partitions_fits_one_screen() {
             },
         )
     }));
+
     facts.brokers.extend([
         (4, with_certificate("CN=a", -1)),
         (5, with_certificate("CN=b", 1)),
     ]);
+
     facts.brokers.insert(
         6,
         with_disks(Ok(vec![
@@ -747,14 +759,17 @@ fn worst_case_report_for_200_000_partitions_fits_one_screen() {
             },
         ])),
     );
+
     facts.quorum = quorum(vec![
         voter(1, 100, 0, 0),
         voter(2, 100, 7_000, 7_000),
         voter(3, 40, 100, 6_000),
     ]);
     facts.hanging = vec![TopicPartition::new("t", 0); 1000];
+
     let report = checks::check_cluster(&facts);
     assert_eq!(kinds(&report).len(), 14);
+
     for width in [Some(80), None] {
         let lines = screen::lines(&report, width, false);
         assert!(
@@ -772,6 +787,7 @@ fn worst_case_report_for_200_000_partitions_fits_one_screen() {
             "{lines:#?}"
         );
     }
+
     let json = report.to_json();
     let offline = &json["checks"][2]["findings"][0];
     assert_eq!(

@@ -30,6 +30,7 @@ pub(super) async fn find(
         "remote.log.copy.disable",
         "segment.bytes",
     ];
+
     let names: Vec<&str> = facts
         .topics
         .iter()
@@ -37,6 +38,7 @@ pub(super) async fn find(
         .collect();
     let mut by_leader = BTreeMap::<i32, Vec<Upload>>::new();
     let mut gap = None;
+
     for (topic, configs) in facts
         .topics
         .iter()
@@ -54,6 +56,7 @@ pub(super) async fn find(
         if enable != Some("true") || disable == Some("true") {
             continue;
         }
+
         for it in &topic.partitions {
             let partition = TopicPartition::new(topic.name.as_str(), it.partition_index);
             let leader = it.leader_id;
@@ -65,6 +68,7 @@ pub(super) async fn find(
             let segment_bytes = segment_bytes
                 .and_then(|text| text.parse().ok())
                 .unwrap_or(i64::MAX);
+
             by_leader.entry(leader).or_default().push(Upload {
                 partition,
                 leader,
@@ -75,8 +79,10 @@ pub(super) async fn find(
             });
         }
     }
+
     let mut tasks = JoinSet::new();
     let mut uploads = Vec::new();
+
     for (leader, led) in by_leader {
         match connections.get(&leader) {
             Some(connection) => _ = tasks.spawn(query_leader(connection.clone(), led)),
@@ -87,6 +93,7 @@ pub(super) async fn find(
             }
         }
     }
+
     for answer in tasks.join_all().await {
         uploads.extend(
             answer
@@ -94,6 +101,7 @@ pub(super) async fn find(
                 .unwrap_or_default(),
         );
     }
+
     uploads.shared_sort_by(|a, b| a.partition.cmp(&b.partition));
     (uploads, gap)
 }
@@ -107,6 +115,7 @@ async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<V
             "Kafka before 3.9 does not tell what it has uploaded",
         ));
     }
+
     for batch in uploads.chunks_mut(MAX_ITEMS_PER_REQUEST) {
         let mut offsets = BTreeMap::<TopicPartition, [i64; 3]>::new();
         for (at, timestamp) in TIMESTAMPS.into_iter().enumerate() {
@@ -120,6 +129,7 @@ async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<V
                 }
             }
         }
+
         for upload in batch {
             let [local_start, highest_remote, end] =
                 offsets.get(&upload.partition).copied().unwrap_or_default();
@@ -129,6 +139,7 @@ async fn query_leader(leader: Connection, mut uploads: Vec<Upload>) -> Fetched<V
                 .clamp(0, upload.local);
         }
     }
+
     Ok(uploads)
 }
 
@@ -150,6 +161,7 @@ fn request(uploads: &[Upload], timestamp: i64) -> ListOffsetsRequest {
             partitions,
             ..Default::default()
         });
+
     ListOffsetsRequest {
         replica_id: -1,
         topics: topics.collect(),

@@ -67,17 +67,21 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
         session,
         &format!("$ export KAFKA_BOOTSTRAP_SERVERS={}", cluster.address),
     )?;
+
     for step in [CREATE, DESCRIBE] {
         explain(session, step.about, &format_command(&step))?;
         run_step(&step, &cluster.address)?;
     }
+
     explain(
         session,
         PRODUCE.about,
         &format!("{} &", format_command(&PRODUCE)),
     )?;
+
     let mut producer = start(&PRODUCE, &cluster.address)?;
     std::thread::sleep(std::time::Duration::from_secs(1));
+
     let id_file = dir.join("node-2/process-id");
     explain(
         session,
@@ -87,8 +91,10 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
             shell_word(&id_file.to_string_lossy())
         ),
     )?;
+
     kill(&id_file)?;
     anyhow::ensure!(producer.wait()?.success(), "the producer failed");
+
     for (about, step) in [
         (
             "Other replicas lead now, and node 2 is no longer in sync:",
@@ -99,6 +105,7 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
         explain(session, about, &format_command(&step))?;
         run_step(&step, &cluster.address)?;
     }
+
     let properties = dir.join("node-2/server.properties");
     explain(
         session,
@@ -108,6 +115,7 @@ pub(super) fn run(session: &mut Session, nodes: u16) -> anyhow::Result<Exit> {
             shell_word(&properties.to_string_lossy())
         ),
     )?;
+
     let node = Broker::start(&["--config", &properties.display().to_string()])?;
     wait_for_full_isr(&cluster.address)?;
     explain(

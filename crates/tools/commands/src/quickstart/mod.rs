@@ -155,6 +155,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             .map(Some),
         _ => None,
     };
+
     if let Some(count) = count {
         let nodes = count
             .and_then(|count| count.parse().ok())
@@ -164,9 +165,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             nodes.ok_or_else(|| Usage("--nodes takes a number from 3 to 9".to_owned()))?,
         );
     }
+
     if ottla_cli::help::parse_operands(session, command(), words)?.is_none() {
         return Ok(Exit::SUCCESS);
     }
+
     let shows_console = is_interactive(session);
     let mut broker = Broker::start(if shows_console {
         &["--with", "ui"]
@@ -178,11 +181,13 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         "A temporary broker is ready on {}.",
         broker.address
     )?;
+
     for step in STEPS {
         writeln!(session.out, "\n{}", wrap_text(step.about))?;
         show(session, &format_command(step))?;
         run_step(step, &broker.address)?;
     }
+
     if shows_console {
         write!(
             session.out,
@@ -192,12 +197,15 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         session.out.flush()?;
         std::io::stdin().lock().read_until(b'\n', &mut Vec::new())?;
     }
+
     broker.stop()?;
     writeln!(session.out, "\n{END_MESSAGE}")?;
+
     // Under `cargo run`, `ottla` may not be on the PATH yet.
     if session.variable("CARGO_MANIFEST_DIR").is_some() {
         writeln!(session.out, "{INSTALL}")?;
     }
+
     writeln!(session.out, "{NEXT_STEPS}")?;
     Ok(Exit::SUCCESS)
 }
@@ -325,6 +333,7 @@ impl Broker {
             "--override",
             "group.initial.rebalance.delay.ms=0",
         ];
+
         let mut process =
             Process::new(std::env::current_exe().context("cannot find this executable")?)
                 .args(["serve", "--until-stdin-ends"])
@@ -346,6 +355,7 @@ impl Broker {
                 .process_group(0)
                 .spawn()
                 .context("cannot start ottla serve")?;
+
         let stdout = process
             .stdout
             .take()
@@ -358,6 +368,7 @@ impl Broker {
         };
         let mut line = String::new();
         broker.output_lines.read_line(&mut line)?;
+
         // The line is `ottla ready on HOST:PORT (…, data in DIR)`.
         broker.address = line
             .strip_prefix("ottla ready on ")
@@ -371,9 +382,11 @@ impl Broker {
             .next()
             .unwrap_or_default()
             .into();
+
         if broker.address.is_empty() {
             bail!("the broker did not start");
         }
+
         Ok(broker)
     }
 

@@ -44,7 +44,9 @@ pub(super) async fn run(
         }
         found => found?,
     };
+
     let cluster_id = cluster_id(options, target, &found)?;
+
     // Seed from the cluster id, so that all voters generate the same SCRAM salts.
     let mut random = Random::new(cluster_id.halves().0.cast_unsigned());
     let users = options
@@ -52,6 +54,7 @@ pub(super) async fn run(
         .into_iter()
         .map(|user| Ok(VersionedRecord::new(scram::parse(user, &mut random)?, 0)));
     let users = users.collect::<Result<Vec<_>, Failure>>()?;
+
     let request = RestoreRequest {
         cluster_id: cluster_id.to_string(),
         of_cluster: options.value("of-cluster")?.map(str::to_owned),
@@ -65,8 +68,10 @@ pub(super) async fn run(
             .collect::<Result<_, _>>()?,
         now_ms: SystemClock::shared().now_ms(),
     };
+
     let begun = RestorePlan::load(store, &request.cluster_id).await?;
     let is_new = begun.is_none();
+
     let mut plan = match begun {
         Some(plan) => plan,
         None => {
@@ -76,13 +81,16 @@ pub(super) async fn run(
         }
     };
     check(store, &plan, &request, target).await?;
+
     match check_retention(options, &plan, target) {
         Err(error) if is_dry => session.warn(error),
         checked => checked?,
     }
+
     if plan.retention.is_none() {
         session.warn(OLD_RELEASE_NOTICE);
     }
+
     if is_new
         && !request.keeps_expired
         && request.now_ms.saturating_sub(plan.metadata.time_ms) > STALE_BACKUP_AGE_MS
@@ -92,6 +100,7 @@ pub(super) async fn run(
              since; --keep-expired prevents that",
         );
     }
+
     if is_dry {
         session
             .with_progress(
@@ -101,19 +110,23 @@ pub(super) async fn run(
             .await?;
         return report(&plan, target, true).print(session);
     }
+
     if is_new && !is_copy && !session.confirm(&confirmation_prompt(&plan), true)? {
         return Ok(Exit::FAILURE);
     }
+
     if found == RestoreState::Whole(plan.cluster_id.clone()) && !is_new {
         install::remove_marker_files(&dirs)?;
     } else {
         // Detect an unwritable directory before taking ownership of the bucket.
         let claim = RestoreLock::new(&dirs, &plan.cluster_id)?;
+
         if is_new && !is_copy {
             plan = plan.save(store).await?;
             check(store, &plan, &request, target).await?;
             check_retention(options, &plan, target)?;
         }
+
         if !is_copy {
             plan = session
                 .with_progress(
@@ -122,6 +135,7 @@ pub(super) async fn run(
                 )
                 .await?;
         }
+
         session
             .with_progress(
                 "Restoring the logs",
@@ -130,6 +144,7 @@ pub(super) async fn run(
             .await?;
         claim.finish(&dirs, &plan.cluster_id)?;
     }
+
     let exit = report(&plan, target, false).print(session)?;
     session.out.flush()?;
     let next = next_step(options, target, &plan)?;
@@ -181,6 +196,7 @@ async fn check(
     for node in &target.nodes {
         plan.check_is_current(store, node.id).await?;
     }
+
     let old = &plan.old_cluster_id;
     let brokers = plan
         .brokers
@@ -197,6 +213,7 @@ async fn check(
         .brokers
         .as_ref()
         .is_some_and(|asked| !asked.iter().eq(&plan.brokers));
+
     if has_other_brokers
         || (request.keeps_expired && !plan.keeps_expired)
         || request
@@ -216,6 +233,7 @@ async fn check(
             ))
             .into());
     }
+
     if let Some(topic) = request
         .added_topics
         .iter()
@@ -232,6 +250,7 @@ async fn check(
             ))
             .into());
     }
+
     if let Some(node) = target
         .nodes
         .iter()
@@ -250,6 +269,7 @@ async fn check(
             .advise("specify the new cluster's brokers with --brokers")
             .into());
     }
+
     Ok(())
 }
 
@@ -282,6 +302,7 @@ fn confirmation_prompt(plan: &RestorePlan) -> String {
             pluralize(count, "unknown topic")
         ),
     };
+
     let incomplete = match plan
         .partitions
         .iter()
@@ -294,6 +315,7 @@ fn confirmation_prompt(plan: &RestorePlan) -> String {
             pluralize(count, "partition")
         ),
     };
+
     format!(
         "Restore the backup of {time}{without}?{incomplete} If the cluster {owner} still runs, it \
          can no longer upload or delete."
@@ -335,18 +357,22 @@ fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<S
              them{flag}"
         ));
     }
+
     let mut line = "start it with: ottla serve".to_owned();
     for flag in ["data", "nodes", "config"] {
         if let Some(value) = options.value(flag)? {
             line.push_str(&format!(" --{flag} {}", shell_word(value)));
         }
     }
+
     if let Some(url) = bucket {
         line.push_str(&format!(" --remote {}", shell_word(url)));
     }
+
     if options.has("read-only") {
         line.push_str(" --override remote.backup.enable=false");
     }
+
     if !options.has("config") {
         let unlimited = || vec!["log.retention.ms=-1".to_owned()];
         for setting in plan.retention.as_ref().map_or_else(unlimited, |retention| {
@@ -355,11 +381,14 @@ fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<S
             line.push_str(&format!(" --override {}", shell_word(&setting)));
         }
     }
+
     if plan.was_secured() && !options.has("config") {
         line.push_str(" --secure");
     }
+
     if options.has("remote-config") {
         line.push_str(", and an --override for each rsm.config.* setting");
     }
+
     Ok(line)
 }

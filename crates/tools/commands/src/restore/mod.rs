@@ -128,6 +128,7 @@ pub(super) fn command() -> Command {
          server.properties --cluster-id 4L6g3nShT-eMCtK--X86sw\n  ottla restore --from \
          s3://logs/prod --topic orders --bootstrap-server kafka:9092",
     );
+
     args::with_general_args(command)
 }
 
@@ -139,9 +140,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if let Some(word) = options.stray().first() {
         return Err(Usage(format!("unexpected argument '{word}'")).into());
     }
+
     for notice in options.notices() {
         session.warn(notice);
     }
+
     session.warn_of_secrets(&options);
     options.require("from")?;
     options.conflict("topic", &CLUSTER_FLAGS)?;
@@ -149,6 +152,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     ["nodes", "read-only"]
         .iter()
         .try_for_each(|name| options.require_used_with(name, &["data"]))?;
+
     [
         "topic-id",
         "bootstrap-server",
@@ -159,11 +163,13 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     ]
     .iter()
     .try_for_each(|name| options.require_used_with(name, &["topic"]))?;
+
     let properties = options
         .value("config")?
         .map(|path| read_properties(session, Path::new(path)))
         .transpose()?
         .unwrap_or_default();
+
     let remote_config = options.value("remote-config")?.or(options.value("config")?);
     let remote = RemoteOptions::from_url(
         session,
@@ -177,6 +183,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
             topic::run(session, &options, admin, &store, name).await
         });
     }
+
     // The backup may be that of a secured cluster, even if the restore has no properties.
     ottla_log::internal::privacy::protect_new_files();
 

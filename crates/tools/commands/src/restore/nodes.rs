@@ -51,6 +51,7 @@ impl Target {
                 .find_map(|name| properties.get(*name))
                 .map(|value| value.trim())
         };
+
         if data.is_none() && properties.contains_key("process.roles") {
             let config = NodeConfig::from_properties(&properties)?;
             return Ok(Target {
@@ -60,6 +61,7 @@ impl Target {
                 properties,
             });
         }
+
         let Some(dirs) = data
             .or(property(["log.dirs", "log.dir"]))
             .filter(|dirs| !dirs.is_empty())
@@ -78,6 +80,7 @@ impl Target {
                 .into()),
             };
         };
+
         if let Some(name) = QUORUM_FLAGS
             .iter()
             .chain(&["brokers"])
@@ -88,6 +91,7 @@ impl Target {
             ))
             .into());
         }
+
         let nodes = match count {
             Some(count) => local_cluster(Path::new(dirs), count)?,
             None => {
@@ -109,6 +113,7 @@ impl Target {
                 }]
             }
         };
+
         Ok(Target {
             brokers: Some(nodes.iter().map(|node| node.id).collect()),
             nodes,
@@ -190,6 +195,7 @@ fn local_cluster(dir: &Path, count: i32) -> anyhow::Result<Vec<Node>> {
     if !(2..=MAX_NODES).contains(&count) {
         return Err(Usage(format!("--nodes {count}: expected 2 to {MAX_NODES}")).into());
     }
+
     let data = |id: i32| dir.join(format!("node-{id}/data"));
     if let Some(other) = (count + 1..=MAX_NODES)
         .map(data)
@@ -202,6 +208,7 @@ fn local_cluster(dir: &Path, count: i32) -> anyhow::Result<Vec<Node>> {
                 .into(),
         );
     }
+
     Ok((1..=count)
         .map(|id| Node {
             id,

@@ -53,15 +53,18 @@ impl<'a> Report<'a> {
             .filter(|it| it.lost_offsets > 0)
             .map(|it| it.name().to_string())
             .collect();
+
         if !behind.is_empty() {
             warnings.push(format!(
                 "the backup lacks the last changes of the groups in {}",
                 behind.join(", ")
             ));
         }
+
         warnings
             .extend((!plan.unknown_topics.is_empty()).then(|| UNKNOWN_TOPICS_NOTICE.to_owned()));
         warnings.extend(plan.connectors.iter().flat_map(connector_warnings));
+
         Report {
             is_dry,
             has_stopped: plan.has_stopped,
@@ -93,6 +96,7 @@ impl<'a> Report<'a> {
                     .collect(),
             )
         });
+
         Report {
             is_dry,
             old_cluster_id: &backup.cluster_id,
@@ -122,6 +126,7 @@ impl<'a> Report<'a> {
             print_json(session, &self.json())?;
             return Ok(Exit::SUCCESS);
         }
+
         let mut table = Table::new([
             text("TOPIC"),
             number("PARTITION"),
@@ -131,6 +136,7 @@ impl<'a> Report<'a> {
             text("SOURCE"),
             text("MORE-LOST"),
         ]);
+
         for it in &self.partitions {
             let topic = TableCell::from(&it.topic);
             table.row([
@@ -143,6 +149,7 @@ impl<'a> Report<'a> {
                 (if it.is_loss_exact { "no" } else { "unknown" }).into(),
             ]);
         }
+
         table.print(session)?;
         let moved = self
             .groups
@@ -159,6 +166,7 @@ impl<'a> Report<'a> {
             "Transactions that may be torn",
             self.torn.iter().map(format_partial_txn).collect(),
         )?;
+
         let local = self
             .local_topics()
             .into_iter()
@@ -168,6 +176,7 @@ impl<'a> Report<'a> {
             .iter()
             .map(|secret| format!("{secret}, for lack of an encryption key"));
         section(session, "Not in the bucket", local.chain(secrets).collect())?;
+
         section(
             session,
             "Unknown topics",
@@ -176,12 +185,14 @@ impl<'a> Report<'a> {
                 .map(format_unknown_topic)
                 .collect(),
         )?;
+
         section(
             session,
             "Offsets of source connectors",
             self.connectors.iter().flat_map(offset_lines).collect(),
         )?;
         section(session, "Warnings", self.warnings.clone())?;
+
         let verb = if self.is_dry {
             "Would restore"
         } else {
@@ -195,6 +206,7 @@ impl<'a> Report<'a> {
             session.out,
             "\n{verb} {partitions} and {groups} of the cluster {cluster}, last backed up at {time}."
         )?;
+
         let since = match self.has_stopped {
             true => {
                 "Its brokers stopped cleanly then. If they have run since without reaching the \
@@ -219,11 +231,13 @@ impl<'a> Report<'a> {
                 "source": it.source(),
             })
         });
+
         let open = |open: &[(String, i64)]| {
             open.iter()
                 .map(|(name, offset)| json!({"partition": name, "firstOffset": offset}))
                 .collect::<Value>()
         };
+
         let torn = self.torn.iter().map(|it| {
             json!({
                 "producerId": it.producer_id,
@@ -233,6 +247,7 @@ impl<'a> Report<'a> {
                 "behind": it.behind,
             })
         });
+
         let unknown = |it: &UnknownTopic| json!({"topic": it.name, "topicId": it.id.to_string(), "partitions": it.partitions, "source": it.source()});
         json!({
             "dryRun": self.is_dry,
@@ -329,6 +344,7 @@ fn connector_warnings(connector: &AffectedConnector) -> Vec<String> {
          /connectors/{name}/offsets. A Java worker only logs an error, and starts as if without \
          them"
     );
+
     let has = |is_held: bool| {
         offsets
             .iter()

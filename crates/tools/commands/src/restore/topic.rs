@@ -48,6 +48,7 @@ pub(super) async fn run(
         .advise(advice)
         .into());
     }
+
     let mut cluster = admin.describe_cluster(false).await?;
     let backup = Backup::load(
         store,
@@ -57,6 +58,7 @@ pub(super) async fn run(
             .context("the cluster has no id")?,
     )
     .await?;
+
     let topic = find_deleted_topic(&backup, name, options.value("topic-id")?)?;
     let plan = session
         .with_progress(
@@ -64,6 +66,7 @@ pub(super) async fn run(
             TopicPlan::build(store, &backup, topic),
         )
         .await?;
+
     if options.has("dry-run") {
         session
             .with_progress(
@@ -72,6 +75,7 @@ pub(super) async fn run(
             )
             .await?;
     }
+
     if plan
         .partitions
         .iter()
@@ -82,6 +86,7 @@ pub(super) async fn run(
         ))
         .into());
     }
+
     // Sort, so that a rerun picks the same replicas and reuses the logs already built.
     cluster.brokers.shared_sort_by_key(|broker| broker.id);
     let brokers = cluster.brokers.iter().map(|broker| UsableBroker {
@@ -99,6 +104,7 @@ pub(super) async fn run(
         &mut Random::new(topic.id.halves().0.cast_unsigned()),
     )
     .map_err(Failure::new)?;
+
     let mut new = NewTopic {
         name: name.to_owned(),
         num_partitions: None,
@@ -106,21 +112,25 @@ pub(super) async fn run(
         replicas_assignments: (0..).zip(replicas).collect(),
         configs: topic.configs.iter().cloned().collect(),
     };
+
     new.configs.extend(
         options
             .has("keep-expired")
             .then(|| ("retention.ms".to_owned(), "-1".to_owned())),
     );
+
     let mut report = Report::from_topic_plan(&backup, &plan, options.has("dry-run"));
     if factor < topic.replication_factor {
         report.warnings.push(format!(
             "the replication factor is lowered to {factor}, the number of running brokers"
         ));
     }
+
     create(admin, &new, true).await?;
     if options.has("dry-run") {
         return report.print(session);
     }
+
     let commit = session
         .with_progress(
             "Building the logs",
@@ -130,6 +140,7 @@ pub(super) async fn run(
     new.configs
         .insert(CommitRestoreRequest::CONFIG.to_owned(), commit.to_text());
     create(admin, &new, false).await?;
+
     // A coordinator rejects offsets for a topic that it does not know yet.
     CommittedChanges::of_topic(name, ExpectedTopic::MinPartitions(1))
         .wait_for_brokers(session, admin)
@@ -166,6 +177,7 @@ fn find_deleted_topic<'a>(
     let found: Vec<&DeletedTopic> = kept()
         .filter(|topic| topic.name == name && id.is_none_or(|id| id == topic.id.to_string()))
         .collect();
+
     let described = |topic: &DeletedTopic| {
         format!(
             "{} ({}, deleted {})",
@@ -174,6 +186,7 @@ fn find_deleted_topic<'a>(
             utc_text(topic.deleted_ms)
         )
     };
+
     match found[..] {
         [only] => Ok(only),
         [] => {
@@ -226,6 +239,7 @@ async fn build_leader_logs(
         .max()
         .unwrap_or_default();
     let mut waiting: BTreeMap<i32, PrepareLogsRequest> = BTreeMap::new();
+
     for (partition, replicas) in plan
         .partitions
         .iter()
@@ -240,6 +254,7 @@ async fn build_leader_logs(
             .partitions
             .push((partition.partition, partition.end_offset));
     }
+
     let mut broker_epochs = BTreeMap::new();
     loop {
         for (&id, request) in &waiting {
@@ -262,6 +277,7 @@ async fn build_leader_logs(
                 .advise(advice)
                 .into());
             };
+
             if let Some(reason) = progress.failure {
                 return Err(Failure::new(format!(
                     "broker {id} cannot restore {}: {reason}",
@@ -271,6 +287,7 @@ async fn build_leader_logs(
             }
             broker_epochs.extend(progress.ready_in_epoch.map(|epoch| (id, epoch)));
         }
+
         waiting.retain(|id, _| !broker_epochs.contains_key(id));
         if waiting.is_empty() {
             return Ok(CommitRestoreRequest {
@@ -300,6 +317,7 @@ async fn commit_offsets(admin: &Admin, plan: &TopicPlan) -> Vec<String> {
                 )
             })
             .collect_map();
+
         if let Some(error) = admin
             .alter_group_offsets(group, &offsets)
             .await
@@ -317,5 +335,6 @@ async fn commit_offsets(admin: &Admin, plan: &TopicPlan) -> Vec<String> {
             ));
         }
     }
+
     failures
 }

@@ -25,6 +25,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
             "command-config",
         ],
     )?;
+
     options.conflict("against", &schema_registry::FLAGS)?;
     let level = options::level(options)?.unwrap_or_default();
     let names = options.values("against");
@@ -35,12 +36,14 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
         ))
         .into());
     }
+
     let new_file = file::read(session, options, path)?;
     let old_files = names
         .iter()
         .map(|name| file::read(session, options, name))
         .collect::<anyhow::Result<Vec<_>>>()?;
     let all: Vec<&SchemaFile> = old_files.iter().chain([&new_file]).collect();
+
     // With `--against-include`, the `--include` directories are used exactly as given.
     let (old_flag, others) = if options.has("against-include") {
         ("against-include", &[][..])
@@ -56,6 +59,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
     };
     let mut found = Vec::new();
     let mut warnings = Warnings::from_schema(new);
+
     for (age, (&name, old_file)) in names.iter().zip(&old_files).rev().enumerate() {
         let old_side = load(
             options,
@@ -68,6 +72,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
                 others
             },
         )?;
+
         if let Some(gap) = check_shared_imports(new_side.shared_with(&old_side), path, name)? {
             if options.has("strict") {
                 warnings.add_gap(format!(
@@ -77,6 +82,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
                 session.warn(format_args!("{gap}"));
             }
         }
+
         let old = NamedSchema {
             name,
             schema: &*old_side.schema.parsed,
@@ -87,6 +93,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
             warnings.compare_tags(old, &old_file.others, new);
         }
     }
+
     let assessment = if found.is_empty() {
         Assessment {
             warnings,
@@ -99,6 +106,7 @@ pub(super) fn run(session: &mut Session, options: &Options, path: &str) -> anyho
             ..Assessment::new(level)
         }
     };
+
     check::report_result(
         session,
         options,
@@ -137,9 +145,11 @@ fn check_shared_imports(
             )));
         }
     }
+
     let Some(first) = shared.first() else {
         return Ok(None);
     };
+
     let more = if shared.len() > 1 {
         format!(" and {} more", shared.len() - 1)
     } else {

@@ -76,6 +76,7 @@ impl Candidate<'_> {
             schema,
             normalize,
         } = *self;
+
         let (own_level, policy) = fetch_level_and_policy(registry, subject).await?;
         let new = NamedSchema {
             name: path,
@@ -87,12 +88,14 @@ impl Candidate<'_> {
             .await
             .map_err(|error| self.to_user_error(error))?;
         let mut earlier = versions;
+
         if missing.is_empty() {
             let text = schema
                 .publish_imports(registry, subject, PublishMode::LookUp, normalize)
                 .await?;
             let registered = ignore_not_found(registry.look_up(subject, &text, normalize).await)
                 .map_err(|error| self.to_user_error(error))?;
+
             if let Some(number) = registered.and_then(|registered| registered.version) {
                 result.verdict = CheckResult::Registered(number);
                 earlier = &versions[..versions.partition_point(|version| *version < number)];
@@ -119,6 +122,7 @@ impl Candidate<'_> {
             result.verdict = CheckResult::Unconfirmed;
             result.breaks =
                 compare(registry, subject, versions, new, (own_level, policy), false).await?;
+
             for (import, parsed) in missing {
                 let versions = version_numbers(registry, &import, false).await?;
                 let rules = fetch_level_and_policy(registry, &import).await?;
@@ -132,6 +136,7 @@ impl Candidate<'_> {
                 result.new_imports.push(import);
             }
         }
+
         if let Some(level) =
             demanded.filter(|level| *level != own_level && result.breaks.is_empty())
         {
@@ -139,6 +144,7 @@ impl Candidate<'_> {
             result.breaks =
                 compare(registry, subject, earlier, new, (level, policy), false).await?;
         }
+
         if !result.breaks.is_empty() {
             result.verdict = CheckResult::Incompatible;
         } else if !matches!(result.verdict, CheckResult::Registered(_)) {
@@ -148,6 +154,7 @@ impl Candidate<'_> {
             {
                 result.verdict = CheckResult::Closed(mode);
             }
+
             result.warnings = Warnings::from_schema(new);
             if let Err(error) = self
                 .warn(
@@ -161,6 +168,7 @@ impl Candidate<'_> {
                 result.warnings.add_analysis_failure(error);
             }
         }
+
         Ok(result)
     }
 
@@ -186,6 +194,7 @@ impl Candidate<'_> {
             if levels.is_empty() {
                 break;
             }
+
             let stored = self
                 .registry
                 .resolve(
@@ -194,6 +203,7 @@ impl Candidate<'_> {
                         .await?,
                 )
                 .await?;
+
             let name = format!("version {number}");
             let schema = stored.parse()?;
             let old = NamedSchema {
@@ -207,6 +217,7 @@ impl Candidate<'_> {
                 warnings.compare_tags(old, &stored.registered.others, new);
             }
         }
+
         Ok(())
     }
 
@@ -222,6 +233,7 @@ impl Candidate<'_> {
         )? {
             return Ok(verdict);
         }
+
         // Older registries compare only with one version at a time.
         for &number in compared.iter().rev() {
             let verdict = self
@@ -237,6 +249,7 @@ impl Candidate<'_> {
                 return Ok(verdict);
             }
         }
+
         Ok(serdes::CompatibilityResult {
             is_compatible: true,
             messages: Vec::new(),
@@ -265,10 +278,12 @@ pub(super) async fn fetch_level_and_policy(
     } else {
         Policy::Strict
     };
+
     // Older registries omit the inherited level if the subject overrides other settings.
     if config["compatibilityLevel"].is_null() {
         config = registry.config(None, true).await?.unwrap_or_default();
     }
+
     let level = config["compatibilityLevel"]
         .as_str()
         .and_then(Level::from_name);
@@ -302,11 +317,13 @@ async fn compare(
             )
             .await?
             .parse()?;
+
         let name = if names_subject {
             format!("version {number} of {subject}")
         } else {
             format!("version {number}")
         };
+
         all.extend(breaks::find_breaks(
             NamedSchema {
                 name: &name,
@@ -317,5 +334,6 @@ async fn compare(
             policy,
         )?);
     }
+
     Ok(all)
 }

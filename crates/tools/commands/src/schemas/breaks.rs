@@ -49,6 +49,7 @@ pub(super) fn find_breaks(
         if !is_protected {
             continue;
         }
+
         let read = reader.schema.schema_type();
         let written = writer.schema.schema_type();
         let causes = if read == written {
@@ -62,6 +63,7 @@ pub(super) fn find_breaks(
                 message: String::new(),
             }]
         };
+
         if !causes.is_empty() {
             breaks.push(BreakingChange {
                 reader: reader.name.to_owned(),
@@ -71,6 +73,7 @@ pub(super) fn find_breaks(
             });
         }
     }
+
     Ok(breaks)
 }
 
@@ -116,6 +119,7 @@ pub(super) fn print(session: &mut Session, breaks: &[BreakingChange]) -> io::Res
             session.out,
             "Consumers that use {reader} cannot read records written with {writer}:"
         )?;
+
         for cause in &broken.causes {
             let field = paint(
                 &printable(if cause.field.is_empty() {
@@ -126,6 +130,7 @@ pub(super) fn print(session: &mut Session, breaks: &[BreakingChange]) -> io::Res
                 Tone::Strong,
                 session.color(),
             );
+
             writeln!(
                 session.out,
                 "  {field}: {}",
@@ -133,6 +138,7 @@ pub(super) fn print(session: &mut Session, breaks: &[BreakingChange]) -> io::Res
             )?;
         }
     }
+
     Ok(())
 }
 

@@ -32,6 +32,7 @@ pub(super) async fn run(
         subject.ok_or_else(|| Usage::new("check needs --subject SUBJECT, or --against FILE"))?;
     let (schema, _) = file::load(session, options, registry, subject, path).await?;
     let versions = registry::version_numbers(registry, subject, false).await?;
+
     // A registry reports any schema as compatible with an unknown subject.
     if versions.is_empty() && !options.has("allow-new") {
         let mut failure = registry::unknown_subject(registry, subject).await;
@@ -39,6 +40,7 @@ pub(super) async fn run(
         session.report(&failure.into());
         return Ok(UNKNOWN_SUBJECT);
     }
+
     let candidate = Candidate {
         registry,
         subject,
@@ -46,9 +48,11 @@ pub(super) async fn run(
         schema: &schema,
         normalize: options.has("normalize"),
     };
+
     let assessment = candidate
         .assess(&versions, options::level(options)?)
         .await?;
+
     let target = format!(
         "{}'{subject}'",
         if versions.is_empty() {
@@ -57,6 +61,7 @@ pub(super) async fn run(
             ""
         }
     );
+
     report_result(
         session,
         options,
@@ -138,6 +143,7 @@ pub(super) fn report_result(
             ("unconfirmed", EXIT_NOT_CONFIRMED, sentence)
         }
     };
+
     let printed = if session.format() == Format::Json {
         let result = json!({
             "file": path,
@@ -155,11 +161,13 @@ pub(super) fn report_result(
         print_warnings(session, &assessment.warnings);
         print(session, &sentence, exit, assessment).map_err(anyhow::Error::from)
     };
+
     match printed.and_then(|()| Ok(session.out.flush()?)) {
         // The exit code must report the result, even if the pipe was closed.
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),
         printed => printed?,
     }
+
     Ok(exit)
 }
 

@@ -30,6 +30,7 @@ pub async fn assess_schema(
     }
     .assess(&versions, None)
     .await?;
+
     Ok(match assessment.verdict {
         CheckResult::Compatible | CheckResult::Unconfirmed => SchemaVerdict::Accepted(
             assessment

@@ -37,15 +37,18 @@ pub(super) async fn run(
     let version = version.map(options::version).transpose()?;
     let chosen = select_versions(registry, subject, version, permanent).await?;
     let mut doomed = Vec::new();
+
     for &number in &chosen {
         doomed
             .push(inspect_version(registry, subject, number, permanent, version.is_none()).await?);
     }
+
     let what = format!("{} of '{}'", format_versions(&chosen), doomed[0].subject);
     let lines: Vec<String> = doomed
         .iter()
         .map(|version| describe_effect(version, permanent))
         .collect();
+
     if !is_dry {
         let is_agreed = if permanent {
             session.announce("This destroys", &lines)?;
@@ -68,6 +71,7 @@ pub(super) async fn run(
         if !is_agreed {
             return Ok(Exit::FAILURE);
         }
+
         match version {
             Some(_) => {
                 registry
@@ -85,6 +89,7 @@ pub(super) async fn run(
             None => drop(registry.delete_subject(subject, permanent).await?),
         }
     }
+
     if session.format() == Format::Json {
         let versions: Value = doomed
             .iter()
@@ -96,6 +101,7 @@ pub(super) async fn run(
         )?;
         return Ok(Exit::SUCCESS);
     }
+
     let verb = match (is_dry, permanent) {
         (true, true) => "Would destroy",
         (true, false) => "Would soft delete",
@@ -103,11 +109,13 @@ pub(super) async fn run(
         (false, false) => "Soft deleted",
     };
     writeln!(session.out, "{verb} {}.", printable(&what))?;
+
     if is_dry || !permanent {
         lines
             .iter()
             .try_for_each(|line| writeln!(session.out, "  {}", printable(line)))?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -161,6 +169,7 @@ async fn select_versions(
         }
         None => require_versions(registry, subject, permanent).await?,
     };
+
     let mut live = if permanent {
         version_numbers(registry, subject, false).await?
     } else {
@@ -170,6 +179,7 @@ async fn select_versions(
     if live.is_empty() {
         return Ok(chosen);
     }
+
     let failure = Failure::new(format!(
         "--permanent destroys only what is soft deleted, and '{subject}' still has {}",
         format_versions(&live)
@@ -188,6 +198,7 @@ async fn inspect_version(
     let version = Version::Number(number);
     let schema = registry.version(subject, version, permanent).await?;
     let id = schema.id;
+
     let own = schema.subject.unwrap_or_else(|| subject.to_owned());
     for referrer in
         ignore_unsupported(registry.referenced_by(subject, version).await)?.unwrap_or_default()
@@ -206,6 +217,7 @@ async fn inspect_version(
                 .into());
         }
     }
+
     let usages = match id.filter(|_| permanent) {
         Some(id) => {
             ignore_unsupported(registry.usages(id, Some(subject), true).await)?.unwrap_or_default()

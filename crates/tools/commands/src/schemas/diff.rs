@@ -58,25 +58,30 @@ pub(super) async fn run(
             }
         },
     };
+
     let old = load_input(session, options, registry, subject, &old).await?;
     let new = load_input(session, options, registry, subject, &new).await?;
     let diff = unified_diff(&old, &new);
+
     let mut found = Vec::new();
     if session.format() != Format::Plain {
         let (_, policy) = assessment::fetch_level_and_policy(registry, subject).await?;
         found = breaks::find_breaks(old.named(), new.named(), Level::Full, policy)?;
     }
+
     if session.format() == Format::Json {
         let result = json!({"subject": subject, "old": old.name, "new": new.name, "diff": diff, "incompatibilities": breaks::to_json(&found)});
         print_json(session, &result)?;
         return Ok(Exit::SUCCESS);
     }
+
     if diff.is_empty() && !session.quiet() {
         session.warn(format_args!(
             "{} and {} have the same text",
             old.name, new.name
         ));
     }
+
     for line in diff.lines() {
         let tone = match line.chars().next() {
             Some('+') => Tone::Good,
@@ -87,10 +92,12 @@ pub(super) async fn run(
         let line = paint(line, tone, session.color());
         writeln!(session.out, "{line}")?;
     }
+
     if !found.is_empty() {
         writeln!(session.out)?;
         breaks::print(session, &found)?;
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -136,6 +143,7 @@ async fn load_from_registry(
             printable(subject)
         ));
     }
+
     for field in ["metadata", "ruleSet"] {
         extras.extend(
             version
@@ -145,6 +153,7 @@ async fn load_from_registry(
                 .map(|value| format!("{field}: {value}\n")),
         );
     }
+
     let name = format!(
         "version {}",
         version

@@ -58,6 +58,7 @@ pub(super) async fn load(
         ))
         .into());
     }
+
     // Registries reject reserved subjects on registration, but not in compatibility checks.
     if is_reserved(subject) {
         return Err(Usage(format!(
@@ -66,12 +67,14 @@ pub(super) async fn load(
         ))
         .into());
     }
+
     let mut wanted = options
         .values("reference")
         .into_iter()
         .map(reference)
         .collect::<Result<Vec<_>, Usage>>()?;
     let file = read(session, options, path)?;
+
     for Reference {
         name,
         subject: target,
@@ -90,12 +93,14 @@ pub(super) async fn load(
             ));
         }
     }
+
     let home = if wanted.is_empty() {
         subject.to_owned()
     } else {
         registry.home(subject).await?
     };
     let mut direct = Vec::new();
+
     for (name, target, version) in wanted {
         let found =
             registry::fetch(registry, &qualify_reference(&home, &target), version, false).await?;
@@ -105,6 +110,7 @@ pub(super) async fn load(
             version: found.version.unwrap_or(-1),
         });
     }
+
     let registered = registry.references(&home, direct).await?;
     let schema = file
         .load(&folders(options, "include"), registered)

@@ -42,6 +42,7 @@ pub(super) async fn run(
             } else {
                 all.clone()
             };
+
             all.into_iter()
                 .map(|number| {
                     (
@@ -68,6 +69,7 @@ pub(super) async fn run(
                 .collect()
         }
     };
+
     if session.format() == Format::Plain {
         for (name, version, _) in &rows {
             writeln!(
@@ -82,6 +84,7 @@ pub(super) async fn run(
         }
         return Ok(Exit::SUCCESS);
     }
+
     let entries = session
         .with_progress("Reading the schemas", describe(registry, rows))
         .await?;
@@ -95,6 +98,7 @@ pub(super) async fn run(
             .unwrap_or_default();
         session.warn(format_args!("{} has no subjects{scope}", registry.url()));
     }
+
     Ok(Exit::SUCCESS)
 }
 
@@ -159,6 +163,7 @@ fn table(entries: &[Value], of_versions: bool) -> Table {
         text("FORMAT"),
         text(""),
     ]);
+
     for entry in entries {
         let is_deleted = entry["deleted"] == true;
         let tone = if is_deleted {
@@ -166,6 +171,7 @@ fn table(entries: &[Value], of_versions: bool) -> Table {
         } else {
             Tone::Normal
         };
+
         let cell = |field: &str| {
             TableCell::with_tone(
                 entry[field]
@@ -174,6 +180,7 @@ fn table(entries: &[Value], of_versions: bool) -> Table {
                 tone,
             )
         };
+
         let state = TableCell::with_tone(if is_deleted { "deleted" } else { "" }, tone);
         table.row([
             cell("subject"),
@@ -183,5 +190,6 @@ fn table(entries: &[Value], of_versions: bool) -> Table {
             state,
         ]);
     }
+
     table
 }

@@ -43,6 +43,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     if options.has("help") {
         return ottla_cli::help::help(session, command(), options.typed());
     }
+
     if options.has("version") {
         // Users may mistake `--version` for a schema version selector.
         if !options.stray().is_empty() {
@@ -54,20 +55,24 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         }
         return ottla_cli::help::version(session);
     }
+
     for notice in options.notices() {
         session.warn(notice);
     }
+
     session.warn_of_secrets(&options);
     session.set_wait_limit(options.wait_limit()?);
     session.report_retries();
     session.log_to_stderr();
     let (action, operands) = options::action(&options).map_err(advised)?;
     options.require_used_with("against-include", &["against"])?;
+
     let result = if options.has("against") {
         against::run(session, &options, operands[0])
     } else {
         run_with_registry(session, &options, action, &operands)
     };
+
     match result {
         Err(error) if action == "check" => Ok(check::report_error(session, &error)),
         result => result,

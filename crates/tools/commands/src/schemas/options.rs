@@ -99,6 +99,7 @@ pub(crate) fn command() -> Command {
             )
         })
         .collect();
+
     let commands: String = ACTIONS
         .iter()
         .map(|action| {
@@ -110,6 +111,7 @@ pub(crate) fn command() -> Command {
             )
         })
         .collect();
+
     let command = args::command("schemas", "Manage schemas in a Schema Registry")
         .override_usage(usages.join("\n       "))
         .arg(
@@ -202,6 +204,7 @@ pub(crate) fn command() -> Command {
              ottla schemas config orders-value --level FULL_TRANSITIVE\n  \
              ottla schemas mode --global --set READONLY"
         ));
+
     args::with_general_args(command)
 }
 
@@ -217,6 +220,7 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
             hint.unwrap_or_else(|| format!("choose {}", args::join_names(names(), "or")))
         )));
     };
+
     let operands: Vec<&str> = words.collect();
     let subject = if action.flags.contains(&"subject") {
         " --subject SUBJECT"
@@ -231,6 +235,7 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
     if let Some(extra) = operands.get(action.operands.len()) {
         return Err(Usage(format!("unexpected argument '{extra}': {usage}")));
     }
+
     if let Some(missing) = action
         .operands
         .get(operands.len())
@@ -238,6 +243,7 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
     {
         return Err(Usage(format!("{missing} is missing: {usage}")));
     }
+
     let mut flags = ACTIONS.iter().flat_map(|action| action.flags);
     if let Some(flag) = flags.find(|flag| options.has(flag) && !action.flags.contains(flag)) {
         return Err(Usage(format!(
@@ -245,6 +251,7 @@ pub(super) fn action(options: &Options) -> Result<(&'static str, Vec<&str>), Usa
             action.name
         )));
     }
+
     Ok((action.name, operands))
 }
 
@@ -256,6 +263,7 @@ pub(super) fn misplaced_setting(words: &[String]) -> Option<Usage> {
         .copied()
         .find(|word| ACTIONS.iter().any(|action| action.name == *word));
     let typed = typed.filter(|action| matches!(*action, "config" | "mode"))?;
+
     let (before, (what, action, flag, setting)) = words.windows(2).rev().find_map(|pair| {
         let level =
             Level::from_name(pair[1]).map(|level| ("level", "config", "--level", level.name()));
@@ -265,6 +273,7 @@ pub(super) fn misplaced_setting(words: &[String]) -> Option<Usage> {
             .map(|mode| ("mode", "mode", "--set", mode));
         Some((pair[0], level.or(mode)?))
     })?;
+
     let is_right = typed == action && before.len() > 2 && flag.starts_with(before);
     let target = if words.contains(&"--global") {
         "--global"

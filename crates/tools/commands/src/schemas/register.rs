@@ -29,11 +29,13 @@ pub(super) async fn run(
     saved
         .check_no_rules()
         .map_err(|error| InvalidFile(error.to_string()))?;
+
     if has_metadata(&saved.others) {
         session.warn(format_args!(
             "the metadata in {path} is not registered; use the REST API for that"
         ));
     }
+
     let new = NamedSchema {
         name: path,
         schema: &*schema.parsed,
@@ -45,6 +47,7 @@ pub(super) async fn run(
         schema: &schema,
         normalize: options.has("normalize"),
     };
+
     // Check compatibility first, so that no imports are registered for a rejected file.
     let assessed = match registry::version_numbers(registry, subject, false).await {
         Ok(versions) => candidate
@@ -53,11 +56,13 @@ pub(super) async fn run(
             .map(|assessment| (versions.is_empty(), assessment)),
         Err(error) => Err(error.into()),
     };
+
     let mut is_new_subject = false;
     let mut exists = false;
     let mut imports = Vec::new();
     let mut warnings = Warnings::from_schema(new);
     let may_go_unchecked = !is_dry && !options.has("strict");
+
     match assessed {
         // The user may have permission to register schemas but not to read them.
         Err(error)
@@ -80,6 +85,7 @@ pub(super) async fn run(
                     &assessment,
                 );
             }
+
             match &assessment.verdict {
                 CheckResult::Closed(mode) => {
                     let failure = Failure::new(format!(
@@ -93,14 +99,17 @@ pub(super) async fn run(
                 }
                 CheckResult::Compatible | CheckResult::Unconfirmed | CheckResult::Incompatible => {}
             }
+
             is_new_subject = is_new;
             imports = assessment.new_imports;
             warnings = assessment.warnings;
         }
     }
+
     if session.format() != Format::Json {
         check::print_warnings(session, &warnings);
     }
+
     if is_new_subject
         && !session.quiet()
         && let Some(near) = registry::similar_subject(registry, subject).await
@@ -109,11 +118,13 @@ pub(super) async fn run(
             "'{subject}' is a new subject; a similar one is '{near}'"
         ));
     }
+
     let publication = if exists {
         PublishMode::LookUp
     } else {
         PublishMode::Register
     };
+
     let registered = if is_dry && !exists {
         None
     } else {
@@ -123,6 +134,7 @@ pub(super) async fn run(
                 .await?,
         )
     };
+
     let (version, id) = registered.as_ref().map_or((None, None), |registered| {
         (registered.version, registered.id)
     });
@@ -144,6 +156,7 @@ pub(super) async fn run(
         print_json(session, &result)?;
         return Ok(Exit::SUCCESS);
     }
+
     for import in &imports {
         writeln!(
             session.out,
@@ -156,6 +169,7 @@ pub(super) async fn run(
             printable(import)
         )?;
     }
+
     let target = format!(
         "{}'{subject}'",
         if is_new_subject {
@@ -164,6 +178,7 @@ pub(super) async fn run(
             ""
         }
     );
+
     let version = or_dash(&version);
     let id = or_dash(&id);
     let sentence = if exists {

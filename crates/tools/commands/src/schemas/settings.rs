@@ -31,6 +31,7 @@ pub(super) async fn config(
     check_flags(options, subject, "level")?;
     let mut own = registry.config(subject, false).await?;
     check_subject(options, registry, subject, own.is_some()).await?;
+
     if let Some(level) = options::level(options)? {
         registry.set_level(subject, level).await?;
         own = registry.config(subject, false).await?;
@@ -44,6 +45,7 @@ pub(super) async fn config(
                 .iter()
                 .map(|(name, value)| format!("{name}={}", plain(value))),
         )?;
+
         let question = "Remove these settings?";
         let is_only_level = settings.keys().all(|name| name == LEVEL);
         let is_agreed = if is_only_level {
@@ -56,6 +58,7 @@ pub(super) async fn config(
         }
         registry.delete_config(subject).await?;
     }
+
     let effective = registry.config(subject, true).await?.unwrap_or_default();
     print(
         session,
@@ -79,8 +82,10 @@ pub(super) async fn mode(
     if force && !imports {
         return Err(Usage::new("--force works only with --set IMPORT").into());
     }
+
     let mut own = registry.mode(subject, false).await?;
     check_subject(options, registry, subject, own.is_some()).await?;
+
     if let Some(new) = new {
         if imports && !force && registry.mode(subject, true).await?.as_deref() != Some("IMPORT") {
             check_empty(registry, subject).await?;
@@ -91,6 +96,7 @@ pub(super) async fn mode(
         registry.delete_mode(subject).await?;
         own = None;
     }
+
     let effective = registry.mode(subject, true).await?;
     print(
         session,
@@ -141,11 +147,13 @@ async fn check_subject(
         ));
         return Err(failure.advise("use the target subject instead").into());
     }
+
     let Some(subject) = subject
         .filter(|subject| !has_settings && !options.has("allow-new") && !is_context(subject))
     else {
         return Ok(());
     };
+
     if version_numbers(registry, subject, true).await?.is_empty() {
         let Failure {
             message,
@@ -159,6 +167,7 @@ async fn check_subject(
         }
         .into());
     }
+
     Ok(())
 }
 
@@ -173,6 +182,7 @@ async fn check_empty(registry: &Registry, scope: Option<&str>) -> anyhow::Result
         Some(context) if is_context(context) => Some(prefix_of_context(context_of(context))),
         Some(subject) => Some(subject.to_owned()),
     };
+
     // Ignore context prefixes: the response is already scoped, possibly by the URL.
     let is_meant = |subject: &str| {
         scope.is_none_or(|scope| {
@@ -183,6 +193,7 @@ async fn check_empty(registry: &Registry, scope: Option<&str>) -> anyhow::Result
     let Some(subject) = subjects.iter().find(|subject| is_meant(subject)) else {
         return Ok(());
     };
+
     let failure = Failure::new(format!(
         "IMPORT mode requires that no schemas exist, but '{subject}' has live or soft deleted \
          versions"
@@ -231,5 +242,6 @@ fn print(
             table.print(session)?;
         }
     }
+
     Ok(Exit::SUCCESS)
 }

@@ -53,6 +53,7 @@ pub(super) async fn run(
         }
         (None, None) => return Err(Usage::new("show needs a SUBJECT or --id").into()),
     };
+
     if session.format() == Format::Plain {
         // The values stay out of the notice, because metadata can be secret.
         let mut more: Vec<String> = Rule::all(&schema.others)
@@ -68,6 +69,7 @@ pub(super) async fn run(
         writeln!(session.out, "{}", schema.schema.text.trim_end_matches('\n'))?;
         return Ok(Exit::SUCCESS);
     }
+
     let usages = match (options.has("id"), schema.id) {
         (true, Some(id)) => {
             ignore_unsupported(registry.usages(id, subject, deleted).await)?.unwrap_or_default()
@@ -79,6 +81,7 @@ pub(super) async fn run(
             .into_iter()
             .collect(),
     };
+
     if session.format() == Format::Json {
         let mut result = summary(&schema);
         result["versions"] = usages
@@ -95,13 +98,16 @@ pub(super) async fn run(
         for (field, value) in schema.others {
             result[field] = value;
         }
+
         print_json(session, &result)?;
         return Ok(Exit::SUCCESS);
     }
+
     for (label, text) in summary_fields(&schema, &usages) {
         let label = paint(&format!("{label:<10}"), Tone::Quiet, session.color());
         writeln!(session.out, "{label} {}", printable(&text))?;
     }
+
     // A schema that cannot be parsed here is shown as it is stored.
     let stored = schema.schema.text.to_string();
     let text = registry
@@ -124,6 +130,7 @@ fn summary_fields(
     facts.extend(schema.id.map(|id| ("Id", id.to_string())));
     facts.extend(schema.guid.map(|guid| ("GUID", guid.to_string())));
     facts.push(("Format", schema.schema.schema_type.to_string()));
+
     for Reference {
         name,
         subject,
@@ -135,6 +142,7 @@ fn summary_fields(
             format!("{name} is {subject}, version {version}"),
         ));
     }
+
     for (label, field) in [("Metadata", "metadata"), ("Rules", "ruleSet")] {
         facts.extend(
             schema
@@ -144,5 +152,6 @@ fn summary_fields(
                 .map(|value| (label, value.to_string())),
         );
     }
+
     facts
 }

@@ -187,6 +187,7 @@ fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> V
         .collect();
     let added_tags: HashSet<&String> = added.iter().copied().flatten().collect();
     let mut found = Vec::new();
+
     for (field, tag) in before
         .iter()
         .flat_map(|(field, tags)| tags.iter().map(move |tag| (field, tag)))
@@ -197,6 +198,7 @@ fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> V
         else {
             continue;
         };
+
         let loss = match after.get(field) {
             Some(tags) if !tags.contains(tag) => "has lost it",
             // The field may have been renamed.
@@ -205,6 +207,7 @@ fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> V
             }
             _ => continue,
         };
+
         let reason =
             format!("the rule {rule} finds it by the tag {tag} in {old}, but the field {loss}");
         found.push(Hazard {
@@ -213,6 +216,7 @@ fn dropped_tags(before: &Tags, after: &Tags, rules: &[Rule<'_>], old: &str) -> V
             reason,
         });
     }
+
     found
 }
 
@@ -231,6 +235,7 @@ mod tests {
             let text = json!({"type": "record", "name": "R", "fields": names.iter().map(field).collect::<Vec<_>>()}).to_string();
             ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored).unwrap()
         });
+
         let mut warnings = Warnings::default();
         warnings.compare_tags(
             NamedSchema {
@@ -243,6 +248,7 @@ mod tests {
                 schema: &*new,
             },
         );
+
         warnings
             .0
             .into_iter()

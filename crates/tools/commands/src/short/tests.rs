@@ -195,6 +195,7 @@ fn extra_arguments_never_make_a_kafka_style_line_a_short_command() {
         .chain(["topic", "orders", "", "-"])
         .collect();
     let mut random = Random::new(1);
+
     for line in [
         "topics --list",
         "topics -l",

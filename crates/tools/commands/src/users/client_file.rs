@@ -37,6 +37,7 @@ pub(super) fn properties(
     file.retain(|key, url| {
         key == "bootstrap.servers" || (services.contains(key) && !url.contains('@'))
     });
+
     let mut set = |key: &str, value: &str| drop(file.insert(key.to_owned(), value.to_owned()));
     let has_tls = own
         .get("security.protocol")
@@ -49,6 +50,7 @@ pub(super) fn properties(
             "SASL_PLAINTEXT"
         },
     );
+
     set("sasl.mechanism", mechanism);
     if is_for_librdkafka(options) {
         // The format has no quotes or escapes.
@@ -77,6 +79,7 @@ pub(super) fn properties(
         .or(own.get("ssl.ca.pem"))
         .cloned();
     let pem = inline.or_else(|| read_text(Path::new(path?.trim())).ok());
+
     // A file that is both truststore and keystore has the caller's private key.
     if let Some(pem) =
         pem.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY"))
@@ -94,6 +97,7 @@ pub(super) fn properties(
             "cannot include the CA from {path}; add ssl.truststore.* to the user's properties"
         ));
     }
+
     Ok(file)
 }
 

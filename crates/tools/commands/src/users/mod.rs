@@ -53,6 +53,7 @@ pub(super) fn command() -> Command {
         ),
         flag("acls", "Remove the user's ACLs and quotas too"),
     ]);
+
     args::with_general_args(
         command
             .args(args::connection_args())
@@ -65,8 +66,10 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let Some(options) = crate::tool::parse_builtin_args(session, command(), words)? else {
         return Ok(Exit::SUCCESS);
     };
+
     let (action, user) = parse_action(&options)?;
     session.set_wait_limit(options.wait_limit()?);
+
     connect::with_admin(
         session,
         &options,
@@ -82,6 +85,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                         .collect(),
                 );
             }
+
             match (action, users.get(user)) {
                 ("list", _) => list(session, &users)?,
                 ("add", Some(_)) => {
@@ -122,6 +126,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
                     }
                 }
             }
+
             Ok(Exit::SUCCESS)
         },
     )
@@ -160,6 +165,7 @@ fn parse_action(options: &Options) -> Result<(&str, &str), Usage> {
             )));
         }
     };
+
     match ["file", "format", "password-file", "acls"]
         .into_iter()
         .find(|flag| options.has(flag) && !flags.contains(flag))
@@ -182,6 +188,7 @@ fn list(session: &mut Session, users: &BTreeMap<String, Credentials>) -> anyhow:
                 .collect::<Vec<_>>(),
         )
     });
+
     match session.format() {
         Format::Json => print_json(
             session,
@@ -243,6 +250,7 @@ async fn set_password(
     let properties = client_file::properties(session, options, mechanism.name(), user, &password)?;
     let path = options.value("file")?;
     let content = client_file::to_text(options, &properties);
+
     // Write the file first, so that a wrong path cannot lose a generated password.
     let staged = path
         .map(|path| {
@@ -261,6 +269,7 @@ async fn set_password(
         }
     });
     alter(session, admin, user, upsertions.into()).await?;
+
     if let Some((path, staged)) = path.zip(staged) {
         let (_, kept) = staged.keep()?;
         std::fs::rename(&kept, path).with_context(|| {
@@ -270,6 +279,7 @@ async fn set_password(
             )
         })?;
     }
+
     // Check this last, because the new file may have replaced the caller's.
     if own_login(session, options)
         .await
@@ -280,6 +290,7 @@ async fn set_password(
              properties",
         );
     }
+
     match (session.format(), path) {
         (Format::Json, Some(path)) => print_json(session, &json!({"name": user, "file": path}))?,
         (Format::Json, None) => print_json(
@@ -303,6 +314,7 @@ async fn set_password(
         }
         (_, None) => write!(session.out, "{content}")?,
     }
+
     Ok(())
 }
 
@@ -369,6 +381,7 @@ async fn remove(
         acls => acls?,
     };
     acls.retain(|acl| acl.entry.principal.strip_prefix("User:") == Some(user));
+
     let removed = if options.has("acls") {
         std::mem::take(&mut acls)
     } else {
@@ -377,10 +390,12 @@ async fn remove(
     if credentials.is_empty() && removed.is_empty() {
         bail!(unknown_user(user));
     }
+
     let what = format!("user '{user}' and {}", pluralize(removed.len(), "ACL"));
     if !session.confirm(&format!("Remove {what}?"), false)? {
         return Ok(());
     }
+
     alter(
         session,
         admin,
@@ -391,6 +406,7 @@ async fn remove(
             .collect(),
     )
     .await?;
+
     let exact = |AclBinding { pattern, entry }| AclBindingFilter {
         resource_type: pattern.resource_type,
         name: Some(pattern.name),
@@ -401,6 +417,7 @@ async fn remove(
     for result in admin.delete_acls(&filters).await.into_values() {
         result?;
     }
+
     if options.has("acls") {
         match remove_quotas(admin, user).await {
             Err(error) if error.is(ottla_client::ErrorCode::ClusterAuthorizationFailed) => session
@@ -411,12 +428,14 @@ async fn remove(
             result => result?,
         }
     }
+
     if !acls.is_empty() {
         session.warn(
             "the user's ACLs still apply to client certificates and other logins; to remove \
              them, repeat this with --acls",
         );
     }
+
     match session.format() {
         Format::Json => print_json(
             session,

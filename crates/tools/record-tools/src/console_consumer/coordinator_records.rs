@@ -107,6 +107,7 @@ mod tests {
         Kind::Offsets
             .write(0, Some(&key), Some(&value), b"", &mut out)
             .unwrap();
+
         Kind::Offsets
             .write(1, Some(&key), None, b"\n", &mut out)
             .unwrap();

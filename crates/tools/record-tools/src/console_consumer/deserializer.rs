@@ -137,6 +137,7 @@ impl Deserializer {
                 self.size()
             ))
         };
+
         let invalid = |text: String| Err(FormatError::new(text));
 
         match self {
@@ -210,6 +211,7 @@ impl Deserializer {
                 return invalid("Data should be null for a VoidDeserializer.".to_owned());
             }
         }
+
         Ok(())
     }
 

@@ -256,6 +256,7 @@ mod tests {
     ) -> bool {
         let words: Vec<String> = flags.iter().map(ToString::to_string).collect();
         let options = Options::parse(super::super::options::command(), &words, false).unwrap();
+
         let header = |key: &'static str, value: Option<&'static str>| RecordHeader {
             key: key.into(),
             value: value.map(Into::into),
@@ -277,6 +278,7 @@ mod tests {
                 header("retry", None),
             ],
         };
+
         Filter::read(&options, deserializers)
             .unwrap()
             .passes(&record)

@@ -323,6 +323,7 @@ impl Formatter {
                     text(record.key),
                     text(record.value)
                 );
+
                 Ok(())
             }
             Formatter::NoOp => Ok(()),
@@ -453,6 +454,7 @@ mod tests {
         assert_eq!(text(&chosen, false), "a:x+b:|k|;");
         assert_eq!(text(&["print.key=true", "print.value=false"], false), "k\n");
         assert_eq!(text(&["print.value=yes"], false), "");
+
         let readable = [
             "print.timestamp=true",
             "print.value=false",
@@ -488,6 +490,7 @@ mod tests {
             error("DefaultMessageFormatter", &["key.deserializer=x"])
                 .starts_with("unknown deserializer 'x'; use one of Boolean")
         );
+
         let mut warnings = Vec::new();
         Formatter::new(
             "DefaultMessageFormatter",

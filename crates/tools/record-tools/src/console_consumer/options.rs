@@ -258,6 +258,7 @@ pub(super) fn command() -> Command {
              --bootstrap-server localhost:9092 --topic orders --from-beginning --filter-key '^eu-' \
              --format '%k %s\\n'",
         );
+
     args::with_general_args(command)
 }
 

@@ -287,6 +287,7 @@ mod tests {
             newest: BinaryHeap::new(),
             count: 4,
         };
+
         // Partition 0's third record has an old timestamp, but must still sort in offset order.
         for (partition, offset, timestamp) in [
             (0, 0, 100),
@@ -300,6 +301,7 @@ mod tests {
         ] {
             pass.add(record(partition, offset, timestamp), timestamp != 700);
         }
+
         let kept = pass
             .newest
             .into_sorted_vec()

@@ -247,5 +247,6 @@ pub(super) fn command() -> Command {
              orders --schema-registry http://localhost:8081\n  kafka-console-producer \
              --bootstrap-server localhost:9092 --topic orders --key 17 --tombstone",
         );
+
     args::with_general_args(command)
 }

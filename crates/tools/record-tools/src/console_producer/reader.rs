@@ -276,6 +276,7 @@ mod tests {
         let parsed = reader(properties)?
             .parse(line.as_bytes(), 4, &mut headers)
             .map_err(|failure| failure.to_string())?;
+
         let text = |bytes: Option<&[u8]>| {
             bytes.map_or("-".to_owned(), |bytes| {
                 String::from_utf8_lossy(bytes).into_owned()
@@ -291,6 +292,7 @@ mod tests {
                 )
             })
             .collect();
+
         Ok(format!(
             "{} | {} | {}",
             headers.join(" "),
@@ -373,6 +375,7 @@ mod tests {
             parsed(&[HEADERS, KEY], "a:1\tk"),
             Err("No key separator found on line number 4: 'a:1\tk'".to_owned())
         );
+
         let forgiving = ("ignore.error", "true");
         assert_eq!(
             parsed(&[HEADERS, forgiving], "a,b:1\tv"),

@@ -55,6 +55,7 @@ pub(super) fn args() -> Vec<Arg> {
         ),
         value("key-schema-id", "ID", "ID of the key schema"),
     ];
+
     let file_flags = [
         flag("no-register", "Fail instead of registering a new schema"),
         flag("bare", "Omit the schema ID from records"),

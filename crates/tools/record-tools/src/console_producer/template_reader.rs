@@ -211,6 +211,7 @@ mod tests {
             value: None,
             headers: &[],
         };
+
         let mut headers = Vec::new();
         reader
             .parse(line.as_bytes(), 3, &mut record, &mut headers)
@@ -226,6 +227,7 @@ mod tests {
             .iter()
             .map(|it| format!("{}={}", text(Some(&it.key)), text(it.value.as_deref())))
             .collect();
+
         let partition = number(record.partition.map(i64::from));
         let timestamp = number(record.timestamp);
         Ok([

@@ -94,6 +94,7 @@ async fn consume(
         consumer = connect::connect_within::<ShareConsumer>(session, &request.config, request.timeout) => consumer,
         ending = stop.wait() => return report_outcome(session, request.systest_events, 0, EndReason::Stopped(ending)),
     };
+
     let consumer = match connected.map_err(unwrap_client_error) {
         Ok(consumer) => consumer,
         Err(error) => {
@@ -104,8 +105,10 @@ async fn consume(
             );
         }
     };
+
     let _printing = session.report_lost_brokers(consumer.cluster());
     let mut writer = Writer::start(std::mem::replace(&mut session.out, Box::new(io::sink())));
+
     let mut reading = ReadLoop {
         request,
         consumer: &consumer,
@@ -115,6 +118,7 @@ async fn consume(
         buffer: Vec::new(),
         released: BTreeSet::new(),
     };
+
     let mut end = reading.run(session, &mut writer).await;
     let count = reading.count;
     let hurry = async {
@@ -127,6 +131,7 @@ async fn consume(
                                     delivered again"),
         () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
     }
+
     tokio::select! {
         (out, result) = writer.finish() => {
             session.out = out;
@@ -138,6 +143,7 @@ async fn consume(
         }
         () = stop.wait_for_second_signal() => end = EndReason::Stopped(StopReason::SecondSignal),
     }
+
     report_outcome(session, request.systest_events, count, end)
 }
 
@@ -176,12 +182,14 @@ impl ReadLoop<'_> {
             missing = self.topic_is_missing(session) => missing?,
             ending = stop.wait() => return Err(EndReason::Stopped(ending)),
         };
+
         if let Some(decoding) = &self.decoding {
             tokio::select! {
                 checked = decoding.check_registry(&self.request.topic) => checked.map_err(EndReason::Failed)?,
                 ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             }
         }
+
         self.consumer.subscribe([self.request.topic.as_str()]);
         let mut idle_since = Instant::now();
         let mut is_told =
@@ -190,23 +198,28 @@ impl ReadLoop<'_> {
             if self.has_reached_limit() {
                 return Err(EndReason::Done);
             }
+
             let mut timeout = self.request.timeout;
+
             // The round trips before the first fetch do not show that the topic is idle.
             if self.count == 0 && !session.compat() {
                 timeout =
                     timeout.map(|timeout| with_latency_allowance(self.consumer.cluster(), timeout));
             }
+
             let left = timeout.map_or(MAX_POLL_WAIT, |timeout| {
                 timeout.saturating_sub(idle_since.elapsed())
             });
             if left.is_zero() {
                 return Err(EndReason::Idle);
             }
+
             let records = tokio::select! {
                 records = self.consumer.poll(if is_told { left } else { left.min(NOTICE_DELAY) }) => records,
                 ending = stop.wait() => return Err(EndReason::Stopped(ending)),
             };
             let records = records.map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
+
             if records.is_empty() {
                 if !is_told && self.count == 0 {
                     is_told = true;
@@ -220,6 +233,7 @@ impl ReadLoop<'_> {
                 }
                 continue;
             }
+
             self.print(session, writer, &records, progress).await?;
             idle_since = Instant::now();
         }
@@ -238,6 +252,7 @@ impl ReadLoop<'_> {
         if session.compat() {
             return Ok(false);
         }
+
         // Other errors are ignored here, because reading will report them.
         let found = cluster
             .refresh(
@@ -254,12 +269,14 @@ impl ReadLoop<'_> {
         if !found.is_ok_and(is_missing) {
             return Ok(false);
         }
+
         let known = Admin::new(cluster.clone())
             .list_topics()
             .await
             .unwrap_or_default();
         let near = suggest::closest(topic, known.iter().map(|listing| listing.name.as_str()));
         let near = near.map(|near| format!("did you mean '{near}'?"));
+
         if self.request.timeout.is_some() {
             let failure = Failure::new(format!("topic '{topic}' does not exist"))
                 .with_code(ErrorCode::UnknownTopicOrPartition);
@@ -268,6 +285,7 @@ impl ReadLoop<'_> {
                     .into(),
             ));
         }
+
         let near = near.map(|near| format!("; {near}")).unwrap_or_default();
         session.warn(format_args!(
             "topic '{topic}' does not exist yet, waiting for it{near}"
@@ -289,10 +307,12 @@ impl ReadLoop<'_> {
         let mut bytes = 0;
         let mut has_come_again = false;
         let stop = self.stop;
+
         for record in records {
             if self.has_reached_limit() {
                 break;
             }
+
             let to_print = PrintableRecord {
                 delivery_count: Some(record.delivery_count),
                 ..PrintableRecord::from(&record.record)
@@ -303,6 +323,7 @@ impl ReadLoop<'_> {
                 has_come_again = true;
                 continue;
             }
+
             let start = self.buffer.len();
             let shown = match &mut self.decoding {
                 None => Ok(to_print),
@@ -319,6 +340,7 @@ impl ReadLoop<'_> {
                     decoding.current(session, &to_print)
                 }
             };
+
             self.count += 1;
             match shown.and_then(|shown| self.request.formatter.write(&shown, &mut self.buffer)) {
                 Ok(()) => decided.push((record, self.request.acknowledge_type)),
@@ -337,8 +359,10 @@ impl ReadLoop<'_> {
                     decided.push((record, AcknowledgeType::Reject));
                 }
             }
+
             bytes += self.buffer.len().saturating_sub(start) as u64;
         }
+
         let writing =
             async { writer.send(&mut self.buffer).await.is_ok() && writer.drain().await.is_ok() };
         tokio::select! {
@@ -348,11 +372,13 @@ impl ReadLoop<'_> {
             () = stop.wait_for_second_signal() => return Err(EndReason::Stopped(StopReason::SecondSignal)),
         }
         progress.add(self.count - already_printed, bytes);
+
         for (record, acknowledge_type) in decided {
             self.consumer
                 .acknowledge(record, acknowledge_type)
                 .map_err(|error| EndReason::Failed(unwrap_client_error(error)))?;
         }
+
         if has_come_again && failed.is_none() {
             session.warn(
                 "released records are being redelivered; stopping before they reach the delivery \
@@ -360,6 +386,7 @@ impl ReadLoop<'_> {
             );
             return Err(EndReason::Done);
         }
+
         failed.map_or(Ok(()), Err)
     }
 }

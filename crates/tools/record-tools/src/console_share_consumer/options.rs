@@ -155,6 +155,7 @@ pub(super) fn command() -> Command {
          --bootstrap-server localhost:9092 --topic jobs --group workers --format '%k %s\\n'\n\n\
          To read records without affecting the group, use kafka-console-consumer.",
     );
+
     args::with_general_args(command)
 }
 
@@ -183,6 +184,7 @@ impl ShareConsumerArgs {
         if !options.has("topic") && session.compat() {
             return Err(Usage::new("--topic is a required argument").into());
         }
+
         options.require("topic")?;
         if let Some(flag) = filter::first_filter_flag(options) {
             return Err(Usage(format!(
@@ -192,14 +194,17 @@ impl ShareConsumerArgs {
             ))
             .into());
         }
+
         if !connect::has_servers(session, options) {
             options.require("bootstrap-server")?;
         }
+
         if options.has("reject") && options.has("release") {
             return Err(
                 Usage::new("At most one of --reject and --release may be specified.").into(),
             );
         }
+
         // Report conflicting flags before printing deprecation notices.
         for (old, new) in [
             ("consumer-property", "command-property"),
@@ -212,6 +217,7 @@ impl ShareConsumerArgs {
                 .into());
             }
         }
+
         let property_option =
             resolve_renamed_option(session, options, "consumer-property", "command-property")?;
         let config_option =
@@ -224,6 +230,7 @@ impl ShareConsumerArgs {
             options.has("reject-message-on-error"),
             &mut Search::default(),
         )?;
+
         let timeout_ms: Option<i32> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         Ok(ShareConsumerArgs {
@@ -261,6 +268,7 @@ fn config(
     let properties = parse_properties(&options.values(property_option));
     let group = resolve_group_id(options, &from_file, &properties, "consumer-config")?
         .unwrap_or_else(|| DEFAULT_GROUP.to_owned());
+
     let mut builder = ClientConfig::builder(ClientKind::Consumer)
         .of_share_group()
         .profile_from(connect::profile(session)?)
@@ -269,24 +277,29 @@ fn config(
         .flag("group.id", &group)
         // Acknowledge explicitly, so that records are accepted only after they are printed.
         .flag("share.acknowledgement.mode", "explicit");
+
     for (key, value) in properties {
         builder = builder.property(key, value);
     }
+
     if let Some(servers) = options.value("bootstrap-server")? {
         builder = builder.flag("bootstrap.servers", servers);
     }
+
     let mut config = builder.build().map_err(ConnectError::from)?;
     let creates = if crate::console_consumer::may_auto_create_topic(session, &config) {
         "true"
     } else {
         "false"
     };
+
     for (key, value) in [
         ("client.id", "console-share-consumer"),
         ("allow.auto.create.topics", creates),
     ] {
         config = config.or_default(key, value).map_err(ConnectError::from)?;
     }
+
     if let Some(max) = options
         .parsed::<i32>("max-messages")?
         .filter(|max| *max > 0 && !session.compat())
@@ -300,6 +313,7 @@ fn config(
             1
         };
         let at_once = at_once.to_string();
+
         // In this mode brokers are polled one at a time, so an empty one must respond quickly.
         for (key, value) in [
             ("share.acquire.mode", "record_limit"),
@@ -309,6 +323,7 @@ fn config(
             config = config.or_default(key, value).map_err(ConnectError::from)?;
         }
     }
+
     session.print_config_warnings(config.warnings());
     Ok((config, group))
 }

@@ -157,6 +157,7 @@ async fn run_benchmark(
         writeln!(session.out, "{moments}, {columns}")?;
         session.out.flush()?;
     }
+
     let consumer = tokio::select! {
         consumer = connect(session, request) => consumer?,
         exit = signals.next() => return Ok(exit),
@@ -173,11 +174,13 @@ async fn run_benchmark(
     let joining = Arc::new(Mutex::new(joining));
     let listening = Arc::clone(&joining);
     consumer.set_rebalance_listener(Box::new(move |event| listening.lock().on_rebalance(event)));
+
     match &request.topics {
         Topics::One(topic) => consumer.subscribe([topic.as_str()]),
         Topics::Matching(pattern) => consumer.subscribe_pattern(pattern),
     }
     .map_err(connect::unwrap_client_error)?;
+
     let mut reading = ConsumeLoop {
         request,
         consumer: &consumer,
@@ -194,6 +197,7 @@ async fn run_benchmark(
     if let Some(bar) = progress {
         bar.finish_and_clear();
     }
+
     let interrupted = ended?;
     let timed_out = count.records < request.limits.records && interrupted.is_none();
     let all = PeriodStats {
@@ -202,11 +206,13 @@ async fn run_benchmark(
         joining: joining.lock().total,
     };
     print_results(session, request, all, &started_at, timed_out)?;
+
     let close_timeout = if interrupted.is_some() {
         QUICK_CLOSE_TIMEOUT
     } else {
         CLOSE_TIMEOUT
     };
+
     tokio::select! {
         closed = consumer.close(close_timeout) => {
             if let Err(error) = closed.map_err(connect::unwrap_client_error)
@@ -217,6 +223,7 @@ async fn run_benchmark(
         }
         _ = signals.next() => {}
     }
+
     Ok(common::exit_code(session, interrupted, timed_out))
 }
 
@@ -236,12 +243,14 @@ fn print_results(
         if timed_out {
             common::print_timeout_warning(session, request.limits.timeout)?;
         }
+
         if !request.report.detailed {
             let ended_at = started_at.checked_add(all.elapsed)?;
             let [from, to] = [started_at, &ended_at]
                 .map(|moment| request.report.date_format.format_zoned(moment));
             writeln!(session.out, "{from}, {to}, {}", all.columns(all.count))?;
         }
+
         if request.report.print_metrics {
             let client_id = request.config.client_id(options::CLIENT_ID);
             let read = all.count.records as f64;
@@ -255,6 +264,7 @@ fn print_results(
             metrics::print(&mut session.out, metrics)?;
         }
     }
+
     Ok(session.out.flush()?)
 }
 
@@ -304,6 +314,7 @@ impl ConsumeLoop<'_> {
         let mut last_read = began;
         let mut shown = began;
         let mut before = Count::default();
+
         while self.count.records < self.request.limits.records
             && last_read.elapsed() <= self.request.limits.timeout
         {
@@ -317,8 +328,10 @@ impl ConsumeLoop<'_> {
             if read.await.map_err(connect::unwrap_client_error)? == 0 {
                 continue;
             }
+
             let now = Instant::now();
             last_read = now;
+
             let elapsed = now - reported;
             if elapsed >= self.request.limits.reporting_interval {
                 let joining = std::mem::take(&mut self.joining.lock().window);
@@ -334,9 +347,11 @@ impl ConsumeLoop<'_> {
                         None => self.window(session, &period)?,
                     }
                 }
+
                 reported = now;
                 before = self.count;
             }
+
             if let Some(bar) = progress
                 && now - shown >= REDRAW_INTERVAL
             {
@@ -351,6 +366,7 @@ impl ConsumeLoop<'_> {
                 shown = now;
             }
         }
+
         Ok(())
     }
 
@@ -384,6 +400,7 @@ mod tests {
             period.columns(count),
             "3.0000, 1.5000, 300, 150.0000, 500, 1500, 2.0000, 200.0000"
         );
+
         let all = Count {
             records: 900,
             bytes: 9 << 20,
@@ -392,6 +409,7 @@ mod tests {
             period.columns(all),
             "9.0000, 1.5000, 900, 150.0000, 500, 1500, 2.0000, 200.0000"
         );
+
         let joining_only = PeriodStats {
             joining: Duration::from_secs(3),
             ..period
@@ -401,6 +419,7 @@ mod tests {
                 .columns(count)
                 .ends_with(", 3000, 0, 0.0000, 0.0000")
         );
+
         let json = period.to_json("window");
         assert_eq!(
             (&json["fetchSeconds"], &json["fetchRecordsPerSecond"]),

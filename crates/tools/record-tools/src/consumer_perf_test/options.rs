@@ -57,6 +57,7 @@ pub(super) fn command() -> Command {
              --num-records 1000000\n  kafka-consumer-perf-test --bootstrap-server localhost:9092 \
              --topic test --num-records 1000000 --output json",
         );
+
     args::with_general_args(command)
 }
 
@@ -156,6 +157,7 @@ mod tests {
             parse_error(&format!("{servers} --topic t --messages 1 --date-format b"))
                 .ends_with("Illegal pattern character 'b'")
         );
+
         let request = read(&format!("{servers} --include t.* --messages 7 --timeout")).unwrap();
         assert_eq!(
             (
@@ -181,6 +183,7 @@ mod tests {
                 Option<String>,
                 Option<String>,
             ) = serde_json::from_str(line).unwrap();
+
             // Skip time zones and years that jiff does not support. Tools only print the current
             // time.
             let Ok(moment) =
@@ -188,6 +191,7 @@ mod tests {
             else {
                 continue;
             };
+
             let words = [
                 "--bootstrap-server",
                 "h:1",
@@ -199,6 +203,7 @@ mod tests {
                 &pattern,
             ]
             .map(str::to_owned);
+
             let request = PerfArgs::read(
                 &mut Session::for_test(BTreeMap::new()),
                 &Options::parse(command(), &words, false).unwrap(),
@@ -225,6 +230,7 @@ mod tests {
         assert_eq!(request.config.string("auto.offset.reset"), Some("earliest"));
         assert_eq!(request.config.int("receive.buffer.bytes"), 2 << 20);
         assert!(!request.config.boolean("check.crcs"));
+
         let given = "--command-property group.id=g --command-property check.crcs=true --fetch-size \
                      5 --from-latest";
         let request = read(&format!(

@@ -151,6 +151,7 @@ impl Decoder {
                         ))
                     })
                 };
+
                 Ok((
                     decode("key", key, &record.key)?,
                     decode("value", value, &record.value)?,
@@ -178,6 +179,7 @@ impl Decoder {
                 let read = value.and_then(|value| {
                     MetadataRecord::from_value(value).map_err(|error| parse_error(&error))
                 });
+
                 let decoded = match read {
                     Ok((record, version)) => DecodedValue::Json(
                         json!({"type": record.type_name(), "version": version, "data": record.to_json(version)}),
@@ -275,22 +277,26 @@ fn try_coordinator_record(
         .record_type(number)
         .ok_or(RecordDecodeError::Type(number))?;
     let key = (record_type.key)(key).map_err(|error| unreadable(number, "key", &error))?;
+
     // Kafka prints the type and the version as strings.
     let key = json!({"type": number.to_string(), "data": key});
     let Some(value) = value else {
         return Ok((key, None));
     };
+
     let (version, value) = split_i16_prefix(value).ok_or_else(|| no_version("value"))?;
     if !record_type.value_versions.contains(version) {
         return Err(RecordDecodeError::Other(format!(
             "Found an unknown record version {version} for {number} type"
         )));
     }
+
     let mut value = (record_type.value)(value, version)
         .map_err(|error| unreadable(version, "value", &error))?;
     if (coordinator, number) == (Coordinator::Group, 2) {
         decode_member_metadata(&mut value);
     }
+
     Ok((
         key,
         Some(json!({"version": version.to_string(), "data": value})),
@@ -322,6 +328,7 @@ fn decode_field<M: Message>(member: &mut Value, field: &str) {
         .as_str()
         .and_then(|text| STANDARD.decode(text).ok())
         .map(Bytes::from);
+
     let message = bytes
         .as_ref()
         .and_then(split_i16_prefix)
@@ -384,23 +391,27 @@ mod tests {
             plain(offsets, Some(key.clone()), None),
             (Some(shown.to_owned()), Some("<DELETE>".to_owned()))
         );
+
         let later = versioned(9, 3, &OffsetCommitValue::default());
         let unknown = "Error at offset 7, skipping. Found an unknown record version 9 for 1 type";
         assert_eq!(
             plain(offsets, Some(key.clone()), Some(later)),
             (Some(unknown.to_owned()), None)
         );
+
         let torn = "Error at offset 7, skipping. Could not read version from value's buffer.";
         assert_eq!(
             plain(offsets, Some(key), Some(Bytes::from_static(b"\0"))),
             (Some(torn.to_owned()), None)
         );
+
         let share = versioned(99, 0, &ShareUpdateKey::default());
         let skipped = "Unknown record type 99 at offset 7, skipping.";
         assert_eq!(
             plain(Decoder::Coordinator(Coordinator::Share), Some(share), None),
             (Some(skipped.to_owned()), None)
         );
+
         let error = offsets
             .decode(&Record {
                 offset: 7,
@@ -425,6 +436,7 @@ mod tests {
             ),
             (Some("256".into()), Some("-3".into()))
         );
+
         let error = numbers
             .decode(&Record {
                 offset: 5,
@@ -436,6 +448,7 @@ mod tests {
             error.to_string(),
             "cannot decode the key of the record at offset 5: 3 bytes where 4 are needed"
         );
+
         let unknown =
             BytesDecoder::from_class_name("com.example.AvroDecoder").expect_err("unknown");
         assert!(

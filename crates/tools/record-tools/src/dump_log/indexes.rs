@@ -47,6 +47,7 @@ impl Dump<'_> {
     pub(super) fn dump_index(&mut self) -> anyhow::Result<()> {
         let base_offset = self.base_offset()?;
         let log = LogFile::open(&self.sibling(".log"))?;
+
         let mut index = OffsetIndexFile::open(self.path, base_offset)?;
         if index.is_empty() {
             return match self.json() {
@@ -54,16 +55,20 @@ impl Dump<'_> {
                 false => Ok(writeln!(self.session.out, "{} is empty.", self.file)?),
             };
         }
+
         if self.request.sanity_only {
             index.sanity_check()?;
             return self.print_sanity_check_passed();
         }
+
         for n in 0..index.len() {
             let entry = index.entry(n)?;
+
             // The rest of the file was preallocated and has no entries.
             if entry.offset == base_offset && n > 0 {
                 return Ok(());
             }
+
             let position = self.validate_position(&log, entry.position)?;
             let end =
                 position.saturating_add(u64::try_from(self.request.max_message_size).unwrap_or(0));
@@ -74,6 +79,7 @@ impl Dump<'_> {
                 ))
                 .advise("if the batch is larger than --max-message-size, raise that limit")
             })?;
+
             let last_offset = batch.header.last_offset();
             if last_offset != entry.offset {
                 self.is_bad = true;
@@ -86,9 +92,11 @@ impl Dump<'_> {
                     ),
                 );
             }
+
             if self.request.verify_only {
                 continue;
             }
+
             match self.json() {
                 true => self.line(
                     "entry",
@@ -101,6 +109,7 @@ impl Dump<'_> {
                 )?,
             }
         }
+
         Ok(())
     }
 
@@ -113,18 +122,21 @@ impl Dump<'_> {
             time_index.sanity_check()?;
             return self.print_sanity_check_passed();
         }
+
         let mut previous = NO_TIMESTAMP;
         for n in 0..time_index.len() {
             let entry = time_index.entry(n)?;
             if entry.offset == base_offset && n > 0 {
                 return Ok(());
             }
+
             let position = self.validate_position(&log, index.lookup(entry.offset)?.position)?;
             let found = find_batch_for_offset(&log, position, entry.offset)?;
             let not_found = format!(
                 "The following indexed offsets are not found in :{}",
                 self.absolute()
             );
+
             match found {
                 None => self.problem(
                     not_found,
@@ -150,6 +162,7 @@ impl Dump<'_> {
                             ),
                         );
                     }
+
                     if previous >= entry.timestamp {
                         let heading =
                             format!("Found out of order timestamp in :{}", self.absolute());
@@ -159,6 +172,7 @@ impl Dump<'_> {
                         );
                         self.problem(heading, line);
                     }
+
                     if timestamp == entry.timestamp && previous < entry.timestamp {
                         self.print_time_entry(entry.timestamp, entry.offset)?;
                         previous = entry.timestamp;
@@ -166,10 +180,12 @@ impl Dump<'_> {
                     }
                 }
             }
+
             self.is_bad = true;
             self.print_time_entry(entry.timestamp, entry.offset)?;
             previous = entry.timestamp;
         }
+
         Ok(())
     }
 
@@ -203,6 +219,7 @@ fn find_batch_for_offset(
         if last_offset > offset {
             return Ok(Some((last_offset, NO_TIMESTAMP)));
         }
+
         let bytes = batches.bytes(&batch)?;
         let corrupt = |error| {
             InspectError::Corrupt(format!(
@@ -211,6 +228,7 @@ fn find_batch_for_offset(
             ))
         };
         let mut largest = NO_TIMESTAMP;
+
         for record in BatchView::parse(&bytes)
             .map_err(corrupt)?
             .summaries(Default::default())
@@ -219,5 +237,6 @@ fn find_batch_for_offset(
         }
         return Ok(Some((last_offset, largest)));
     }
+
     Ok(None)
 }

@@ -30,6 +30,7 @@ impl Dump<'_> {
                 .advise("an empty partition has no such file; check its directory")
                 .into());
         }
+
         let log = LogFile::open(self.path)?;
         let limit = u64::try_from(self.request.max_bytes).map_err(|_| {
             Failure::new(format!(
@@ -44,12 +45,15 @@ impl Dump<'_> {
         };
         let mut batches = log.batches(0, end);
         let mut last_offset = -1;
+
         loop {
             let position = batches.position();
+
             // Preallocated space after the last batch means an active segment, not corruption.
             if !self.session.compat() && position > 0 && batches.is_at_padding()? {
                 return Ok(());
             }
+
             match batches.next_entry()? {
                 None => break,
                 Some(LogEntry::Batch(batch)) => {
@@ -63,6 +67,7 @@ impl Dump<'_> {
                 }
             }
         }
+
         let trailing = end - batches.position();
         if trailing > 0 && self.request.max_bytes == i32::MAX {
             match self.json() {
@@ -74,6 +79,7 @@ impl Dump<'_> {
                 )?,
             }
         }
+
         Ok(())
     }
 
@@ -84,6 +90,7 @@ impl Dump<'_> {
                 false => Ok(writeln!(self.session.out, "KRaft bootstrap snapshot")?),
             };
         }
+
         if self.name().ends_with(".checkpoint") {
             let id = SnapshotId::from_file_name(self.name()).ok_or_else(|| {
                 Failure::new(format!("{}: not a valid snapshot file name", self.file))
@@ -100,6 +107,7 @@ impl Dump<'_> {
                 )?),
             };
         }
+
         let start = self.base_offset()?;
         match self.json() {
             true => self.line("log", json!({"startOffset": start})),
@@ -133,12 +141,14 @@ impl Dump<'_> {
                 optional_long(header.delete_horizon_ms()),
             )?;
         }
+
         let compression = header
             .compression()
             .map_err(|error| Failure::new(error.to_string()))?
             .name();
         let is_valid = batches.is_valid(batch)?;
         self.is_bad |= !is_valid;
+
         if self.json() {
             return self.line(
                 "batch",
@@ -153,6 +163,7 @@ impl Dump<'_> {
                 }),
             );
         }
+
         writeln!(
             self.session.out,
             " position: {} {}: {} size: {} magic: {} compresscodec: {compression} crc: {} isvalid: \
@@ -164,6 +175,7 @@ impl Dump<'_> {
             batch.magic,
             header.crc,
         )?;
+
         Ok(())
     }
 
@@ -182,12 +194,14 @@ impl Dump<'_> {
             ))
         };
         let view = BatchView::parse(&bytes).map_err(unreadable)?;
+
         // Kafka decompresses a whole batch first, so it prints no records of a corrupt one.
         if header.compression() != Ok(Compression::None) && view.verify_crc().is_err() {
             for record in view.summaries(Default::default()) {
                 record.map_err(unreadable)?;
             }
         }
+
         for record in view.records_shared(&bytes) {
             let record = record.map_err(|error| {
                 Failure::new(format!(
@@ -202,6 +216,7 @@ impl Dump<'_> {
                 self.print_record(&header, &record)?;
             }
         }
+
         Ok(())
     }
 
@@ -225,6 +240,7 @@ impl Dump<'_> {
             .map_err(|id| Failure::new(format!("Unknown compression type id: {id}")))?
             .name();
         self.is_bad |= !message.is_valid;
+
         if self.json() {
             self.line(
                 "message",
@@ -248,15 +264,18 @@ impl Dump<'_> {
                 message.is_valid
             )?;
         }
+
         if !self.request.deep {
             return Ok(());
         }
+
         let file = self.file.to_owned();
         let unreadable = |reason| {
             Failure::new(format!(
                 "the message at position {position} of {file} cannot be read: {reason}"
             ))
         };
+
         for inner in message.messages().map_err(unreadable)? {
             let inner = inner.map_err(unreadable)?;
             self.check_consecutive_offset(inner.offset, last_offset);
@@ -269,6 +288,7 @@ impl Dump<'_> {
                 value,
                 headers: Vec::new(),
             };
+
             if self.json() {
                 let mut shown = json!({
                     "offset": record.offset, "timestamp": record.timestamp, "keySize": size(record.key.as_ref()),
@@ -278,6 +298,7 @@ impl Dump<'_> {
                 self.line("record", shown)?;
                 continue;
             }
+
             if !self.request.skip_metadata {
                 write!(
                     self.session.out,
@@ -291,9 +312,11 @@ impl Dump<'_> {
                     inner.crc
                 )?;
             }
+
             self.print_contents(&record)?;
             writeln!(self.session.out)?;
         }
+
         Ok(())
     }
 
@@ -334,6 +357,7 @@ impl Dump<'_> {
                 .iter()
                 .map(|header| String::from_utf8_lossy(&header.key))
                 .collect();
+
             write!(
                 self.session.out,
                 "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [{}]",
@@ -345,13 +369,16 @@ impl Dump<'_> {
                 sequence(header, record),
                 keys.join(","),
             )?;
+
             if header.is_control() {
                 write!(self.session.out, "{}", control_text(record)?)?;
             }
         }
+
         if !header.is_control() {
             self.print_contents(record)?;
         }
+
         writeln!(self.session.out)?;
         Ok(())
     }
@@ -409,6 +436,7 @@ fn decode_control_record(record: &Record) -> Result<(String, Value), Failure> {
     let Some(control_type) = ControlRecordType::from_id(id) else {
         return Ok(("UNKNOWN".to_owned(), id.into()));
     };
+
     let value = record
         .value
         .clone()
@@ -433,6 +461,7 @@ fn decode_control_record(record: &Record) -> Result<(String, Value), Failure> {
         }
         ControlRecordType::KRaftVoters => decode_to_json::<VotersRecord>(value).map_err(failed)?,
     };
+
     Ok((control_type.name().to_owned(), data))
 }
 

@@ -131,6 +131,7 @@ impl DumpArgs {
     fn read(options: &Options) -> anyhow::Result<DumpArgs> {
         options.require("files")?;
         let files = options.value("files")?.unwrap_or_default();
+
         // Java's `split` ignores empty parts at the end too.
         let files: Vec<String> = files
             .trim_end_matches(',')
@@ -139,6 +140,7 @@ impl DumpArgs {
             .collect();
         let contents =
             options.has("print-data-log") || DECODERS.iter().any(|name| options.has(name));
+
         Ok(DumpArgs {
             files,
             contents,
@@ -236,6 +238,7 @@ impl Dump<'_> {
         if !self.json() {
             writeln!(self.session.out, "Dumping {}", self.file)?;
         }
+
         let suffix = self
             .name()
             .rfind('.')
@@ -266,10 +269,12 @@ impl Dump<'_> {
     fn dump_txn_index(&mut self) -> anyhow::Result<()> {
         self.base_offset()?;
         let mut index = TxnIndexFile::open(self.path)?;
+
         // Read all entries first, because Kafka prints nothing of a partly corrupt index.
         for n in 0..index.len() {
             index.entry(n)?;
         }
+
         for n in 0..index.len() {
             let txn = index.entry(n)?;
             if self.json() {
@@ -293,6 +298,7 @@ impl Dump<'_> {
                 )?;
             }
         }
+
         Ok(())
     }
 
@@ -305,6 +311,7 @@ impl Dump<'_> {
                 return Ok(());
             }
         };
+
         for producer in producers {
             let first_offset = producer.current_txn_first_offset;
             if self.json() {
@@ -314,6 +321,7 @@ impl Dump<'_> {
                         "offsetDelta": offset_delta, "timestamp": producer.last_timestamp,
                     })
                 });
+
                 self.line(
                     "producer",
                     json!({
@@ -324,6 +332,7 @@ impl Dump<'_> {
                 )?;
                 continue;
             }
+
             let out = &mut self.session.out;
             write!(
                 out,
@@ -335,6 +344,7 @@ impl Dump<'_> {
                 optional_long(first_offset),
                 producer.last_timestamp
             )?;
+
             if let Some((first_sequence, last_sequence, last_offset, offset_delta)) =
                 producer.last_batch
             {
@@ -347,6 +357,7 @@ impl Dump<'_> {
             }
             writeln!(out)?;
         }
+
         Ok(())
     }
 }
@@ -376,6 +387,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         problems = dump.problems;
         is_bad = dump.is_bad;
     }
+
     session.out.flush()?;
     for (heading, lines) in problems {
         writeln!(session.err, "{heading}")?;
@@ -383,6 +395,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             writeln!(session.err, "{line}")?;
         }
     }
+
     Ok(if is_bad && !session.compat() {
         Exit::FAILURE
     } else {

@@ -46,6 +46,7 @@ fn format_segment(record: &RemoteLogSegmentMetadataRecord) -> Result<String, Str
             .iter()
             .map(|entry| (entry.leader_epoch, entry.offset)),
     );
+
     Ok(format!(
         "RemoteLogSegmentMetadata{{remoteLogSegmentId={}, startOffset={}, endOffset={}, \
          brokerId={}, maxTimestampMs={}, eventTimestampMs={}, segmentLeaderEpochs={epochs}, \
@@ -171,6 +172,7 @@ mod tests {
             remote_partition_delete_state: 1,
             ..Default::default()
         };
+
         let value = |number: u8, body: Bytes| Bytes::from([&[1, number, 0][..], &body].concat());
         assert_eq!(
             format_record(value(2, record.to_bytes(0).expect("encodes"))),

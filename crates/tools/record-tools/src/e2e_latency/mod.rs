@@ -74,11 +74,13 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
         .chain(request.consumer.warnings())
         .collect_set();
     session.print_config_warnings(warnings);
+
     let consumer = connect::connect_with_retry::<Consumer>(session, &request.consumer)
         .await
         .map_err(connect::unwrap_client_error)?;
     let producer = connect::connect_with_retry::<Producer>(session, &request.producer).await?;
     let _printing = session.report_lost_brokers(producer.cluster());
+
     if !consumer
         .list_topics()
         .await
@@ -87,6 +89,7 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
     {
         create_topic(session, request).await?;
     }
+
     start_at_the_end(&consumer, &request.topic)
         .await
         .map_err(connect::unwrap_client_error)?;
@@ -104,6 +107,7 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
                     .map(|size| random.repeat_random_letter(size).into()),
             })
             .collect();
+
         let record = ProducerRecord {
             topic: &request.topic,
             key: Some(&key),
@@ -111,6 +115,7 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
             headers: &headers,
             ..Default::default()
         };
+
         let began = Instant::now();
         producer.send(record).await?.wait().await?;
         let received = consumer
@@ -118,13 +123,16 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
             .await
             .map_err(connect::unwrap_client_error)?;
         let elapsed = began.elapsed();
+
         if let Err(error) = check_received_record(&received, &key, &value, &headers) {
             // Commit anyway, as Kafka's tool does.
             let _ = consumer.commit_sync().await;
             return Err(error.into());
         }
+
         let us = elapsed.as_micros() as u64;
         latencies.record(us);
+
         if number % PROGRESS_INTERVAL_RECORDS == 0 && session.format() != Format::Json {
             writeln!(
                 session.out,
@@ -134,6 +142,7 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
             session.out.flush()?;
         }
     }
+
     print(session, request, &latencies)?;
     consumer
         .commit_sync()
@@ -157,6 +166,7 @@ async fn create_topic(session: &mut Session, request: &LatencyArgs) -> anyhow::R
         )?;
         session.out.flush()?;
     }
+
     let admin = connect::connect_with_retry::<Admin>(session, &request.admin).await?;
     let new = NewTopic {
         name: topic.clone(),
@@ -165,12 +175,14 @@ async fn create_topic(session: &mut Session, request: &LatencyArgs) -> anyhow::R
         ..Default::default()
     };
     let created = admin.create_topics(&[new], false).await.remove(topic);
+
     if let Some(Err(error)) = created {
         if session.compat() {
             writeln!(session.out, "Creation of topic {topic} failed")?;
         }
         return Err(anyhow::Error::from(error).context(format!("topic '{topic}' was not created")));
     }
+
     CommittedChanges::of_topic(topic, ExpectedTopic::MinPartitions(1))
         .wait_for_brokers(session, &admin)
         .await;
@@ -208,6 +220,7 @@ fn check_received_record(
         }
         [record, ..] => record,
     };
+
     let differs = |what: &str, read: &Option<Bytes>, sent: &[u8]| match read {
         Some(read) if read == sent => Ok(()),
         Some(read) => Err(Failure::new(format!(
@@ -221,6 +234,7 @@ fn check_received_record(
     };
     differs("value", &record.value, value)?;
     differs("key", &record.key, key)?;
+
     if !headers.is_empty() && record.headers != headers {
         let message = match record.headers.len() {
             0 => "Expected message headers but received none",
@@ -231,6 +245,7 @@ fn check_received_record(
         };
         return Err(Failure::new(message));
     }
+
     match received.len() {
         1 => Ok(()),
         count => Err(Failure::new(format!(
@@ -302,6 +317,7 @@ mod tests {
             Ok(())
         );
         assert_eq!(checked(std::slice::from_ref(&sent), &[]), Ok(()));
+
         let refused = |received: &[ConsumerRecord]| {
             checked(received, std::slice::from_ref(&header)).unwrap_err()
         };

@@ -63,6 +63,7 @@ pub(super) fn command() -> Command {
         "Examples:\n  kafka-e2e-latency --bootstrap-server localhost:9092 --topic test \
          --num-records 10000 --producer-acks all --record-size 100",
     );
+
     args::with_general_args(command)
 }
 
@@ -131,6 +132,7 @@ impl LatencyArgs {
         if !by_name && !matches!(words.len(), 5 | 6) && (session.compat() || !words.is_empty()) {
             let usage = "Usage: bootstrap-server topic num-records producer-acks record-size \
                          [optional] command-config";
+
             let count = words.len();
             if !session.compat() {
                 let message = format!("expected 5 or 6 positional arguments, got {count}");
@@ -140,12 +142,14 @@ impl LatencyArgs {
                     )
                     .into());
             }
+
             let rule = format!(
                 "Invalid number of arguments. Expected 5 or 6 positional arguments, but got \
                  {count}. {usage}"
             );
             return Err(Failure::new(rule).into());
         }
+
         let values = ArgValues {
             options,
             words: (!by_name && !words.is_empty()).then_some(words),
@@ -157,6 +161,7 @@ impl LatencyArgs {
                  --num-records, --producer-acks, --record-size, --command-config",
             )?;
         }
+
         for name in REQUIRED {
             let known = name == "bootstrap-server" && connect::has_servers(session, options);
             if values.get(name)?.is_none() && !known {
@@ -168,6 +173,7 @@ impl LatencyArgs {
                     .into());
             }
         }
+
         let acks = values.get("producer-acks")?.unwrap_or_default();
         if !["1", "all"].contains(&acks) {
             let kafkas = "Invalid value for --producer-acks. Latency testing requires synchronous \
@@ -178,6 +184,7 @@ impl LatencyArgs {
             );
             return Err(options.mistake(kafkas, ours).into());
         }
+
         let records = values.number::<i32>("num-records")?.unwrap_or_default();
         if records <= 0 {
             let kafkas = "Value for --num-records must be a positive integer.";
@@ -188,6 +195,7 @@ impl LatencyArgs {
                 )
                 .into());
         }
+
         let header_value_size = match values
             .number::<i32>("record-header-size")?
             .unwrap_or_default()
@@ -203,6 +211,7 @@ impl LatencyArgs {
                 return Err(options.mistake(kafkas, ours).into());
             }
         };
+
         let file = match values.get("command-config")? {
             Some(path) => connect::properties_file(session, path)?,
             None => BTreeMap::new(),
@@ -211,6 +220,7 @@ impl LatencyArgs {
         let environment = connect::env_servers_unless_compat(session);
         let profile = connect::profile(session)?;
         let typed = options.client_properties()?;
+
         let config = |kind, fixed: &[(&str, &str)]| {
             let mut builder = ClientConfig::builder(kind)
                 .profile_from(profile.clone())
@@ -226,6 +236,7 @@ impl LatencyArgs {
             }
             builder.build().map_err(ConnectError::from)
         };
+
         let group = format!("test-group-{}", SystemClock::new().now_ms());
         Ok(LatencyArgs {
             topic: values.get("topic")?.unwrap_or_default().to_owned(),
@@ -315,6 +326,7 @@ mod tests {
             parse_error(&NAMED.replace('7', "-1")),
             "--record-size must be at least 0, not -1"
         );
+
         let request = read(&format!(
             "{NAMED} --num-headers 2 --record-header-size=-1 --record-key-size"
         ))

@@ -107,11 +107,13 @@ async fn run_benchmark(
         exit = signals.next() => return Ok(exit),
     };
     let _printing = session.report_lost_brokers(producer.cluster());
+
     if request.warmup > 0 && session.format() != Format::Json {
         let notice = "records. Steady state results will print after the complete test summary.";
         writeln!(session.out, "Warmup first {} {notice}", request.warmup)?;
         session.out.flush()?;
     }
+
     let mut source = Source::new(request, config, session.compat());
     let started = Instant::now();
     let deliveries = Arc::new(Deliveries {
@@ -122,6 +124,7 @@ async fn run_benchmark(
     producer.set_delivery_listener(Arc::new(move |tags| {
         listening.report().delivered(Instant::now(), tags)
     }));
+
     let listening = Arc::clone(&deliveries);
     producer.set_failure_listener(Arc::new(move |_, error| listening.fail(error)));
 
@@ -133,6 +136,7 @@ async fn run_benchmark(
             rate: request.rate,
             from_due: !session.compat(),
         };
+
         let sending = async {
             let outcome = send(
                 &producer,
@@ -146,10 +150,12 @@ async fn run_benchmark(
             producer.flush().await;
             outcome
         };
+
         let mut sending = std::pin::pin!(sending);
         let mut ticks =
             tokio::time::interval(WINDOW_CHECK_INTERVAL.min(request.reporting_interval));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+
         loop {
             // Poll the send loop first. It yields regularly, so the other branches are not starved.
             tokio::select! {
@@ -163,6 +169,7 @@ async fn run_benchmark(
             }
         }
     };
+
     let is_interrupted = matches!(ended, Ok(Some(_)));
     if is_interrupted {
         let finishing = async {
@@ -173,6 +180,7 @@ async fn run_benchmark(
                 None => Ok(()),
             }
         };
+
         tokio::select! {
             finished = finishing => match finished {
                 // The signal may have come between two transactions.
@@ -184,7 +192,9 @@ async fn run_benchmark(
             _ = signals.next() => {}
         }
     }
+
     let now = Instant::now();
+
     // After an interrupt, in-flight records count as not delivered.
     producer
         .close(if is_interrupted {
@@ -193,6 +203,7 @@ async fn run_benchmark(
             CLOSE_TIMEOUT
         })
         .await;
+
     drop(producer);
     progress.finish();
     print_results(session, request, config, &deliveries, (now, offered), ended)
@@ -213,12 +224,14 @@ async fn start(
             .await
             .context("cannot initialize transactions")?;
     }
+
     // In Kafka's tool each record waits for its topic separately.
     if !session.compat() {
         let topic = &request.topic;
         let message = format!("Looking for topic '{topic}'");
         let notice = format!("topic '{topic}' does not exist yet");
         retry_notices::ignore(RetryKind::MissingTopic);
+
         let found = session
             .with_notice(&message, &notice, producer.partitions_for(topic))
             .await;
@@ -241,6 +254,7 @@ async fn start(
             }
         }
     }
+
     Ok(producer)
 }
 
@@ -325,6 +339,7 @@ impl<'a> Source<'a> {
                     .collect();
                 sizes.sort_unstable();
                 sizes.dedup();
+
                 let size_of = |payload: &bytes::Bytes| {
                     sizes.partition_point(|size| *size < payload.len() as u64) as u32
                 };
@@ -337,6 +352,7 @@ impl<'a> Source<'a> {
             }
             PayloadSource::Monotonic => Values::Monotonic(String::new()),
         };
+
         // Keys have their own seed, so that they are not correlated with the values.
         let seed = request.seed.wrapping_add(1);
         let keys = match request.keys {
@@ -355,6 +371,7 @@ impl<'a> Source<'a> {
                 text: String::new(),
             },
         };
+
         Source { values, keys }
     }
 
@@ -449,9 +466,11 @@ async fn send(
     if pace.rate.is_some() {
         reduce_timer_slack();
     }
+
     // When the open transaction started, and when this task last yielded.
     let mut transaction = None;
     let mut turn_us = 0;
+
     // Timestamps are creation times, not scheduled times, and need no extra clock read.
     let start_ms = SystemClock::new().now_ms() - pace.started.elapsed().as_millis() as i64;
     for number in 0..request.records {
@@ -461,14 +480,17 @@ async fn send(
         } else {
             since_us
         };
+
         if let (Some(_), None) = (request.transaction, transaction) {
             producer.begin_transaction()?;
             transaction = Some(Instant::now());
         }
+
         let steady = request.warmup > 0 && number >= request.warmup;
         if steady && number == request.warmup {
             deliveries.report().begin_steady_state(Instant::now());
         }
+
         let payload = source.payload(number);
         let timestamp = Some(start_ms + (now_us / 1000) as i64);
         let record = ProducerRecord {
@@ -478,8 +500,10 @@ async fn send(
             timestamp,
             ..Default::default()
         };
+
         let tag = RecordTag::new(steady, payload.size, since_us);
         *offered += 1;
+
         if let Err(error) = producer.send_tagged(record, tag.0).await {
             let concerns_all = !error.is(ErrorCode::MessageTooLarge);
             deliveries.fail(error);
@@ -487,6 +511,7 @@ async fn send(
                 break;
             }
         }
+
         if let (Some(duration), Some(began)) = (request.transaction, transaction)
             && began.elapsed() >= duration
         {
@@ -496,18 +521,21 @@ async fn send(
                 .context("a transaction was not committed")?;
             transaction = None;
         }
+
         if number % RECORDS_PER_YIELD == 0 || now_us - turn_us >= YIELD_INTERVAL.as_micros() as u64
         {
             turn_us = now_us;
             tokio::task::yield_now().await;
         }
     }
+
     if transaction.is_some() {
         producer
             .commit_transaction()
             .await
             .context("a transaction was not committed")?;
     }
+
     Ok(())
 }
 
@@ -555,6 +583,7 @@ fn print_results(
 ) -> anyhow::Result<Exit> {
     let compat = session.compat();
     let (report, failures) = (deliveries.report(), deliveries.failures());
+
     // If no record was delivered, only the reason is printed.
     if report.records() > 0 || compat || session.format() == Format::Json {
         for summary in report.summaries(now) {
@@ -567,6 +596,7 @@ fn print_results(
             )?;
         }
     }
+
     session.out.flush()?;
     if let Some(error) = &failures.first {
         let were = if failures.count == 1 { "was" } else { "were" };
@@ -576,6 +606,7 @@ fn print_results(
         );
         session.report(&Failure::new(message).caused_by(error).into());
     }
+
     match ended? {
         Some(interrupted) => Ok(interrupted),
         None if failures.first.is_some() && !compat => Ok(Exit::FAILURE),
@@ -595,6 +626,7 @@ fn collect_metrics(
         ("topic", request.topic.as_str()),
     ];
     let mut counted = Vec::new();
+
     for (name, count) in [
         ("record-send-total", sent + failed),
         ("record-error-total", failed),
@@ -612,6 +644,7 @@ fn collect_metrics(
             count as f64,
         ));
     }
+
     counted
 }
 

@@ -126,6 +126,7 @@ pub(super) fn command() -> Command {
          --bootstrap-server localhost:9092 --topic test --num-records 50000 --record-size 1024 \
          --throughput 5000 --command-property acks=all linger.ms=0 --output json",
     );
+
     args::with_general_args(command)
 }
 
@@ -214,6 +215,7 @@ impl PerfArgs {
         options: &Options,
     ) -> anyhow::Result<(PerfArgs, ClientConfig)> {
         let compat = session.compat();
+
         // In Kafka, some of these messages come from argparse4j and some from the tool.
         let mistake = |kafkas: &str, ours: &str| Err(options.mistake(kafkas, ours).into());
         for name in ["topic", "num-records", "throughput"] {
@@ -224,10 +226,12 @@ impl PerfArgs {
                 );
             }
         }
+
         // Kafka's tool supports only numeric keys.
         if compat && options.has("record-key-size") {
             return Err(Usage::new("unrecognized arguments: '--record-key-size'").into());
         }
+
         let content: Vec<&str> = PAYLOADS
             .into_iter()
             .filter(|name| options.has(name))
@@ -251,6 +255,7 @@ impl PerfArgs {
                 );
             }
         }
+
         let records = parse_positive::<i64>(options, "num-records")?
             .unwrap_or_default()
             .unsigned_abs();
@@ -259,6 +264,7 @@ impl PerfArgs {
             .unwrap_or_default()
             .max(0)
             .unsigned_abs();
+
         if warmup >= records {
             let kafkas = "The value for --warmup-records must be strictly fewer than the number of \
                           records in the test, --num-records.";
@@ -270,6 +276,7 @@ impl PerfArgs {
                 ),
             );
         }
+
         let size = parse_positive::<i32>(options, "record-size")?;
         let sources = [
             "bootstrap-server",
@@ -278,11 +285,13 @@ impl PerfArgs {
             "producer.config",
             "command-config",
         ];
+
         if compat && !sources.iter().any(|name| options.has(name)) {
             let all = "--bootstrap-server, --command-property, --producer-props, --producer.config \
                        or --command-config";
             return Err(Usage(format!("At least one of {all} must be specified.")).into());
         }
+
         for (new, old) in [
             ("command-property", "producer-props"),
             ("command-config", "producer.config"),
@@ -295,9 +304,11 @@ impl PerfArgs {
                 );
             }
         }
+
         let duration_ms = parse_positive::<i64>(options, "transaction-duration-ms")?;
         let interval_ms =
             parse_positive::<i64>(options, "reporting-interval")?.unwrap_or(REPORTING_INTERVAL_MS);
+
         let rate = match options.parsed::<f64>("throughput")? {
             Some(0.0) => {
                 return Err(
@@ -309,6 +320,7 @@ impl PerfArgs {
             }
             rate => rate.filter(|rate| *rate > 0.0 && rate.is_finite()),
         };
+
         let content = match (size, options.value("payload-file")?) {
             (Some(size), _) => PayloadSource::Letters(size.unsigned_abs() as usize),
             (None, Some(path)) => PayloadSource::Chosen(payloads(
@@ -318,6 +330,7 @@ impl PerfArgs {
             )?),
             (None, None) => PayloadSource::Monotonic,
         };
+
         for (new, old) in [
             ("command-property", "producer-props"),
             ("command-config", "producer.config"),
@@ -330,12 +343,14 @@ impl PerfArgs {
                 session.deprecated(&notice)?;
             }
         }
+
         let wants_transactions = duration_ms.is_some() || options.has("transactional-id");
         let config = config(session, options, wants_transactions)?;
         let transactional = config.string("transactional.id").is_some();
         let duration_ms = duration_ms
             .unwrap_or(TRANSACTION_DURATION_MS)
             .unsigned_abs();
+
         let request = PerfArgs {
             topic: options.value("topic")?.unwrap_or_default().to_owned(),
             records,
@@ -351,6 +366,7 @@ impl PerfArgs {
             print_metrics: options.has("print-metrics"),
             reporting_interval: Duration::from_millis(interval_ms.unsigned_abs()),
         };
+
         Ok((request, config))
     }
 }
@@ -366,6 +382,7 @@ fn payloads(
     if tells {
         writeln!(session.out, "Reading payloads from: {}", absolute.display())?;
     }
+
     let delimiter = match delimiter {
         None | Some("\\n") => "\n",
         Some(delimiter) => delimiter,
@@ -375,6 +392,7 @@ fn payloads(
             "--payload-delimiter '{delimiter}' is not a valid regular expression: {error}"
         ))
     })?;
+
     let content = match std::fs::read(path) {
         Ok(content) if !content.is_empty() => Bytes::from(content),
         _ if session.compat() => {
@@ -383,25 +401,31 @@ fn payloads(
         Ok(_) => return Err(Failure::new(format!("{path} is empty")).into()),
         Err(error) => return Err(Failure::new(format!("cannot read {path}: {error}")).into()),
     };
+
     let mut payloads = Vec::new();
     let mut start = 0;
     for delimiter in pattern.find_all(&content)? {
         payloads.push(content.slice(start..delimiter.start));
         start = delimiter.end;
     }
+
     payloads.push(content.slice(start..));
     if payloads.first().is_some_and(Bytes::is_empty) {
         payloads.remove(0);
     }
+
     if payloads.last().is_some_and(Bytes::is_empty) {
         payloads.pop();
     }
+
     if tells {
         writeln!(session.out, "Number of records read: {}", payloads.len())?;
     }
+
     if payloads.is_empty() {
         return Err(Failure::new(format!("{path} holds no record")).into());
     }
+
     Ok(payloads)
 }
 
@@ -417,6 +441,7 @@ fn config(
         ClientKind::Producer,
         ["command-config", "producer.config"],
     )?;
+
     for property in options
         .values("command-property")
         .into_iter()
@@ -438,14 +463,17 @@ fn config(
             }
         }
     }
+
     if let Some(id) = options.value("transactional-id")? {
         builder = builder.flag("transactional.id", id);
     }
+
     let mut config = builder
         .build()
         .map_err(ConnectError::from)?
         .or_default("client.id", CLIENT_ID)
         .map_err(ConnectError::from)?;
+
     if wants_transactions {
         let id = format!(
             "{TRANSACTIONAL_ID_PREFIX}{}",
@@ -455,6 +483,7 @@ fn config(
             .or_default("transactional.id", &id)
             .map_err(ConnectError::from)?;
     }
+
     session.print_config_warnings(config.warnings());
     Ok(config)
 }
@@ -496,6 +525,7 @@ mod tests {
             read(&format!("{TARGET_ARGS} --num-records 1")).unwrap_err(),
             needed
         );
+
         let both = read(&format!(
             "{TARGET_ARGS} --num-records 1 --payload-monotonic --record-size 5"
         ))
@@ -504,6 +534,7 @@ mod tests {
             both,
             "--record-size and --payload-monotonic cannot be used together"
         );
+
         let (request, config) = read(&format!(
             "{TARGET_ARGS} --num-records 3 --record-size 5 --throughput -1"
         ))
@@ -544,6 +575,7 @@ mod tests {
             refused("--num-records 5 --throughput 0")
                 .starts_with("--throughput 0 would send nothing")
         );
+
         let refused = |more: &str| {
             read_as(true, &format!("--topic t --payload-monotonic {more}")).unwrap_err()
         };
@@ -574,6 +606,7 @@ mod tests {
             .unwrap_err(),
             "invalid property 'x'; use NAME=VALUE, such as acks=all"
         );
+
         let both = read(&format!("{words} --command-property acks=0")).unwrap_err();
         assert_eq!(
             both,

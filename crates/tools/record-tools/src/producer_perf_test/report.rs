@@ -224,6 +224,7 @@ impl Summary<'_> {
         let (per_second, mib) = self.rates();
         let mean = latencies.mean_ms();
         let max = latencies.max_ms();
+
         if let SummaryKind::Window { .. } = self.kind {
             return format!(
                 "{records} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max \
@@ -234,6 +235,7 @@ impl Summary<'_> {
                 fixed(max, 1)
             );
         }
+
         let steady = if self.kind == SummaryKind::Steady {
             " steady state"
         } else {
@@ -241,6 +243,7 @@ impl Summary<'_> {
         };
         let [p50, p95, p99, p999] = [50.0, 95.0, 99.0, 99.9]
             .map(|percent| milliseconds(latencies.percentile_us(percent), whole_milliseconds));
+
         format!(
             "{records}{steady} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms \
              max latency, {p50} ms 50th, {p95} ms 95th, {p99} ms 99th, {p999} ms 99.9th.",
@@ -265,6 +268,7 @@ impl Summary<'_> {
             SummaryKind::Total => ("total", false),
             SummaryKind::Steady => ("total", true),
         };
+
         let mut object = json!({
             "type": kind,
             "steadyState": steady,
@@ -275,9 +279,11 @@ impl Summary<'_> {
             "mebibytesPerSecond": rounded(mib),
             "latencyMs": latencies.to_json(),
         });
+
         if self.kind == SummaryKind::Total {
             object["failedRecords"] = json!(failed);
         }
+
         object
     }
 }
@@ -304,6 +310,7 @@ mod tests {
             RecordTag::new(false, 1, 1_987_500),
         ];
         report.delivered(at(2000), &mut tags.iter().map(|tag| tag.0));
+
         let mut window = String::new();
         report
             .end_window(at(2000), Duration::from_secs(5), |_, _| Err("too early"))
@@ -320,15 +327,18 @@ mod tests {
             "3 records sent, 0.5 records/sec (0.33 MB/sec), 1004.2 ms avg latency, 2000.0 ms max \
              latency. false"
         );
+
         report
             .end_window(at(20_000), Duration::from_secs(5), |_, _| {
                 Err("without a record")
             })
             .unwrap();
+
         let total = "3 records sent, 0.300000 records/sec (0.20 MB/sec), 1004.17 ms avg latency, \
                      2000.00 ms max latency, 1000 ms 50th, 2000 ms 95th, 2000 ms 99th, 2000 ms \
                      99.9th.";
         assert_eq!(lines(&report, at(10_000)), [total]);
+
         let empty = Report::new(started, Vec::new());
         let nothing = "0 records sent, 0.000000 records/sec (0.00 MB/sec), NaN ms avg latency, \
                        0.00 ms max latency, 0 ms 50th, 0 ms 95th, 0 ms 99th, 0 ms 99.9th.";
@@ -342,6 +352,7 @@ mod tests {
         let mut report = Report::new(started, vec![10]);
         report.delivered(at(100), &mut [RecordTag::new(false, 0, 0).0].into_iter());
         report.begin_steady_state(at(200));
+
         report.delivered(
             at(300),
             &mut [
@@ -350,6 +361,7 @@ mod tests {
             ]
             .into_iter(),
         );
+
         let printed = |report: &mut Report, ms| {
             let mut printed = String::new();
             let print = |summary: &Summary<'_>, first: bool| {
@@ -361,6 +373,7 @@ mod tests {
                 .unwrap();
             printed
         };
+
         let first = printed(&mut report, 700);
         assert!(
             first.starts_with(
@@ -369,11 +382,13 @@ mod tests {
             "{first}"
         );
         assert!(first.ends_with(r#""max":10.0}} true"#), "{first}");
+
         report.delivered(
             at(800),
             &mut [RecordTag::new(true, 0, 790_000).0].into_iter(),
         );
         assert!(printed(&mut report, 1200).ends_with(" false"));
+
         let totals: Vec<Value> = report
             .summaries(at(1200))
             .map(|summary| summary.to_json(7))

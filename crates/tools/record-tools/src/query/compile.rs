@@ -51,6 +51,7 @@ pub(super) fn compile(text: &str, is_condition: bool) -> Result<CompiledFilter, 
 
 fn compile_on_current_stack(text: &str, is_condition: bool) -> Result<CompiledFilter, String> {
     const NO_MODULES: &str = "a filter cannot import modules or files";
+
     let arena = Arena::default();
     let definitions: Vec<Def<&str>> = library::definitions();
     let modules = Loader::new(definitions)
@@ -93,12 +94,15 @@ fn compile_on_current_stack(text: &str, is_condition: bool) -> Result<CompiledFi
                 }
                 _ => None,
             };
+
             first.unwrap_or_else(|| NO_MODULES.to_owned())
         })?;
+
     let syntax = load::parse(text, |parser| parser.term()).ok_or(NO_MODULES)?;
     if is_condition && is_mistaken_assignment(&syntax) {
         return Err("= sets a field, so every record would match; compare with ==".to_owned());
     }
+
     let terms = all_terms(&syntax);
     terms.iter().try_for_each(|term| check_stack(term))?;
     let is_named = |variable: &&str| {
@@ -109,6 +113,7 @@ fn compile_on_current_stack(text: &str, is_condition: bool) -> Result<CompiledFi
     let variables: Vec<&'static str> = VARIABLES.into_iter().filter(is_named).collect();
     let names: Vec<&str> = variables.clone();
     let functions: Vec<(&str, _, _)> = library::functions();
+
     let filter = Compiler::default()
         .with_funs(functions)
         .with_global_vars(names)
@@ -121,6 +126,7 @@ fn compile_on_current_stack(text: &str, is_condition: bool) -> Result<CompiledFi
                 .map(|(name, kind)| undefined_name_message(text, name, kind))
                 .unwrap_or_default()
         })?;
+
     Ok(CompiledFilter {
         filter,
         variables,
@@ -214,6 +220,7 @@ fn undefined_name_message(text: &str, name: &str, kind: &Undefined) -> String {
                 .iter()
                 .map(|definition| definition.name)
                 .chain(functions.iter().map(|function| function.0));
+
             match suggest::closest(name, known) {
                 Some(near) if near == name => {
                     format!("; it does not take {count} arguments, which are separated by ;")
@@ -232,6 +239,7 @@ fn undefined_name_message(text: &str, name: &str, kind: &Undefined) -> String {
         }
         _ => String::new(),
     };
+
     format!(
         "unknown {} {}{advice}",
         kind.as_str(),

@@ -74,6 +74,7 @@ impl FieldAccess {
                 } else {
                     self.add(start);
                 }
+
                 // Index expressions in brackets are evaluated on the input of the whole path.
                 subterms(term)
                     .into_iter()
@@ -188,6 +189,7 @@ fn subterms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
             }
         }
     }
+
     found
 }
 

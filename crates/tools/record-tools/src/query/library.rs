@@ -108,6 +108,7 @@ pub(super) fn functions() -> Vec<Fun<Metered>> {
             bome(patterns::apply(call, RegexOutput::Both))
         }),
     ];
+
     let all = jaq_core::funs::<Metered>().chain(jaq_std::funs::<Metered>());
     let mut functions: Vec<Fun<Metered>> = all
         .filter(|(name, ..)| {

@@ -129,6 +129,7 @@ impl Query {
         let Some(input) = self.input(record) else {
             return Ok(false);
         };
+
         let CompiledFilter {
             filter, variables, ..
         } = &self.compiled;
@@ -137,6 +138,7 @@ impl Query {
             is_interrupted: &self.is_interrupted,
         };
         let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
+
         let failure = meter::run_with_limits(size, || {
             let variables = Vars::new(variables.iter().map(|name| Value(variable(name, record))));
             for output in filter
@@ -156,11 +158,14 @@ impl Query {
                     }
                 }
             }
+
             None
         });
+
         if value::take_mixed_types() {
             self.tally.mixed_types.add(record, "");
         }
+
         let Some(reason) = failure? else {
             return Ok(true);
         };
@@ -189,6 +194,7 @@ impl Query {
             }
             Err(JsonError::NotJson) => self.tally.not_json.add(record, ""),
         }
+
         None
     }
 }

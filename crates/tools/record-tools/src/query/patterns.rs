@@ -45,37 +45,45 @@ pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) 
     let text = text_of(&input)?;
     let regex = get_or_compile(&text_of(&expression)?, &flags)?;
     let skips_empty = flags.contains('n');
+
     if wanted == RegexOutput::Test {
         return Ok(regex
             .find_iter(&text)
             .any(|found| !(skips_empty && found.is_empty()))
             .into());
     }
+
     let matches = regex
         .captures_iter(&text)
         .filter(|captures| !(skips_empty && captures[0].is_empty()));
     let mut parts = Vec::new();
     let mut done = 0;
     let mut characters = 0;
+
     for captures in matches.take(if flags.contains('g') { usize::MAX } else { 1 }) {
         let Some(whole) = captures.get(0) else {
             continue;
         };
+
         meter::charge_read(0);
         let before = &text[done..whole.start()];
         characters += before.chars().count();
         if wanted != RegexOutput::Matches {
             parts.push(Value::from(before.to_owned()));
         }
+
         if wanted != RegexOutput::Rest {
             parts.push(groups(&regex, &captures, &text, whole.start(), characters)?);
         }
+
         characters += whole.as_str().chars().count();
         done = whole.end();
     }
+
     if wanted != RegexOutput::Matches {
         parts.push(Value::from(text[done..].to_owned()));
     }
+
     Ok(parts.into_iter().collect())
 }
 
@@ -112,6 +120,7 @@ fn groups(
         members.extend(name.map(|name| (string("name"), string(name))));
         groups.push(Value::from_map(members)?);
     }
+
     Ok(groups.into_iter().collect())
 }
 
@@ -124,11 +133,13 @@ fn get_or_compile(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
     }) {
         return Ok(regex);
     }
+
     if let Some(flag) = flags.chars().find(|flag| !"gnimslpx".contains(*flag)) {
         return Err(Error::str(format_args!(
             "unknown regular expression flag {flag}"
         )));
     }
+
     meter::charge_read(COMPILE_COST);
     let mut builder = RegexBuilder::new(expression);
     builder
@@ -138,6 +149,7 @@ fn get_or_compile(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
     builder
         .multi_line(flags.contains(['m', 'p']))
         .dot_matches_new_line(flags.contains(['s', 'p']));
+
     let regex = match builder.build() {
         Ok(regex) => Rc::new(regex),
         Err(error) => {
@@ -153,6 +165,7 @@ fn get_or_compile(expression: &str, flags: &str) -> ValR<Rc<Regex>, Value> {
             )));
         }
     };
+
     REGEX_CACHE.with_borrow_mut(|kept| {
         if kept.len() == CACHE_SIZE {
             kept.clear();

@@ -84,6 +84,7 @@ impl QueryDiagnostics {
                  numbers, so convert it with tonumber"
             )
         }));
+
         let Some(sample) = self
             .sample
             .as_ref()
@@ -91,6 +92,7 @@ impl QueryDiagnostics {
         else {
             return notices;
         };
+
         for path in &self.unseen {
             let (found, parent) = resolve_path(&sample, path);
             let names = members(parent).filter_map(|(name, _)| str::from_utf8(name).ok());
@@ -102,12 +104,14 @@ impl QueryDiagnostics {
                     near.clone_into(&mut meant[found]);
                     format!("; did you mean {}?", format_path(&meant))
                 });
+
             notices.push(format!(
                 "{name}: no record had the field {}{}",
                 format_path(path),
                 near.unwrap_or_default()
             ));
         }
+
         notices
     }
 }

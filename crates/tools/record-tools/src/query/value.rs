@@ -40,6 +40,7 @@ fn deep_size(value: &Val, levels: usize) -> usize {
             .checked_sub(1)
             .unwrap_or_else(|| meter::stop(AbortReason::Depth))
     };
+
     VALUE_OVERHEAD_BYTES
         + match value {
             Val::Arr(items) => {
@@ -235,6 +236,7 @@ impl ValT for Value {
     ) -> ValX<'a, Value> {
         let mut changed = self.into_mutable();
         let index = index.clone().into_member();
+
         // Preserve key order on deletion, since jaq would swap in the last member.
         if let Val::Obj(members) = &mut changed
             && let Some(at) = members.get_index_of(&index)
@@ -252,6 +254,7 @@ impl ValT for Value {
             }
             return Ok(Value(changed));
         }
+
         let carried = &ExceptionSlot::default();
         carried.restore_exception(changed.map_index(&index, opt, |old| {
             f(Value(old)).map(move |new| carried.stash_exception(new))

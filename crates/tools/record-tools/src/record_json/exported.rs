@@ -33,6 +33,7 @@ impl Parser {
         if rest.skip(b",\"leaderEpoch\":")?.skip(b"null").is_none() {
             i32::try_from(rest.number()?).ok()?;
         }
+
         rest.skip(b",\"headers\":[")?;
         let mut has_more = rest.skip(b"]").is_none();
         while has_more {
@@ -47,6 +48,7 @@ impl Parser {
                 rest.skip(b"}]")?;
             }
         }
+
         let key = rest.skip(b",\"key\":")?.bytes(&mut self.key)?;
         let value = rest.skip(b",\"value\":")?.bytes(&mut self.value)?;
         let topic = str::from_utf8(topic).ok()?;
@@ -137,6 +139,7 @@ impl<'a> Cursor<'a> {
                     break;
                 }
             }
+
             let byte = *rest.next()?;
             out.push(match byte {
                 _ if !is_special(byte) => byte,
@@ -159,6 +162,7 @@ impl<'a> Cursor<'a> {
                 _ => return None,
             });
         }
+
         self.0 = rest.as_slice();
         Some(())
     }

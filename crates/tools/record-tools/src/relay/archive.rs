@@ -82,6 +82,7 @@ impl ArchiveScan {
         let mut scan = ArchiveScan::default();
         let mut magic = Vec::new();
         let mut position = file.take(MAGIC.len() as u64).read_to_end(&mut magic)? as u64;
+
         if magic != MAGIC {
             return Ok((
                 scan,
@@ -92,6 +93,7 @@ impl ArchiveScan {
                 }),
             ));
         }
+
         let flaw = loop {
             let start = position;
             let taken = match (frames::read(file, &mut position)?, &scan.head) {
@@ -121,6 +123,7 @@ impl ArchiveScan {
             }
             scan.length = position;
         };
+
         Ok((scan, Err(flaw)))
     }
 
@@ -130,6 +133,7 @@ impl ArchiveScan {
         let (next, batches) = rest.split_first_chunk()?;
         let partition = i32::from_be_bytes(*partition);
         let next = i64::from_be_bytes(*next);
+
         // A partition's first frame has no batches and only records its start offset.
         let mut extent = self
             .partitions
@@ -140,6 +144,7 @@ impl ArchiveScan {
                 end: next,
                 bytes: None,
             });
+
         let mut times = self.times;
         for batch in Batches::new(batches) {
             let header = *batch.ok()?.header();
@@ -156,15 +161,18 @@ impl ArchiveScan {
                 }));
             }
         }
+
         if partition < 0 || next < extent.end.max(0) {
             return None;
         }
+
         self.index.push(Entry {
             partition,
             next,
             position,
             is_gap: !self.partitions.contains_key(&partition),
         });
+
         self.partitions.insert(
             partition,
             PartitionRange {
@@ -173,6 +181,7 @@ impl ArchiveScan {
                 ..extent
             },
         );
+
         self.times = times;
         Some(())
     }
@@ -240,11 +249,13 @@ impl Archive {
                 .advise("use --from-dir")
                 .into());
         }
+
         if !path.metadata().with_context(unreadable)?.is_file() {
             return Err(Failure::new(format!("{} is not a file", path.display()))
                 .advise("the input is read twice, so save it to a file first")
                 .into());
         }
+
         let mut file = File::open(path).with_context(unreadable)?;
         let (scan, description) = ArchiveScan::from_reader(&mut file).with_context(unreadable)?;
         let description = description.map_err(|flaw| {
@@ -256,6 +267,7 @@ impl Archive {
                 }
             })
         })?;
+
         Ok((
             Archive {
                 path: path.to_owned(),
@@ -295,8 +307,10 @@ impl Archive {
             else {
                 continue;
             };
+
             let path = self.path.display();
             let start = position;
+
             let found = self
                 .file
                 .seek(SeekFrom::Start(position))
@@ -310,6 +324,7 @@ impl Archive {
                 _ => bail!("{path} has changed during the copy"),
             };
             size += content.len();
+
             // A time range may end in the middle of a frame.
             let next = next.min(unread.end);
             let selected = select_committed(
@@ -319,6 +334,7 @@ impl Archive {
                 unread.start..next,
             )
             .with_context(|| format!("{path} {}", ArchiveError::Damaged(start)))?;
+
             let piece = pieces
                 .entry(partition)
                 .or_insert_with(|| PartitionChunk::empty(partition, next));
@@ -327,6 +343,7 @@ impl Archive {
             piece.next = next;
             unread.start = next;
         }
+
         Ok(pieces.into_values().collect())
     }
 }

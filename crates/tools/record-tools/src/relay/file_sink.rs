@@ -42,6 +42,7 @@ impl FileSink {
     pub fn open(path: &Path, source: &Description, overwrites: bool) -> anyhow::Result<FileSink> {
         let mut partial_path = path.as_os_str().to_owned();
         partial_path.push(".partial");
+
         let partial_path = PathBuf::from(partial_path);
         for path in [path, &partial_path] {
             if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
@@ -52,6 +53,7 @@ impl FileSink {
                 );
             }
         }
+
         let directory = frames::directory_of(&partial_path);
         access(directory, Access::WRITE_OK)
             .map_err(io::Error::from)
@@ -70,6 +72,7 @@ impl FileSink {
                 .as_ref()
                 .is_some_and(|head| head.source == source.key())
         };
+
         let partial = frames::open_locked(&partial_path, false)?;
         let mut kept = ArchiveScan::default();
         if let Some(file) = &partial {
@@ -90,6 +93,7 @@ impl FileSink {
                 }
             }
         }
+
         let mut earlier = None;
         if !overwrites && path.exists() {
             let file =
@@ -113,6 +117,7 @@ impl FileSink {
                 _ => {}
             }
         }
+
         let replaces = overwrites || path.exists();
         Ok(FileSink {
             path: path.to_owned(),
@@ -143,12 +148,14 @@ impl FileSink {
             fs::remove_file(&self.partial_path).map_err(|error| self.write_error(error))?;
             self.partial = None;
         }
+
         if self.partial.is_none() {
             self.partial = frames::open_locked(&self.partial_path, true)?;
             if self.file()?.metadata()?.len() > 0 {
                 return Err(frames::already_running_error().into());
             }
         }
+
         self.check_not_renamed()?;
         self.write_header(source)
             .map_err(|error| self.write_error(error))?;
@@ -239,6 +246,7 @@ impl FileSink {
                 bytes += batch.len() as u64;
                 parts.push(batch);
             }
+
             // A topic source returns each gap as a separate chunk.
             let kind = if lost.is_empty() {
                 RECORDS_FRAME
@@ -247,6 +255,7 @@ impl FileSink {
             };
             self.append(kind, &parts.concat())
                 .map_err(|error| self.write_error(error))?;
+
             self.partitions
                 .entry(partition)
                 .or_insert(PartitionRange {
@@ -256,6 +265,7 @@ impl FileSink {
                 })
                 .end = next;
         }
+
         Ok((records, bytes))
     }
 

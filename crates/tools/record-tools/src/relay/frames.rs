@@ -43,13 +43,16 @@ pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<FrameR
         HEADER_BYTES => {}
         _ => return Ok(FrameRead::Truncated),
     }
+
     if header[9..] != header_crc(*position, &header[..9]) {
         return Ok(FrameRead::Damaged);
     }
+
     let length = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
     if length > MAX_BYTES {
         return Ok(FrameRead::Damaged);
     }
+
     let mut content = Vec::with_capacity(length.min(MAX_PREALLOC_BYTES));
     if file.take(length as u64).read_to_end(&mut content)? < length {
         return Ok(FrameRead::Truncated);
@@ -57,6 +60,7 @@ pub(super) fn read(file: &mut dyn Read, position: &mut u64) -> io::Result<FrameR
     if header[5..9] != crc32c::crc32c(&content).to_be_bytes() {
         return Ok(FrameRead::Damaged);
     }
+
     *position += (HEADER_BYTES + length) as u64;
     Ok(FrameRead::Frame(header[0], content))
 }

@@ -124,6 +124,7 @@ impl PartitionState {
                 self.missed.retain(|offsets| offsets.start < self.read);
             }
         }
+
         Some(())
     }
 }
@@ -160,10 +161,12 @@ impl Journal {
         if journal.length > 0 {
             return Err(frames::already_running_error().into());
         }
+
         journal.write_meta(JournalMeta {
             version: VERSION,
             ..notes
         })?;
+
         for (partition, &(start, target_end)) in (0..).zip(partitions) {
             journal.begin(partition, start)?;
             journal.take(
@@ -174,6 +177,7 @@ impl Journal {
                 },
             )?;
         }
+
         journal.sync()?;
         frames::sync_parent_dir(path)
             .with_context(|| format!("cannot write {}", path.display()))?;
@@ -213,6 +217,7 @@ impl Journal {
         file.rewind().with_context(unreadable)?;
         self.length = 0;
         self.lanes = BTreeMap::new();
+
         loop {
             match frames::read(&mut file, &mut self.length).with_context(unreadable)? {
                 FrameRead::Frame(METADATA_FRAME, content) => {
@@ -368,11 +373,13 @@ impl Journal {
                 .or_default()
                 .push(&mut committed.offset);
         }
+
         // Sort in descending order, so that the lowest offset can be popped.
         waiting
             .values_mut()
             .for_each(|offsets| offsets.sort_unstable_by(|a, b| b.cmp(a)));
         self.sync()?;
+
         self.replay(&mut |partition, source, target| {
             let Some(offsets) = waiting.get_mut(&partition) else {
                 return;
@@ -381,11 +388,13 @@ impl Journal {
                 *offset = target + ((*offset).max(source.start) - source.start);
             }
         })?;
+
         for (partition, offsets) in waiting {
             offsets
                 .into_iter()
                 .for_each(|offset| *offset = self.partition_state(partition).target_end);
         }
+
         Ok(())
     }
 }
@@ -400,6 +409,7 @@ fn decode(rest: &mut &[u8]) -> Option<(i32, JournalStep)> {
                 .fold(0, |number, byte| number << 7 | i64::from(byte & 0x7f)),
         )
     };
+
     let kind = number()?;
     let partition = number()?;
     let skip = number()?;

@@ -70,12 +70,14 @@ fn build(
             MERGE_COMPRESSED_BELOW_BYTES
         };
         let is_merged = merges && bytes.len() < small.min(room / 2);
+
         if is_as_produced && bytes.len() <= max_batch_bytes && !is_merged {
             packed.close(piece.partition, max_batch_bytes)?;
             packed.note(header.base_offset..header.next_offset(), piece.next)?;
             packed.batches.push(bytes.to_vec());
             continue;
         }
+
         batch.visit_records(DecompressionLimits::default(), |mut record| {
             let needed = record.size_bytes + MAX_RECORD_GROWTH_BYTES;
             if packed.open.as_ref().is_some_and(|open| {
@@ -91,6 +93,7 @@ fn build(
             anyhow::Ok(open.append_record_ref(&record)?)
         })?;
     }
+
     packed.close(piece.partition, max_batch_bytes)?;
     Ok(packed)
 }

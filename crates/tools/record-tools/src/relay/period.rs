@@ -34,6 +34,7 @@ impl Period {
             .map(|extent| extent.start..extent.end)
             .collect();
         let mut narrow = whole.clone();
+
         if let Some(from) = self.from {
             let starts = offsets_for_time(source, &whole, from).await?;
             narrow
@@ -42,6 +43,7 @@ impl Period {
                 .for_each(|(range, start)| range.start = start);
             description.oldest_ms = description.oldest_ms.map(|oldest| oldest.max(from));
         }
+
         let mut late = 0;
         if let Some(to) = self.to {
             let ends = offsets_for_time(source, &narrow, to).await?;
@@ -56,6 +58,7 @@ impl Period {
                 .collect();
             late = count_in_time_range(source, rest, self.from.unwrap_or(0)..to).await?;
         }
+
         for (partition, (extent, range)) in
             (0..).zip(description.partitions.iter_mut().zip(&narrow))
         {
@@ -72,6 +75,7 @@ impl Period {
                 gaps.retain(|gap| !gap.is_empty());
             }
         }
+
         source.set_unread(narrow);
         Ok(late)
     }
@@ -97,12 +101,14 @@ async fn offsets_for_time(
                 offset.clamp(range.start, range.end)
             }
         };
+
         places = ranges
             .iter()
             .zip(listed)
             .map(|(range, listed)| within(range, listed.offset))
             .collect();
     }
+
     let mut found: Vec<Option<i64>> = vec![None; ranges.len()];
     let mut reader = Reader::new(
         source,
@@ -112,6 +118,7 @@ async fn offsets_for_time(
             .map(|(place, range)| place..range.end)
             .collect(),
     );
+
     loop {
         let round = reader.next().await?;
         if round.is_empty() {
@@ -121,6 +128,7 @@ async fn offsets_for_time(
                 .map(|(range, first)| first.unwrap_or(range.end))
                 .collect());
         }
+
         for piece in round {
             let first = &mut found[piece.partition as usize];
             for batch in &piece.batches {
@@ -164,6 +172,7 @@ impl Reader<'_> {
                 }
                 self.source.next().await
             };
+
             match (attempt.await, &mut self.backoff) {
                 (Err(error), Some(backoff)) => {
                     self.must_seek = true;

@@ -61,10 +61,12 @@ pub async fn run_copy(
         left: source.count_remaining(&sink.positions()),
         ..CopyProgress::default()
     };
+
     if let Sink::Topic(sink) = &mut sink {
         // Do not count the records that planning found in the target: an earlier run wrote them.
         sink.take_confirmed_counts();
     }
+
     while tally.left > 0 && !stops.get() {
         let before = tally.left;
         let attempt = async {
@@ -72,6 +74,7 @@ pub async fn run_copy(
                 sink.settle().await?;
                 sink.check_sole_writer()?;
             }
+
             source.seek(&sink.positions()).await?;
             let mut round = source.next().await?;
             loop {
@@ -84,6 +87,7 @@ pub async fn run_copy(
                 }
             }
         };
+
         match attempt.await {
             Ok(()) => break,
             Err(error) => {
@@ -94,6 +98,7 @@ pub async fn run_copy(
             }
         }
     }
+
     if let Sink::Topic(sink) = sink {
         sink.journal.sync()
     } else {

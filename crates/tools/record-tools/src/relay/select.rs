@@ -47,6 +47,7 @@ pub(super) fn select_committed(
     let mut aborting = BTreeSet::new();
     let mut piece = PartitionChunk::empty(partition, wanted.start);
     let mut at = 0;
+
     while piece.next < wanted.end {
         let batch = match BatchView::parse(&bytes[at..]) {
             Err(BatchError::Truncated { .. }) => break,
@@ -62,13 +63,16 @@ pub(super) fn select_committed(
             batch => batch?,
         };
         batch.verify_crc()?;
+
         let header = batch.header();
         let whole = bytes.slice(at..at + batch.bytes().len());
         at += whole.len();
+
         while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset())
         {
             aborting.insert(producer);
         }
+
         let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
         if header.is_control() {
             let marker = batch
@@ -87,8 +91,10 @@ pub(super) fn select_committed(
                 trim_batch(&batch, piece.next..wanted.end)?
             });
         }
+
         piece.next = header.next_offset().clamp(piece.next, wanted.end);
     }
+
     Ok(piece)
 }
 

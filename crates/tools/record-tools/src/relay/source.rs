@@ -125,9 +125,11 @@ impl Source {
             .map(|(at, it)| (at, it.start))
             .collect();
         self.order.arrange(&mut wanted, |(partition, _)| partition);
+
         let Some(&(first, offset)) = wanted.first() else {
             return Ok(Vec::new());
         };
+
         let mut pieces = Vec::new();
         let mut starts = Vec::new();
         for data in topic.fetch(&wanted, IsolationLevel::ReadCommitted).await? {
@@ -136,17 +138,20 @@ impl Source {
                 .unread
                 .get_mut(partition as usize)
                 .context("a broker returned a partition that was not requested")?;
+
             let piece = if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                 if starts.is_empty() {
                     starts = topic
                         .list(OffsetSpec::Earliest, IsolationLevel::ReadUncommitted)
                         .await?;
                 }
+
                 let lost = unread.start
                     ..starts
                         .get(partition as usize)
                         .map_or(0, |start| start.offset)
                         .min(unread.end);
+
                 if lost.is_empty() {
                     return Err(RetriableError(format!(
                         "{} ends before offset {}",
@@ -157,6 +162,7 @@ impl Source {
                 } else if !self.allows_gaps {
                     return Err(deleted_offsets_error(partition, &lost).into());
                 }
+
                 self.gaps
                     .entry(partition)
                     .or_insert_with(|| lost.clone())
@@ -171,6 +177,7 @@ impl Source {
                     .flatten()
                     .map(|it| (it.first_offset, it.producer_id))
                     .collect();
+
                 select_committed(partition, &topic.bytes_of(&data)?, aborted, unread.clone())
                     .with_context(|| {
                         format!(
@@ -180,12 +187,14 @@ impl Source {
                         )
                     })?
             };
+
             if piece.next > unread.start {
                 unread.start = piece.next;
                 self.order.move_to_end(&partition);
                 pieces.push(piece);
             }
         }
+
         if pieces.is_empty() {
             // An empty fetch is not the end: quotas, remote storage or a new leader can cause it.
             return Err(RetriableError(format!(
@@ -194,6 +203,7 @@ impl Source {
             ))
             .into());
         }
+
         Ok(pieces)
     }
 }

@@ -34,6 +34,7 @@ fn log(random: &mut Random) -> (Vec<Bytes>, Vec<(i64, i64)>, Vec<Record>) {
             2 | 3 => builder.producer(5, 0, 0).transactional(true),
             _ => builder,
         };
+
         for _ in 0..=random.below(20) {
             offset += if has_gaps { random.below(3) as i64 } else { 0 };
             let value = vec![offset as u8; random.below(900) as usize];
@@ -48,6 +49,7 @@ fn log(random: &mut Random) -> (Vec<Bytes>, Vec<(i64, i64)>, Vec<Record>) {
                 .unwrap();
             offset += 1;
         }
+
         let batch = builder.finish().unwrap();
         match kind {
             2 => aborted.push((first, 5)),
@@ -58,6 +60,7 @@ fn log(random: &mut Random) -> (Vec<Bytes>, Vec<(i64, i64)>, Vec<Record>) {
                     .map(Result::unwrap),
             ),
         }
+
         batches.push(batch);
         if matches!(kind, 2 | 3) {
             let mut marker = BatchBuilder::new(Compression::None)
@@ -72,6 +75,7 @@ fn log(random: &mut Random) -> (Vec<Bytes>, Vec<(i64, i64)>, Vec<Record>) {
             batches.push(marker.finish().unwrap());
         }
     }
+
     (batches, aborted, committed)
 }
 
@@ -83,6 +87,7 @@ fn packed_batches_have_exactly_the_committed_records_in_the_range() {
         let wanted = random.below(30) as i64..30 + random.below(200) as i64;
         let limit = 1100 + random.below(20_000) as usize;
         expected.retain(|record| wanted.contains(&record.offset));
+
         let packed = pack(
             &select_committed(0, &batches.concat().into(), aborted, wanted).unwrap(),
             limit,
@@ -90,6 +95,7 @@ fn packed_batches_have_exactly_the_committed_records_in_the_range() {
         .unwrap();
         let mut offsets = packed.offsets.into_iter().flatten();
         let mut found = Vec::new();
+
         for bytes in &packed.batches {
             let batch = BatchView::parse(bytes).unwrap();
             batch.header().check_from_client().unwrap();
@@ -119,6 +125,7 @@ fn ordinary_batches_are_merged_unless_the_builder_refuses_their_times() {
             bytes[17..21].copy_from_slice(&crc.to_be_bytes());
             bytes
         };
+
         let log: Vec<u8> = (0..10).flat_map(batch).collect();
         pack(
             &select_committed(0, &log.into(), Vec::new(), 0..10).unwrap(),
@@ -128,6 +135,7 @@ fn ordinary_batches_are_merged_unless_the_builder_refuses_their_times() {
         .batches
         .len()
     };
+
     assert_eq!((packed(0), packed(-5000)), (1, 10));
 }
 
@@ -145,6 +153,7 @@ fn a_message_of_the_old_format_becomes_a_batch() {
     .concat();
     message.extend([0, 0, 0, 3, b'o', b'l', b'd']);
     assert!(select_committed(0, &message.clone().into(), Vec::new(), 0..9).is_err());
+
     message[12..16].copy_from_slice(&0x6b5cb3c7_u32.to_be_bytes());
     let piece = select_committed(0, &message.into(), Vec::new(), 0..9).unwrap();
     let record = BatchView::parse(&piece.batches[0])
@@ -194,8 +203,10 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
     let path = dir.path().join("journal");
     let mut journal = Journal::create(&path, JournalMeta::default(), &[(10, 100)]).unwrap();
     assert!(Journal::open(&path).is_err(), "it is locked");
+
     let send = |skip, count| JournalStep::Send { skip, count };
     let arrive = |skip, count| JournalStep::Arrive { skip, count };
+
     // Offsets 10, 11, 15 and 16 arrive at 100, 101, 102 and 110. Then 17 is lost, and 300 follows.
     for step in [
         send(0, 2),
@@ -208,6 +219,7 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
     ] {
         journal.take(0, step).unwrap();
     }
+
     let group = |(name, offset): (usize, i64)| {
         (
             name.to_string(),
@@ -220,6 +232,7 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
             )]),
         )
     };
+
     let mut groups: GroupOffsets = [0, 11, 12, 15, 16, 17, 301]
         .into_iter()
         .enumerate()
@@ -241,6 +254,7 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
         .and_then(|()| journal.sync())
         .unwrap();
     drop(journal);
+
     let mut bytes = fs::read(&path).unwrap();
     for (length, zeros) in (synced..bytes.len()).flat_map(|length| [(length, 0), (length, 50)]) {
         fs::write(&path, [&bytes[..length], &vec![0; zeros]].concat()).unwrap();
@@ -250,6 +264,7 @@ fn a_journal_survives_a_torn_end_and_translates_offsets() {
             "{length} bytes"
         );
     }
+
     bytes[synced - 1] ^= 1;
     fs::write(&path, bytes).unwrap();
     assert!(Journal::open(&path).is_err_and(|error| error.to_string().contains("is damaged")));

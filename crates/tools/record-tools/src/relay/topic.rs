@@ -90,6 +90,7 @@ impl Topic {
                 AutoCreate::Never,
             )
             .await?;
+
         for topic in response.topics {
             ApiError::check(topic.error_code, None)
                 .with_context(|| format!("topic '{}'", self.name))?;
@@ -103,6 +104,7 @@ impl Topic {
                     .into());
             }
         }
+
         Ok(())
     }
 
@@ -173,6 +175,7 @@ impl Topic {
             };
             by_leader.entry(leader).or_default().push(asked);
         }
+
         let max_bytes = (READ_ROUND_BYTES / by_leader.len().max(1)).max(MIN_FETCH_BYTES) as i32;
         let mut pending = Vec::new();
         for (leader, partitions) in by_leader {
@@ -183,6 +186,7 @@ impl Topic {
                 partitions,
                 ..Default::default()
             }];
+
             let request = FetchRequest {
                 max_wait_ms: 500,
                 min_bytes: 1,
@@ -191,6 +195,7 @@ impl Topic {
                 topics,
                 ..Default::default()
             };
+
             let version = connection
                 .version_up_to::<FetchRequest>(self.highest_version())
                 .map_err(ClientError::from)?;
@@ -200,6 +205,7 @@ impl Topic {
                     .map_err(ClientError::from)?,
             );
         }
+
         let mut fetched = Vec::new();
         for pending in pending {
             let response = pending.answer().await.map_err(ClientError::from)?;
@@ -211,6 +217,7 @@ impl Topic {
                     .flat_map(|topic| topic.partitions),
             );
         }
+
         Ok(fetched)
     }
 

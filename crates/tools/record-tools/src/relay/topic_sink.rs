@@ -192,6 +192,7 @@ impl TopicSink {
     pub async fn settle(&mut self) -> anyhow::Result<()> {
         self.acknowledged.clear();
         self.topic.refresh().await?;
+
         for (partition, range) in
             (0..).zip(self.topic.ranges(IsolationLevel::ReadUncommitted).await?)
         {
@@ -204,16 +205,19 @@ impl TopicSink {
                 );
                 return Err(Failure::new(text).advise(RESTART_ADVICE).into());
             }
+
             self.search(partition, &range).await?;
             if self.journal.partition_state(partition).target_end < range.end {
                 self.shared = Some(partition);
             }
+
             if self.diverged.remove(&partition)
                 == Some(self.journal.partition_state(partition).position())
             {
                 self.journal.take(partition, JournalStep::Abandon)?;
             }
         }
+
         Ok(())
     }
 
@@ -223,6 +227,7 @@ impl TopicSink {
         let name = self.topic.partition(partition);
         let mut seen = self.journal.partition_state(partition).target_end;
         let mut unconfirmed_count = self.journal.partition_state(partition).unconfirmed_count();
+
         // Counts the offsets removed by retention or compaction since this copy's last batch.
         let mut removed = 0;
         while seen.max(range.start) < range.end {
@@ -238,6 +243,7 @@ impl TopicSink {
                 if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                     break;
                 }
+
                 for batch in Batches::new(&self.topic.bytes_of(&data)?) {
                     let header = match batch {
                         Err(BatchError::Truncated { .. }) => break,
@@ -248,8 +254,10 @@ impl TopicSink {
                     if header.next_offset() <= seen {
                         continue;
                     }
+
                     removed += (header.base_offset - seen).max(0);
                     seen = header.next_offset();
+
                     if header.producer_id == self.journal.notes().producer_id {
                         unconfirmed_count -= self.found(
                             partition,
@@ -262,6 +270,7 @@ impl TopicSink {
                     }
                 }
             }
+
             // A throttled or stalled broker returns no records, which says nothing about the
             // target.
             if seen == before {
@@ -272,6 +281,7 @@ impl TopicSink {
                 break;
             }
         }
+
         let unknown = (removed + (range.end - seen).max(0)).min(unconfirmed_count);
         if unknown > 0 && !self.writing.allows_gaps {
             let text = format!("{name} has already removed records that show how far the copy got");
@@ -279,6 +289,7 @@ impl TopicSink {
                 .advise("add --allow-gaps to count them as copied")
                 .into());
         }
+
         self.assumed += unknown;
         if unknown > 0 {
             self.confirm_records(partition, 0, unknown, 0)
@@ -304,6 +315,7 @@ impl TopicSink {
                 & i32::MAX,
         );
         let skip = header.base_offset - partition_state.target_end - ahead;
+
         let count = header.count_from_offsets();
         if header.producer_epoch != self.epoch(partition)
             || ahead > removed
@@ -318,9 +330,11 @@ impl TopicSink {
                 .advise(format!("use the latest journal, or {RESTART_ADVICE}"))
                 .into());
         }
+
         if header.timestamp_type() == TimestampType::LogAppendTime {
             return Err(self.log_append_time_error(partition).into());
         }
+
         self.confirm_records(partition, 0, ahead, 0)?;
         self.confirm_records(partition, skip, count, header.size_bytes())?;
         Ok(ahead + count)
@@ -377,6 +391,7 @@ impl TopicSink {
                 self.diverged.insert(partition, partition_state.position());
                 continue;
             }
+
             let unsent = partition_state.read..piece.next;
             for lost in clamp_ranges(&piece.lost, unsent.clone()) {
                 self.journal.take(
@@ -387,6 +402,7 @@ impl TopicSink {
                     },
                 )?;
             }
+
             for offsets in clamp_ranges(&packed.offsets, unsent) {
                 let skip = offsets.start - self.journal.partition_state(partition).read;
                 self.journal.take(
@@ -397,10 +413,12 @@ impl TopicSink {
                     },
                 )?;
             }
+
             if let skip @ 1.. = piece.next - self.journal.partition_state(partition).read {
                 self.journal
                     .take(partition, JournalStep::Send { skip, count: 0 })?;
             }
+
             let mut ahead = 0;
             for mut bytes in packed.batches {
                 let mut batch = BatchViewMut::parse(&mut bytes)?;
@@ -413,6 +431,7 @@ impl TopicSink {
                     sequence,
                     false,
                 );
+
                 let header = batch.header();
                 ahead += i64::from(header.record_count);
                 queues
@@ -421,6 +440,7 @@ impl TopicSink {
                     .push_back((header, bytes.into()));
             }
         }
+
         if self.diverged.is_empty() {
             Ok(queues)
         } else {
@@ -439,6 +459,7 @@ impl TopicSink {
             } else {
                 1
             };
+
             for (turn, (header, bytes)) in queue.drain(..count).enumerate() {
                 let (data, headers) = requests.entry((leader, turn)).or_default();
                 data.push(PartitionProduceData {
@@ -449,6 +470,7 @@ impl TopicSink {
                 headers.push((index, header));
             }
         }
+
         let cluster = self.topic.admin.cluster().clone();
         let timeout_ms = i32::try_from(cluster.request_timeout().as_millis()).unwrap_or(i32::MAX);
         let mut connections = BTreeMap::new();
@@ -458,6 +480,7 @@ impl TopicSink {
             if turn == 0 {
                 connections.insert(leader, cluster.connection(leader, Use::General).await?);
             }
+
             let topic = TopicProduceData {
                 name: self.topic.name.clone(),
                 topic_id: self.topic.id,
@@ -471,6 +494,7 @@ impl TopicSink {
                 topic_data: vec![topic],
                 ..Default::default()
             };
+
             let connection = &connections[&leader];
             let version = connection
                 .version_up_to::<ProduceRequest>(self.topic.highest_version())
@@ -482,6 +506,7 @@ impl TopicSink {
                 headers,
             ));
         }
+
         for (pending, headers) in pending {
             let response = pending.answer().await.map_err(ClientError::from)?;
             let mut answers = response
@@ -490,6 +515,7 @@ impl TopicSink {
                 .flat_map(|topic| topic.partition_responses)
                 .map(|it| (it.index, it))
                 .collect_map();
+
             for (partition, header) in headers {
                 self.handle_response(
                     answers
@@ -499,6 +525,7 @@ impl TopicSink {
                 )?;
             }
         }
+
         Ok(())
     }
 
@@ -526,6 +553,7 @@ impl TopicSink {
                     .advise(format!("{advice}, and run this again"))
                     .into()
             };
+
             return Err(match code {
                 // A batch that was not visible during recovery already has this sequence number.
                 ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => {
@@ -550,10 +578,12 @@ impl TopicSink {
                 _ => anyhow::Error::new(ClientError::from(error)).context(place),
             });
         }
+
         // For a duplicate batch, Apache Kafka returns the original batch's timestamp.
         if ![NO_TIMESTAMP, sent.max_timestamp].contains(&answer.log_append_time_ms) {
             return Err(self.log_append_time_error(partition).into());
         }
+
         let skip = answer.base_offset - partition_state.target_end;
         let begins_epoch = partition_state.epochs > 0 && partition_state.arrived == 0;
         if skip < 0 || (skip > 0 && (!self.writing.appends || begins_epoch)) {
@@ -564,6 +594,7 @@ impl TopicSink {
             ))
             .into());
         }
+
         self.acknowledged.insert(partition);
         self.confirm_records(partition, skip, sent.record_count.into(), sent.size_bytes())
     }

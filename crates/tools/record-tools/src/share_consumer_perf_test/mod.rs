@@ -118,6 +118,7 @@ async fn run_benchmark(
         writeln!(session.out, "{columns}")?;
         session.out.flush()?;
     }
+
     let consumers = tokio::select! {
         consumers = connect(session, &request) => consumers?,
         exit = signals.next() => return Ok(exit),
@@ -128,6 +129,7 @@ async fn run_benchmark(
     let total = Arc::new(AtomicU64::new(0));
     let (windows, mut reports) = mpsc::unbounded_channel();
     let mut reading = JoinSet::new();
+
     for (number, consumer) in consumers.iter().enumerate() {
         let reader = Reader {
             number,
@@ -137,6 +139,7 @@ async fn run_benchmark(
         };
         reading.spawn(reader.run(windows.clone()));
     }
+
     drop(windows);
     let mut counts = vec![Count::default(); consumers.len()];
     let mut interrupted = None;
@@ -171,6 +174,7 @@ async fn run_benchmark(
             }
         }
     }
+
     let elapsed = started.elapsed();
     if interrupted.is_none() {
         for consumer in &consumers {
@@ -185,6 +189,7 @@ async fn run_benchmark(
             .iter()
             .for_each(|consumer| consumer.commit_async());
     }
+
     let timed_out = interrupted.is_none()
         && counts.iter().map(|count| count.records).sum::<u64>() < request.limits.records;
     print_results(
@@ -198,10 +203,12 @@ async fn run_benchmark(
         },
         timed_out,
     )?;
+
     let mut closing = JoinSet::new();
     for consumer in consumers {
         closing.spawn(async move { consumer.close(CLOSE_TIMEOUT).await });
     }
+
     while closing.join_next().await.is_some() {}
     Ok(common::exit_code(session, interrupted, timed_out))
 }
@@ -224,6 +231,7 @@ fn print_results(
         bytes: sum(|count| count.bytes),
     };
     let client_id = |number: usize| request.configs[number].client_id("");
+
     if session.format() == Format::Json {
         let mut result = of(all).to_json("total");
         result["timedOut"] = json!(timed_out);
@@ -234,6 +242,7 @@ fn print_results(
         print_json(session, &result)?;
         return Ok(session.out.flush()?);
     }
+
     if request.by_consumer {
         for (number, count) in counts.iter().enumerate() {
             let id = client_id(number);
@@ -245,9 +254,11 @@ fn print_results(
             )?;
         }
     }
+
     if timed_out {
         common::print_timeout_warning(session, request.limits.timeout)?;
     }
+
     writeln!(session.out, "{}", of(all).columns(request, all)?)?;
     if request.report.print_metrics {
         for (number, count) in counts.iter().enumerate() {
@@ -262,6 +273,7 @@ fn print_results(
             metrics::print(&mut session.out, vec![read])?;
         }
     }
+
     Ok(session.out.flush()?)
 }
 
@@ -281,15 +293,18 @@ async fn connect(
         .map_err(unwrap_client_error)?;
         consumers.push(Arc::new(consumer));
     }
+
     let cluster = consumers[0].cluster();
     if !session.compat()
         && let Err(error) = cluster.topic(&request.topic, AutoCreate::Never).await
     {
         return Err(common::topic_error(&request.topic, error.into()));
     }
+
     for consumer in &consumers {
         consumer.subscribe([request.topic.as_str()]);
     }
+
     Ok(consumers)
 }
 
@@ -309,6 +324,7 @@ impl Reader {
         let mut reported_at = Zoned::now();
         let mut count = Count::default();
         let mut before = Count::default();
+
         while self.total.load(Ordering::Relaxed) < self.request.limits.records
             && last_read.elapsed() <= self.request.limits.timeout
         {
@@ -320,6 +336,7 @@ impl Reader {
             if records.is_empty() {
                 continue;
             }
+
             last_read = Instant::now();
             let size =
                 |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
@@ -330,6 +347,7 @@ impl Reader {
                 .sum::<u64>();
             self.total
                 .fetch_add(records.len() as u64, Ordering::Relaxed);
+
             let elapsed = last_read - reported;
             if elapsed >= self.request.limits.reporting_interval {
                 let now = Zoned::now();
@@ -338,6 +356,7 @@ impl Reader {
                     elapsed,
                     count: count.since(before),
                 };
+
                 // Ignore errors: the receiver is dropped if another reader fails.
                 let _ = windows.send(Window {
                     consumer: self.number,
@@ -348,6 +367,7 @@ impl Reader {
                 before = count;
             }
         }
+
         Ok((self.number, count))
     }
 }

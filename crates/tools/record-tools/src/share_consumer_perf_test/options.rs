@@ -61,6 +61,7 @@ pub(super) fn command() -> Command {
          test --num-records 1000000\n  kafka-share-consumer-perf-test --bootstrap-server \
          localhost:9092 --topic test --num-records 1000000 --threads 4 --output json",
     );
+
     args::with_general_args(command)
 }
 

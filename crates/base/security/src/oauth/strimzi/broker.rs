@@ -41,12 +41,14 @@ impl Rules {
         if !client::is_named(settings) {
             LOGIN_HANDLER.read(settings)?;
         }
+
         let options = Options::read(
             settings,
             module,
             &[BROKER_OPTIONS, UNSUPPORTED],
             EnvPrecedence::Wins,
         )?;
+
         if let Some(name) = UNSUPPORTED
             .split(' ')
             .find(|name| options.text(name).is_some())
@@ -57,6 +59,7 @@ impl Rules {
                  type",
             ));
         }
+
         let defaults = [
             ("access.token.is.jwt", true),
             ("enable.metrics", false),
@@ -64,6 +67,7 @@ impl Rules {
             ("jwks.ignore.key.use", false),
             ("force.jsonpath.username.extraction", false),
         ];
+
         defaults
             .into_iter()
             .try_for_each(|(name, default)| options.require(name, default))?;
@@ -84,6 +88,7 @@ impl Rules {
             )?),
             false => options.text("valid.issuer.uri").map(str::to_owned),
         };
+
         let audience = options
             .flag("check.audience", false)?
             .then(|| required("client.id", "oauth.check.audience needs it"))
@@ -93,10 +98,12 @@ impl Rules {
         let timing = refresh_timing(&options)?;
         let (mut settings, module) = options.to_kafka_settings(settings, module)?;
         settings.set(JWKS_URL, url);
+
         let mut location = JwksLocation::new(&settings, &module)?;
         if let JwksLocation::Http(endpoint) = &mut location {
             options.configure_endpoint(endpoint)?;
         }
+
         let keys = KeySource::load(location, timing)
             .await
             .map_err(|problem| options.error("jwks.endpoint.uri", &format!("fails: {problem}")))?;
@@ -120,6 +127,7 @@ impl Rules {
         if !jwt.header.get("kid").is_some_and(Value::is_string) {
             return Err("the token's header names no key (kid)".to_owned());
         }
+
         self.keys.verify(jwt)?;
         let expires_at_ms = jwt.time_ms("exp")?.ok_or_else(|| lacks("exp"))?;
         if now_ms >= expires_at_ms {
@@ -128,6 +136,7 @@ impl Rules {
                 (now_ms - expires_at_ms) / 1000
             ));
         }
+
         if let Some(expected) = self
             .issuer
             .as_deref()
@@ -138,6 +147,7 @@ impl Rules {
                 quote(text("iss").unwrap_or_default())
             ));
         }
+
         if self.checks_type
             && !jwt
                 .claim("typ")
@@ -150,6 +160,7 @@ impl Rules {
                     .to_owned(),
             );
         }
+
         if let Some(expected) = &self.audience
             && !jwt.strings("aud").contains(&expected.as_str())
         {
@@ -157,6 +168,7 @@ impl Rules {
                 "the token's audience does not include {expected:?}, which is oauth.client.id"
             ));
         }
+
         for (claim, prefix) in &self.names {
             match jwt.claim(claim) {
                 Some(Value::String(name)) if !name.is_empty() => {
@@ -166,6 +178,7 @@ impl Rules {
                 _ => {}
             }
         }
+
         Err(lacks(
             &self
                 .names
@@ -202,6 +215,7 @@ fn username_claims(options: &Options) -> Result<Vec<(String, String)>, SettingEr
             None => {}
         }
     }
+
     Ok(if names.is_empty() {
         vec![("sub".to_owned(), String::new())]
     } else {

@@ -46,6 +46,7 @@ pub(crate) fn build_token_source(
         .text(TOKEN_URL)
         .or(retriever::client_id(settings, module))
         .is_some();
+
     let options = Options::read(
         settings,
         module,
@@ -56,6 +57,7 @@ pub(crate) fn build_token_source(
             EnvPrecedence::Yields
         },
     )?;
+
     let written = CREDENTIALS
         .into_iter()
         .find(|name| module.text(&format!("oauth.{name}")).is_some());
@@ -66,6 +68,7 @@ pub(crate) fn build_token_source(
     });
     let (mut settings, mut module) = options.to_kafka_settings(settings, module)?;
     settings.set(LOGIN_HANDLER.key, "");
+
     for (name, kafkas) in [
         ("client.id", "clientId"),
         ("client.secret", "clientSecret"),
@@ -78,6 +81,7 @@ pub(crate) fn build_token_source(
                 .map(|value| (kafkas.to_owned(), Secret::new(value))),
         );
     }
+
     match credential.and_then(|name| Some((name, options.text(name)?))) {
         Some(("access.token", token)) => {
             return Ok((TokenSource::fixed(Secret::new(token)), module));
@@ -96,6 +100,7 @@ pub(crate) fn build_token_source(
             }
         },
     }
+
     let tokens = TokenSource::with_retriever(&settings, &module, &|| {
         retriever(&settings, &module, &options, credential)
     })?;
@@ -121,8 +126,11 @@ fn retriever(
             *value = form_encode(grant);
         }
     }
+
     options.configure_endpoint(&mut retriever.endpoint)?;
+
     const MAX_EXPIRY: &str = "max.token.expiry.seconds";
+
     // In Strimzi, a number below 1 turns the limit off.
     if options.text(MAX_EXPIRY).is_some_and(|text| text != "-1") {
         match options.number(MAX_EXPIRY)? {
@@ -131,6 +139,7 @@ fn retriever(
             _ => {}
         }
     }
+
     Ok(retriever)
 }
 
@@ -149,6 +158,7 @@ fn retriever_for_grant(
             )
         })
     };
+
     let id = required("client.id")?.trim();
     let secret = options.text("client.secret");
     let (grant, field, secret, mut fields) = match credential.trim_end_matches(".location") {
@@ -177,11 +187,13 @@ fn retriever_for_grant(
         }
     };
     fields.insert(0, ("grant_type", grant));
+
     fields.extend(
         ["scope", "audience"]
             .into_iter()
             .filter_map(|name| Some((name, options.text(name)?))),
     );
+
     let value = required(credential)?.trim();
     let file = credential
         .ends_with(".location")
@@ -193,6 +205,7 @@ fn retriever_for_grant(
         ),
         None => fields.push((field, value)),
     }
+
     let form = Form {
         headers: secret
             .map(|secret| retriever::basic_auth_header(&form_encode(id), &form_encode(secret)))
@@ -203,6 +216,7 @@ fn retriever_for_grant(
             .map(|(name, value)| (name, form_encode(value)))
             .collect(),
     };
+
     let endpoint = issuer::endpoint(settings, module, TOKEN_URL, "sasl.login")?;
     Ok(Retriever {
         endpoint,

@@ -77,12 +77,14 @@ impl Options {
             }
             options.values.insert(name.to_owned(), value.to_owned());
         }
+
         // Check this first: an environment variable meant for other programs must not fail the
         // login.
         options.require("enable.metrics", false)?;
         if outside == EnvPrecedence::Ignored {
             return Ok(options);
         }
+
         let java = java_properties::all()?;
         for name in lists
             .iter()
@@ -100,6 +102,7 @@ impl Options {
                 options.values.insert(name.to_owned(), value);
             }
         }
+
         Ok(options)
     }
 
@@ -158,6 +161,7 @@ impl Options {
     ) -> Result<(Settings, LoginModule), SettingError> {
         let mut settings = settings.clone();
         let mut module = module.clone();
+
         for kind in ["connect", "read"] {
             if let Some(seconds) = self.number(&format!("{kind}.timeout.seconds"))? {
                 // In Strimzi zero means the default timeout, while in Kafka it means no timeout.
@@ -168,9 +172,11 @@ impl Options {
                 );
             }
         }
+
         module
             .options
             .retain(|name, _| !name.starts_with("unsecuredLogin"));
+
         for (name, value) in &self.values {
             let extension = name
                 .strip_prefix(EXTENSION)
@@ -180,6 +186,7 @@ impl Options {
                 module.options.insert(name, Secret::new(value));
             }
         }
+
         Ok((settings, module))
     }
 

@@ -123,6 +123,7 @@ async fn jwt_header_cannot_bypass_signature_verification() {
         &json!({"sub": "alice", "iat": 1000, "exp": 2000}),
     ) + ".";
     assert!(authenticate(&broker, &unsigned).starts_with("the token's algorithm is \"none\""));
+
     for (header, expected) in [
         (json!({"alg": "HS256"}), "algorithm is \"HS256\""),
         (json!({"alg": "RS256", "kid": "P-256"}), "matches no key"),
@@ -149,6 +150,7 @@ async fn claims_are_checked() {
         ("sasl.oauthbearer.sub.claim.name", "iss"),
     ];
     let strict = broker_with_file(&expectations).await;
+
     for (broker, claims, expected) in [
         (&lax, json!({"exp": 1471}), "User:alice"),
         (&lax, json!({"exp": 1470}), "expired 30 s ago"),
@@ -278,6 +280,7 @@ async fn a_broker_does_not_start_without_keys() {
             "{error}"
         );
     }
+
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap();
     let limits = [
@@ -311,6 +314,7 @@ async fn https_uses_the_truststore_from_jaas_options() {
         .with_single_cert(vec![own.cert.der().clone()], key)
         .unwrap();
     let issuer = Issuer::start(&[(200, JWKS)], Some(Arc::new(config).into())).await;
+
     let trusting = async |pem: String| {
         let text = format!(
             "{OAUTH_MODULE} required ssl.truststore.type=PEM ssl.truststore.certificates={pem:?};"
@@ -327,6 +331,7 @@ async fn https_uses_the_truststore_from_jaas_options() {
             .unwrap_err()
             .ends_with("go into sasl.jaas.config)")
     );
+
     trusting(own.cert.pem()).await.unwrap();
     assert_eq!(issuer.requests(), ["GET - "]);
 }

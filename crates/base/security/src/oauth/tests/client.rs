@@ -64,11 +64,13 @@ async fn a_token_is_shared_and_renewed_before_it_expires() {
         None,
     )
     .await;
+
     let client = client(&issuer.url, &[]).unwrap();
     assert_eq!(
         tokio::join!(token_at(&client, 0), token_at(&client, 0)),
         (Ok(first.clone()), Ok(first.clone()))
     );
+
     for (seconds, token, requests) in [
         (699, first.as_str(), 1),
         (700, "opaque", 2),
@@ -85,6 +87,7 @@ async fn a_token_is_shared_and_renewed_before_it_expires() {
             "at {seconds}"
         );
     }
+
     let error = format!(
         "cannot get a token from {}: the server answered 401 Unauthorized: \"invalid_client\"",
         issuer.url
@@ -164,8 +167,10 @@ async fn an_assertion_is_signed_with_the_private_key() {
             ("sasl.oauthbearer.assertion.claim.sub", "property"),
             ("sasl.oauthbearer.assertion.claim.jti.include", "true"),
         ];
+
         request(&properties).await
     };
+
     for request in [
         signed("RS256", "rsa.pem", "passphrase").await.unwrap(),
         signed("es256", "p256.pem", "").await.unwrap(),
@@ -178,6 +183,7 @@ async fn an_assertion_is_signed_with_the_private_key() {
             json!({"iss": "me", "sub": "template", "iat": 1000, "exp": 1300, "nbf": 940})
         );
     }
+
     assert!(
         signed("RS256", "p256.pem", "")
             .await

@@ -123,10 +123,12 @@ impl GssapiClient {
                 is_final: true,
             });
         }
+
         let login = self.login();
         let was_accepted = self.state().accepting_hosts.contains(&host);
         let ticket = self.ticket_with_timeout(&login, &host).await?;
         self.state().has_had_ticket = true;
+
         let line = format!(
             "{} is authenticating to {}",
             quote(&ticket.client().to_string()),
@@ -137,6 +139,7 @@ impl GssapiClient {
         } else {
             tracing::debug!("{line}");
         }
+
         let (initiator, token) = Initiator::start(&ticket, true).map_err(to_credential_error)?;
         Ok((
             Box::new(GssapiExchange {
@@ -203,6 +206,7 @@ impl GssapiClient {
             Err(error) if !error.is_retriable() => error,
             result => return result.map_err(to_credential_error),
         };
+
         if login.principal().await.is_err() {
             // As in Java, the error is retriable if the client ever had a ticket, since `kinit` may
             // fix it.
@@ -211,10 +215,12 @@ impl GssapiClient {
                 is_final: !self.state().has_had_ticket,
             });
         }
+
         self.state().names.remove(host);
         let Some(name) = host_name::reverse_lookup(host).await else {
             return Err(to_credential_error(error));
         };
+
         let ticket = login
             .service_ticket(service, &name)
             .await
@@ -246,6 +252,7 @@ fn credential_sources(options: &Options, config: &Config) -> Result<Vec<Source>,
             principal: principal.clone(),
         });
     }
+
     if let Some(password) = &options.password {
         let principal = principal.clone().ok_or_else(|| {
             SettingError("sasl.password needs a principal: set sasl.username".to_owned())
@@ -255,6 +262,7 @@ fn credential_sources(options: &Options, config: &Config) -> Result<Vec<Source>,
             password: password.expose().to_owned(),
         });
     }
+
     let from_keytab = options.keytab(config).and_then(|keytab| {
         let Some(keytab) = keytab else {
             return Ok(None);
@@ -265,6 +273,7 @@ fn credential_sources(options: &Options, config: &Config) -> Result<Vec<Source>,
             .map_err(options::to_setting_error)?;
         Ok(Some(Source::Keytab { principal, keytab }))
     });
+
     match from_keytab {
         Ok(source) => sources.extend(source),
         // Only warn about a bad keytab, since Java does not open it while the cache has a ticket.
@@ -273,6 +282,7 @@ fn credential_sources(options: &Options, config: &Config) -> Result<Vec<Source>,
         }
         Err(error) => return Err(error),
     }
+
     Ok(sources)
 }
 
@@ -346,6 +356,7 @@ impl GssapiExchange {
                             .to_owned(),
                     );
                 }
+
                 let choice = [
                     &NO_SECURITY_LAYER[..],
                     self.ticket.client().to_string().as_bytes(),

@@ -78,6 +78,7 @@ impl Options {
                 "ticketCache",
             ],
         )?;
+
         let store = |switch: &str, name: &str| match (is_true(module, switch), module.text(name)) {
             (true, name) => Ok(Some(name.map_or(CredentialStore::Default, store_from_name))),
             (false, None) => Ok(None),
@@ -85,6 +86,7 @@ impl Options {
                 "{name} takes effect only with {switch}=true; add that, or remove {name}"
             ))),
         };
+
         let principal = java_properties::get("sun.security.krb5.principal")?
             .map(|property| property.value.as_str());
         let options = Options {
@@ -97,11 +99,13 @@ impl Options {
             is_verbose: is_true(module, "debug"),
             ..Options::default()
         };
+
         if is_true(module, "renewTGT") && options.cache.is_none() {
             return Err(invalid(
                 "renewTGT takes effect only with useTicketCache=true; add that, or remove renewTGT",
             ));
         }
+
         options.require_credentials("useKeyTab=true and keyTab=\"FILE\", or useTicketCache=true")
     }
 
@@ -116,12 +120,14 @@ impl Options {
                 "useDefaultCcache",
             ],
         )?;
+
         let store = |url: &str, default: &str| {
             module
                 .text(url)
                 .map(store_from_name)
                 .or(is_true(module, default).then_some(CredentialStore::Default))
         };
+
         let options = Options {
             principal: module.text("principal").map(str::to_owned),
             keytab: store("useKeytab", "useDefaultKeytab"),

@@ -63,6 +63,7 @@ impl GssapiServer {
         };
         let acceptor =
             Acceptor::new(config, principal, keytab).map_err(options::to_setting_error)?;
+
         if settings.prefixed_text(RULES).is_some() {
             warnings.push(format!(
                 "{} is ignored, as in Kafka: a node reads {}",
@@ -70,12 +71,14 @@ impl GssapiServer {
                 listener.prefixed(RULES)
             ));
         }
+
         if !namer.has_applicable_rule() {
             warnings.push(format!(
                 "nobody can log in with GSSAPI: add a RULE to {RULES}, or DEFAULT and a \
                  default_realm in krb5.conf"
             ));
         }
+
         Ok(GssapiServer {
             acceptor,
             namer,
@@ -93,6 +96,7 @@ impl GssapiServer {
                 auth_failure(error)
             }
         };
+
         let (context, proof) = self.acceptor.accept(token).map_err(refusal)?;
         if let Some(service) = &self.required_service
             && !context
@@ -106,6 +110,7 @@ impl GssapiServer {
                 quote(&context.service().to_string())
             )));
         }
+
         let user = self
             .namer
             .short_name(context.client())
@@ -115,6 +120,7 @@ impl GssapiServer {
             user,
             has_offered_layers: false,
         });
+
         match proof {
             Some(proof) => Ok(HandshakeStep::Challenge(proof, accepted)),
             None => accepted.step(&[]),
@@ -145,12 +151,14 @@ impl AcceptedClient {
             let offer = self.context.wrap(&NO_SECURITY_LAYER);
             return Ok(HandshakeStep::Challenge(offer, self));
         }
+
         let client = quote(&self.context.client().to_string());
         if !allows_no_security_layer(&self.context.unwrap(message).map_err(auth_failure)?) {
             return Err(auth_failure(format!(
                 "{client} requested a Kerberos security layer, which is not supported; use SASL_SSL"
             )));
         }
+
         // Like Kafka, ignore the trailing authorization id (librdkafka always sends `kafkaclient`).
         // The identity comes only from the ticket.
         tracing::debug!(

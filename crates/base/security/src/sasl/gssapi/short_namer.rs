@@ -69,12 +69,14 @@ impl ShortNamer {
         if !(2..=3).contains(&parts.len()) || !parts.iter().all(|part| is_simple_name(part)) {
             return Err(refusal("takes only NAME@REALM and NAME/HOST@REALM, not"));
         }
+
         let found = self.rules.iter().find_map(|rule| match rule {
             Rule::Default => {
                 (self.default_realm.as_deref() == Some(parts[0])).then(|| Ok(parts[1].to_owned()))
             }
             Rule::Translate(translation) => translation.apply(&parts).transpose(),
         });
+
         match found {
             Some(Ok(name)) if name.is_empty() => Err(refusal("gives an empty name to")),
             Some(Ok(name)) if !is_simple_name(&name) => {
@@ -102,6 +104,7 @@ impl TranslationRule {
     fn parse(rule: &str, grammar: &Regex) -> Result<TranslationRule, String> {
         const EXPECTED: &str = "expected DEFAULT or RULE:[N:FORMAT](PATTERN)s/FROM/TO/[g][/L|/U], \
                                 with commas between the rules";
+
         let groups = grammar
             .find_all(rule)
             .next()
@@ -113,6 +116,7 @@ impl TranslationRule {
             .and_then(|digits| digits.parse().ok())
             .filter(|_| group(0) == Some(rule))
             .ok_or(EXPECTED)?;
+
         let compile =
             |pattern: &str| Regex::new(pattern).map_err(|problem| quote(&problem.to_string()));
         let substitution = match group(4).zip(group(5)) {
@@ -123,6 +127,7 @@ impl TranslationRule {
             }
             None => None,
         };
+
         Ok(TranslationRule {
             parts,
             format: parse_format(group(2).unwrap_or_default(), parts).ok_or(format!(

@@ -118,6 +118,7 @@ impl ScramExchange {
         if !first.nonce.starts_with(&self.nonce) {
             return Err("the broker's SCRAM challenge has a mismatched nonce".to_owned());
         }
+
         let least = self.client.mechanism.min_iterations();
         if !(least..=MAX_ITERATIONS).contains(&first.iterations) {
             return Err(format!(
@@ -126,6 +127,7 @@ impl ScramExchange {
                 first.iterations
             ));
         }
+
         let without_proof = format!(
             "c={},r={}",
             BASE64_STANDARD.encode(gs2::HEADER),

@@ -97,24 +97,28 @@ impl ScramServer {
         } = challenged;
         let last = ClientFinal::parse(message)
             .ok_or_else(|| self.refusal("the final SCRAM message is malformed"))?;
+
         if last.nonce != nonce && last.nonce.strip_prefix(&first.nonce) != Some(nonce) {
             return Err(self.refusal(format!(
                 "user {} answered with a mismatched nonce",
                 quote(&first.user)
             )));
         }
+
         if last.binding != first.binding {
             return Err(self.refusal(format!(
                 "user {} did not repeat the GS2 header of the first message",
                 quote(&first.user)
             )));
         }
+
         let auth_message = format!("{},{challenge},{}", first.bare, last.without_proof);
         let found = if first.is_token {
             self.find_token(first, users, now_ms)
         } else {
             self.find_user(&first.user, users)
         };
+
         // Verify even for unknown users, so that timing does not reveal which users exist.
         let is_valid = is_valid_proof(
             self.mechanism,
@@ -123,6 +127,7 @@ impl ScramServer {
             &last.proof,
         );
         let (user, login) = found.map_err(|reason| self.refusal(reason))?;
+
         if !is_valid {
             let kind = if first.is_token {
                 "delegation token"
@@ -131,6 +136,7 @@ impl ScramServer {
             };
             return Err(self.refusal(format!("wrong password for {kind} {}", quote(&first.user))));
         }
+
         let reply = format!(
             "v={}",
             BASE64_STANDARD.encode(sign(self.mechanism, &user.server_key, &auth_message))
@@ -159,6 +165,7 @@ impl ScramServer {
                 None => format!("unknown user {}", quote(name)),
             });
         };
+
         let least = self.mechanism.min_iterations();
         if user.iterations < least {
             return Err(format!(
@@ -166,6 +173,7 @@ impl ScramServer {
                 quote(name)
             ));
         }
+
         Ok((user, Login::from_user(name)))
     }
 
@@ -185,11 +193,13 @@ impl ScramServer {
         if token.expires_at_ms <= now_ms {
             return Err(format!("delegation token {} has expired", quote(id)));
         }
+
         let salt = self.fake_salt(first)?;
         let mut known = self.token_users.lock();
         if known.len() == known.capacity() && !known.contains_key(id) {
             known.retain(|id, _| users.token(id).is_some());
         }
+
         let derive = || {
             Keys::derive(
                 self.mechanism,
@@ -199,6 +209,7 @@ impl ScramServer {
             )
             .user
         };
+
         let user = known.entry(id.clone()).or_insert_with(derive).clone();
         Ok((
             user,

@@ -52,6 +52,7 @@ fn the_settings_choose_version_and_suite() {
         ),
         ProtocolVersion::TLSv1_2
     );
+
     let suites = "ssl.cipher.suites=TLS_CHACHA20_POLY1305_SHA256,TLS_AES_256_GCM_SHA384";
     assert_eq!(
         negotiate("", suites)
@@ -61,6 +62,7 @@ fn the_settings_choose_version_and_suite() {
             .suite(),
         CipherSuite::TLS13_CHACHA20_POLY1305_SHA256
     );
+
     for (of_client, of_server, advice) in [
         (VERSIONS[0], VERSIONS[1], "compare ssl.enabled.protocols"),
         (VERSIONS[1], VERSIONS[0], "compare ssl.enabled.protocols"),
@@ -106,6 +108,7 @@ fn unsupported_settings_cause_an_error_or_warning() {
     ] {
         assert_contains(&error_of(&[KEYSTORE, setting]), cause);
     }
+
     let warnings = server(&[
         KEYSTORE,
         REQUIRED,
@@ -113,6 +116,7 @@ fn unsupported_settings_cause_an_error_or_warning() {
     ])
     .warnings()
     .concat();
+
     for part in [
         "skipping TLSv1,",
         "ssl.provider has no effect",
@@ -120,6 +124,7 @@ fn unsupported_settings_cause_an_error_or_warning() {
     ] {
         assert_contains(&warnings, part);
     }
+
     assert!(
         ClientTls::new(&settings(&[
             TRUSTSTORE,
@@ -137,6 +142,7 @@ fn a_client_without_a_fitting_certificate_is_anonymous_or_refused() {
             .unwrap(),
     );
     let requesting = server(&[KEYSTORE, TRUSTSTORE, "ssl.client.auth=requested"]);
+
     for (keystore, cause) in [
         (
             VERSIONS[0],

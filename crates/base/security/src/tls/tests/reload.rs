@@ -63,6 +63,7 @@ fn subject_and_san_changes_need_opt_in() {
                 .unwrap(),
         )
     };
+
     let server = server(&[&keystore("CN=node", &["a", "b"])]);
     let validate = |subject, hosts, more| {
         server
@@ -102,6 +103,7 @@ fn truststore_change_invalidates_sessions() {
             let server = server(&[KEYSTORE, TRUSTSTORE, client_auth]);
             let mut resuming = client(&[KEYSTORE, TRUSTSTORE, version]).config();
             Arc::make_mut(&mut resuming).resumption = rustls::client::Resumption::default();
+
             let connect = || {
                 let mut connecting =
                     ClientConnection::new(resuming.clone(), server_name("localhost").unwrap())

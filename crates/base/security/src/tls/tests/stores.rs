@@ -41,6 +41,7 @@ fn keystores_of_keytool_and_openssl_work() {
             SUBJECT,
         );
     }
+
     for key in ["aes.key", "3des.key"] {
         assert_mutual_tls(
             &[
@@ -117,6 +118,7 @@ fn pem_parsing_tolerates_formatting_differences() {
         "0 s:CN = localhost\n{}---\nend",
         pem().replace("-\n-", "-\nBag Attributes: <none>\n-")
     );
+
     for bytes in with_breaks.into_iter().chain([
         marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         marked.into(),
@@ -151,6 +153,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
             "{error}"
         );
     };
+
     refuses(
         &[],
         "TLS needs a certificate: set listener.name.x.ssl.keystore.location",
@@ -167,6 +170,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
         &["ssl.keystore.location=@make"],
         "make is neither PEM, PKCS12 nor JKS",
     );
+
     refuses(
         &["ssl.keystore.location=@trust.jks"],
         "trust.jks has no private key",
@@ -175,6 +179,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
         &["ssl.keystore.location=@rsa1024.pem"],
         "has a key that is not supported: use RSA with 2048",
     );
+
     for store in [
         "ssl.keystore.location=@keytool.jks",
         "ssl.keystore.location=@key-password.p12",
@@ -192,6 +197,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
             "has a key with another password: check ssl.key.password",
         );
     }
+
     refuses(
         &["ssl.key.location=@v1.key"],
         "has no certificate: set ssl.certificate.location",
@@ -208,6 +214,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
         &[KEYSTORE, "ssl.truststore.location=@trust.p12"],
         "trust.p12 is encrypted: set ssl.truststore.password",
     );
+
     refuses(
         &[KEYSTORE, "ssl.keystore.type=PKCS11"],
         "PKCS11 is not supported",
@@ -224,6 +231,7 @@ fn an_unusable_store_is_refused_with_its_cause() {
         &[&format!("ssl.keystore.key={}", pem().repeat(2))],
         "several private keys",
     );
+
     refuses(
         &[&format!("ssl.keystore.location={}", pem())],
         "must be the path of a file",

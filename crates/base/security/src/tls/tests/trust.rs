@@ -104,6 +104,7 @@ fn assert_key_refused(key: CertifiedKey, truststore: &str, cause: &str) {
                 TRUSTSTORE
             },
         ]);
+
         let server = server(&[KEYSTORE, REQUIRED, truststore]);
         let mut of_client = client.config();
         let mut of_server = server.config();
@@ -111,6 +112,7 @@ fn assert_key_refused(key: CertifiedKey, truststore: &str, cause: &str) {
             Side::Client => Arc::make_mut(&mut of_server).cert_resolver = key.clone(),
             Side::Server => Arc::make_mut(&mut of_client).client_auth_cert_resolver = key.clone(),
         }
+
         let mut connecting =
             ClientConnection::new(of_client, server_name("localhost").unwrap()).unwrap();
         let (side, error) = run_handshake(
@@ -194,12 +196,14 @@ fn a_wrong_certificate_is_refused_even_if_the_truststore_has_it() {
             "unknown or malformed extension 1.2.3",
         ),
     ];
+
     let root = root();
     for (change, cause) in cases {
         let leaf = leaf(&root, change);
         assert_refused(&leaf, &root, cause);
         assert_refused(&leaf, &leaf, cause);
     }
+
     let usage_is_null = leaf(&root, |it| {
         it.custom_extensions.push(CustomExtension::from_oid_content(
             &[2, 5, 29, 37],
@@ -231,6 +235,7 @@ fn a_wrong_authority_is_refused() {
         ),
         (add_critical_extension, "extension 1.2.3"),
     ];
+
     let root = root();
     for (change, cause) in cases {
         assert_refused(
@@ -239,6 +244,7 @@ fn a_wrong_authority_is_refused() {
             cause,
         );
     }
+
     let last = ca("CN=last", Some(&root), |it| {
         it.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
     });
@@ -351,6 +357,7 @@ fn name_constraints_hold() {
             excluded_subtrees: Vec::new(),
         });
     });
+
     for trusted in [&root, &middle] {
         let truststore = truststore_settings(leaf_pem(trusted));
         assert_mutual_tls(
@@ -362,6 +369,7 @@ fn name_constraints_hold() {
             trusted,
             "name constraints",
         );
+
         let by_subject = server(&[&keystore_settings(&issue_certificate(
             "CN=other",
             &[],
@@ -442,6 +450,7 @@ fn the_host_must_be_in_the_certificate() {
                 .as_deref(),
             error
         );
+
         for off in [
             "ssl.endpoint.identification.algorithm=",
             "ssl.endpoint.identification.algorithm=none",

@@ -105,6 +105,7 @@ mod tests {
             5, 23, 6, 24, 7, 21, 8, 22, 9, 20, 12, 13, 10, 11, 18, 19, 16, 17, 14, 15, 0, 1, 2, 3,
             4,
         ];
+
         for order in [&full[..], &doubled[..]] {
             let mut keys: Vec<String> =
                 (0..order.len()).map(|index| format!("/d{index}")).collect();
@@ -112,6 +113,7 @@ mod tests {
                 map_order(keys.iter().map(String::as_str), DEFAULT_CAPACITY),
                 order
             );
+
             sort_as_map(&mut keys, String::as_str);
             assert_eq!(
                 keys,

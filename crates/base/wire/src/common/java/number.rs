@@ -10,6 +10,7 @@ pub fn fixed(value: f64, places: usize) -> String {
     if let Some(name) = non_finite_name(value) {
         return name.to_owned();
     }
+
     let shortest = format!("{}", value.abs());
     let (whole, fraction) = shortest.split_once('.').unwrap_or((&shortest, ""));
     let kept: String = fraction
@@ -18,6 +19,7 @@ pub fn fixed(value: f64, places: usize) -> String {
         .take(places)
         .collect();
     let mut digits: Vec<u8> = whole.bytes().chain(kept.bytes()).collect();
+
     if fraction
         .as_bytes()
         .get(places)
@@ -35,6 +37,7 @@ pub fn fixed(value: f64, places: usize) -> String {
             None => digits.insert(0, b'1'),
         }
     }
+
     let (whole, fraction) = digits.split_at(digits.len() - places);
     let sign = if value.is_sign_negative() { "-" } else { "" };
     let point = if places == 0 { "" } else { "." };
@@ -64,6 +67,7 @@ fn format_shortest(value: impl Into<f64> + Copy + Display + UpperExp) -> String 
     if let Some(name) = non_finite_name(wide) {
         return name.to_owned();
     }
+
     let size = wide.abs();
     let text = if size == 0.0 || (1e-3..1e7).contains(&size) {
         format!("{value}")
@@ -76,6 +80,7 @@ fn format_shortest(value: impl Into<f64> + Copy + Display + UpperExp) -> String 
             (digits, Some(exponent))
         });
     let point = if digits.contains('.') { "" } else { ".0" };
+
     match exponent {
         Some(exponent) => format!("{digits}{point}E{exponent}"),
         None => format!("{digits}{point}"),
@@ -123,9 +128,11 @@ mod tests {
         ] {
             assert_eq!(parse_double(text), Some(number), "{text}");
         }
+
         assert_eq!(parse_double("-Infinity"), Some(f64::NEG_INFINITY));
         assert_eq!(parse_double("\u{1}1e+2f\0"), Some(100.0));
         assert!(parse_double("-NaN").is_some_and(f64::is_nan));
+
         for text in [
             "",
             "inf",

@@ -411,6 +411,7 @@ impl BatchBuilder {
                 "cannot write transactional messages without a valid producer id",
             ));
         }
+
         if self.producer_id != NO_PRODUCER_ID {
             if self.producer_epoch < 0 {
                 return Err(BatchError::Unwritable("invalid negative producer epoch"));
@@ -419,6 +420,7 @@ impl BatchBuilder {
                 return Err(BatchError::Unwritable("invalid negative sequence number"));
             }
         }
+
         let Some(last_offset) = self.last_offset.filter(|_| self.record_count > 0) else {
             return Ok(Vec::new());
         };
@@ -438,6 +440,7 @@ impl BatchBuilder {
                 compressed
             }
         };
+
         let length = i32::try_from(batch.len() - LOG_OVERHEAD)
             .map_err(|_| BatchError::Unwritable("the batch is larger than 2147483647 bytes"))?;
         let header = BatchHeader {

@@ -108,6 +108,7 @@ impl BatchHeader {
         if bytes.len() < LOG_OVERHEAD {
             return Err(truncated(LOG_OVERHEAD));
         }
+
         let length = i32_at(bytes, LENGTH_POS);
         if length < SMALLEST_LENGTH {
             return Err(BatchError::InvalidLength {
@@ -115,23 +116,28 @@ impl BatchHeader {
                 length,
             });
         }
+
         if bytes.len() < HEADER_SIZE_UP_TO_MAGIC {
             return Err(truncated(HEADER_SIZE_UP_TO_MAGIC));
         }
+
         match bytes[MAGIC_POS] as i8 {
             2 => {}
             magic @ 0..=1 => return Err(BatchError::OldMagic { position: 0, magic }),
             magic => return Err(BatchError::InvalidMagic { position: 0, magic }),
         }
+
         if (length as usize) < BATCH_OVERHEAD - LOG_OVERHEAD {
             return Err(BatchError::InvalidLength {
                 position: 0,
                 length,
             });
         }
+
         if bytes.len() < BATCH_OVERHEAD {
             return Err(truncated(BATCH_OVERHEAD));
         }
+
         Ok(BatchHeader {
             base_offset: i64_at(bytes, 0),
             length,
@@ -237,6 +243,7 @@ impl BatchHeader {
         } else {
             return Ok(());
         };
+
         Err(BatchError::InvalidBatch(text))
     }
 
@@ -448,6 +455,7 @@ mod tests {
     fn old_and_impossible_magic_are_told_apart() {
         let mut bytes = [0u8; 61];
         bytes[11] = 49;
+
         for magic in [0, 1] {
             bytes[16] = magic;
             assert_eq!(
@@ -458,6 +466,7 @@ mod tests {
                 })
             );
         }
+
         for magic in [3, 0x80] {
             bytes[16] = magic;
             assert_eq!(
@@ -468,6 +477,7 @@ mod tests {
                 })
             );
         }
+
         bytes[16] = 2;
         assert!(BatchHeader::parse(&bytes).is_ok());
         bytes[11] = 48;

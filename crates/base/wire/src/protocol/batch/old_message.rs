@@ -57,6 +57,7 @@ impl OldMessage {
             *at += N;
             Ok(found)
         }
+
         fn field(bytes: &Bytes, at: &mut usize) -> Result<Option<Bytes>, &'static str> {
             let Ok(len) = usize::try_from(i32::from_be_bytes(number(bytes, at)?)) else {
                 return Ok(None);
@@ -69,12 +70,14 @@ impl OldMessage {
             *at = end;
             Ok(Some(field))
         }
+
         let mut at = 0;
         let offset = i64::from_be_bytes(number(bytes, &mut at)?);
         at = OVERHEAD;
         let crc = u32::from_be_bytes(number(bytes, &mut at)?);
         let mut computed = flate2::Crc::new();
         computed.update(&bytes[at..]);
+
         let [magic, attributes] = number(bytes, &mut at)?.map(u8::cast_signed);
         let timestamp = if magic == 0 {
             -1
@@ -85,6 +88,7 @@ impl OldMessage {
         let value = field(bytes, &mut at)?;
         let size_bytes = bytes.len() as u64;
         let computed = computed.sum();
+
         Ok(OldMessage {
             offset,
             size_bytes,
@@ -185,6 +189,7 @@ impl OldMessage {
             messages.plain = Some(self.clone());
             return Ok(messages);
         }
+
         let value = self
             .value
             .as_ref()
@@ -198,11 +203,13 @@ impl OldMessage {
             compression => compression.decompress(value, limit),
         };
         messages.content = Bytes::from(content.map_err(|error| error.to_string())?);
+
         let last = last_offset(&messages.content)?
             .ok_or("Found invalid compressed record set with no inner records")?;
         if self.magic > 0 {
             messages.append_time =
                 (self.time() == TimestampType::LogAppendTime).then_some(self.timestamp);
+
             // Some versions of librdkafka left the wrapper's offset at 0.
             if self.offset != 0 {
                 messages.base_offset = self
@@ -218,6 +225,7 @@ impl OldMessage {
                     })?;
             }
         }
+
         Ok(messages)
     }
 }
@@ -401,11 +409,13 @@ pub(crate) mod tests {
                 "of old librdkafka"
             );
         }
+
         let absolute = [
             message(10, 0, None, None, Some(b"a")),
             message(12, 0, None, None, Some(b"b")),
         ];
         let mut lz4 = compressed(Compression::Lz4, &absolute);
+
         // Corrupt the descriptor checksum, as magic 0 producers did.
         lz4[6] ^= 0xff;
         assert_eq!(
@@ -422,6 +432,7 @@ pub(crate) mod tests {
         assert!(refused(1, None).contains("null value"));
         assert!(refused(1, Some(&compressed(Compression::Gzip, &[]))).contains("no inner records"));
         assert!(refused(4, Some(b"")).contains("zstd"));
+
         let nested = message(
             0,
             1,
@@ -436,6 +447,7 @@ pub(crate) mod tests {
             refused(1, Some(&compressed(Compression::Gzip, &[nested])))
                 .contains("must not be compressed")
         );
+
         let later = compressed(Compression::Gzip, &[message(9, 0, Some(1), None, None)]);
         assert!(refused(1, Some(&later)).contains("less than that of the last"));
         let bomb = message(

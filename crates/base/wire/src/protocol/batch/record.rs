@@ -80,6 +80,7 @@ impl<'a> RecordRef<'a> {
         all.extend_from_slice(self.key.unwrap_or_default());
         all.extend_from_slice(self.value.unwrap_or_default());
         all.extend_from_slice(self.headers);
+
         let all = Bytes::from(all);
         let headers_start = key_len + value_len;
         let mut cursor = Cursor::new(&all[headers_start..]);
@@ -95,6 +96,7 @@ impl<'a> RecordRef<'a> {
                 })
             })
             .collect();
+
         Record {
             offset: self.offset,
             timestamp: self.timestamp,
@@ -199,9 +201,11 @@ pub(super) fn parse_body(body: &[u8], base: DeltaBase) -> Result<RecordRef<'_>, 
     for _ in 0..header_count {
         cursor.header()?;
     }
+
     if cursor.remaining() != 0 {
         return Err(LONGER_THAN_CONTENT);
     }
+
     Ok(RecordRef {
         offset,
         timestamp,
@@ -234,9 +238,11 @@ pub(super) fn summarize(
     for _ in 0..header_count(body.varint()?, body.remaining())? {
         body.header()?;
     }
+
     if body.remaining() != 0 {
         return Err(LONGER_THAN_CONTENT);
     }
+
     Ok(RecordSummary {
         offset,
         timestamp,

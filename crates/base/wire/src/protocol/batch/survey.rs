@@ -22,11 +22,13 @@ pub(super) fn survey(header: &BatchHeader, records: &[u8]) -> Option<Survey> {
     if header.record_count <= 0 || header.timestamp_type() != TimestampType::CreateTime {
         return None;
     }
+
     let mut at = 0;
     let mut min_delta = i32::MAX;
     let mut max_delta = i32::MIN;
     let mut offsets_are_dense = true;
     let mut has_null_key = false;
+
     // An oversized length moves the cursor past the record's end, so the final comparison fails.
     for index in 0..header.record_count as u32 {
         let len = Zigzag::read(records, &mut at)?.len()?;
@@ -37,19 +39,23 @@ pub(super) fn survey(header: &BatchHeader, records: &[u8]) -> Option<Survey> {
         min_delta = min_delta.min(delta);
         max_delta = max_delta.max(delta);
         offsets_are_dense &= Zigzag::read(records, &mut at)? == Zigzag(index << 1);
+
         match Zigzag::read(records, &mut at)?.len() {
             Some(key_len) => at += key_len,
             None => has_null_key = true,
         }
+
         at += Zigzag::read(records, &mut at)?.len().unwrap_or(0);
         for _ in 0..Zigzag::read(records, &mut at)?.len()? {
             at += Zigzag::read(records, &mut at)?.len()?;
             at += Zigzag::read(records, &mut at)?.len().unwrap_or(0);
         }
+
         if at != end {
             return None;
         }
     }
+
     let min_timestamp = header.base_timestamp.checked_add(i64::from(min_delta))?;
     let max_timestamp = header.base_timestamp.checked_add(i64::from(max_delta))?;
     (at == records.len()).then_some(Survey {
@@ -133,6 +139,7 @@ mod tests {
             &mut body,
             random.next_u64() as i64 >> if huge { random.below(64) } else { 50 },
         );
+
         put_varint(
             &mut body,
             if random.below(20) == 0 {
@@ -141,6 +148,7 @@ mod tests {
                 index
             },
         );
+
         let field = |body: &mut Vec<u8>, len: i64| {
             put_varlong(body, len);
             body.resize(body.len() + len.max(0) as usize, b'x');
@@ -150,12 +158,15 @@ mod tests {
             random.below(300) as i64 - i64::from(random.below(10) == 0),
         );
         field(&mut body, random.below(300) as i64 - 1);
+
         let headers = random.below(3);
         put_varlong(&mut body, headers as i64);
+
         for _ in 0..headers {
             field(&mut body, random.below(10) as i64);
             field(&mut body, random.below(10) as i64 - 1);
         }
+
         let mut bytes = Vec::new();
         put_varlong(&mut bytes, body.len() as i64);
         bytes.append(&mut body);
@@ -177,6 +188,7 @@ mod tests {
             for index in 0..count {
                 bytes.extend(record(&mut random, index));
             }
+
             // Change some bytes, remove some, or add some.
             let payload = bytes.len() - BATCH_OVERHEAD;
             match random.below(8) {
@@ -190,18 +202,22 @@ mod tests {
                 2 => bytes.push(random.next_u64() as u8),
                 _ => {}
             }
+
             let length = (bytes.len() - 12) as i32;
             bytes[8..12].copy_from_slice(&length.to_be_bytes());
             bytes[57..61].copy_from_slice(&count.to_be_bytes());
+
             let batch = BatchView::parse(&bytes).expect("a batch");
             let expected = expected_survey(&batch);
             if let Some(survey) = batch.survey() {
                 assert_eq!(Some(survey), expected);
                 surveyed += 1;
             }
+
             sound += u32::from(expected.is_some());
             broken += u32::from(expected.is_none());
         }
+
         assert!(
             surveyed > 8_000 && sound > surveyed && broken > 2_000,
             "{surveyed} {sound} {broken}"

@@ -17,6 +17,7 @@ fn sample() -> Vec<Record> {
         header(b"\xff\xfe", Some(b"")),
         header(b"", Some(b"x")),
     ];
+
     let record = |i: i64,
                   key: Option<&'static [u8]>,
                   value: Option<&'static [u8]>,
@@ -27,6 +28,7 @@ fn sample() -> Vec<Record> {
         value: value.map(Bytes::from_static),
         headers,
     };
+
     vec![
         record(0, Some(b"key"), Some(b"value"), vec![]),
         record(1, None, Some(b""), headers),

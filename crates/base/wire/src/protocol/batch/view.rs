@@ -337,6 +337,7 @@ impl<'a> RecordCursor<'a> {
                 })),
             },
         };
+
         RecordCursor {
             base: DeltaBase::from_header(header),
             limits,
@@ -383,6 +384,7 @@ impl<'a> RecordCursor<'a> {
         if index == self.count && !matches!(self.source, Source::Ended(_)) {
             return None;
         }
+
         self.read += 1;
         let last = self.read == self.count;
         let result = match &mut self.source {
@@ -398,6 +400,7 @@ impl<'a> RecordCursor<'a> {
                 result => result,
             },
         };
+
         Some(result.map_err(|error| {
             self.source = Source::Ended(None);
             match error {
@@ -500,14 +503,17 @@ impl Stream<'_> {
         let offset = base.offset(body.varint()?);
         let key_len = body.skip_nullable()?;
         let value_len = body.skip_nullable()?;
+
         let headers = body.varint()?;
         for _ in 0..header_count(headers, body.remaining)? {
             body.skip_nullable()?.ok_or(NULL_HEADER_KEY)?;
             body.skip_nullable()?;
         }
+
         if body.remaining > 0 {
             return Err(LONGER_THAN_CONTENT.into());
         }
+
         Ok(RecordSummary {
             offset,
             timestamp,

@@ -31,6 +31,7 @@ pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let descriptor = [FLAGS, BLOCK_DESCRIPTOR];
     out.extend_from_slice(&descriptor);
     out.push(header_checksum(&descriptor));
+
     for block in input.chunks(BLOCK_SIZE) {
         let length_at = out.len();
         let start = length_at + 4;
@@ -38,6 +39,7 @@ pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
             start + lz4_flex::block::get_maximum_output_size(block.len()),
             0,
         );
+
         let len = lz4_flex::block::compress_into(block, &mut out[start..])
             .map_err(|error| invalid_data(error.to_string()))?;
         let stored = if len < block.len() {
@@ -50,6 +52,7 @@ pub(super) fn compress_into(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         };
         out[length_at..start].copy_from_slice(&stored.to_le_bytes());
     }
+
     out.extend_from_slice(&[0; 4]);
     Ok(())
 }
@@ -81,27 +84,33 @@ impl<'a> Decoder<'a> {
         if u32::from_le_bytes(take_array(&mut input)?) != MAGIC {
             return Err(invalid_data("not an lz4 frame"));
         }
+
         let descriptor = input;
         let [flags, block_descriptor] = take_array(&mut input)?;
         if flags >> 6 != 1 || flags & FLAG_RESERVED != 0 {
             return Err(invalid_data("unsupported lz4 frame version or flags"));
         }
+
         if flags & FLAG_INDEPENDENT == 0 {
             return Err(invalid_data(
                 "linked blocks of an lz4 frame are not supported",
             ));
         }
+
         if block_descriptor & 0x8f != 0 || block_descriptor >> 4 < 4 {
             return Err(invalid_data("invalid block size of an lz4 frame"));
         }
+
         if flags & FLAG_CONTENT_SIZE != 0 {
             take(&mut input, 8)?;
         }
+
         let checksummed = &descriptor[..descriptor.len() - input.len()];
         let [checksum] = take_array(&mut input)?;
         if check && checksum != header_checksum(checksummed) {
             return Err(invalid_data("lz4 frame descriptor checksum mismatch"));
         }
+
         Ok(Decoder {
             input,
             max_block_size: 1 << (2 * (block_descriptor >> 4) + 8),
@@ -124,6 +133,7 @@ impl<'a> Decoder<'a> {
         if self.finished {
             return Ok(false);
         }
+
         let word = u32::from_le_bytes(take_array(&mut self.input)?);
         let len = (word & !UNCOMPRESSED) as usize;
         if len == 0 {
@@ -134,25 +144,30 @@ impl<'a> Decoder<'a> {
             )?;
             return Ok(false);
         }
+
         if len > self.max_block_size {
             return Err(invalid_data("a block of an lz4 frame is too large"));
         }
+
         let stored = take(&mut self.input, len)?;
         if self.block_checksums
             && u32::from_le_bytes(take_array(&mut self.input)?) != XxHash32::oneshot(0, stored)
         {
             return Err(invalid_data("lz4 block checksum mismatch"));
         }
+
         if word & UNCOMPRESSED != 0 {
             out.extend_from_slice(stored);
             return Ok(true);
         }
+
         // Each length byte adds at most 255 bytes to a match, which bounds the output.
         let start = out.len();
         out.resize(
             start + self.max_block_size.min(len.saturating_mul(255) + 64),
             0,
         );
+
         let written = lz4_flex::block::decompress_into(stored, &mut out[start..])
             .map_err(|error| invalid_data(error.to_string()))?;
         out.truncate(start + written);

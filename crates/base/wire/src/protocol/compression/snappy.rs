@@ -64,9 +64,11 @@ impl<'a> Decoder<'a> {
         while self.input.starts_with(&MAGIC) && !self.raw {
             skip_header(&mut self.input)?;
         }
+
         if self.input.is_empty() {
             return Ok(false);
         }
+
         let compressed = if self.raw {
             std::mem::take(&mut self.input)
         } else {
@@ -75,11 +77,13 @@ impl<'a> Decoder<'a> {
         };
         let broken = |error: snap::Error| invalid_data(error.to_string());
         let len = snap::raw::decompress_len(compressed).map_err(broken)?;
+
         if len > compressed.len().saturating_mul(MAX_EXPANSION) {
             return Err(invalid_data(
                 "a snappy block declares an impossible uncompressed size",
             ));
         }
+
         let start = out.len();
         out.resize(start + len, 0);
         let written = snap::raw::Decoder::new()

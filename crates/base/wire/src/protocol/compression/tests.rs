@@ -63,6 +63,7 @@ fn compression_levels_match_kafka() {
                 "{compression} {level}"
             );
         }
+
         for level in bad {
             assert!(
                 compression
@@ -166,6 +167,7 @@ fn lz4_frames_kafka_cannot_read_are_refused() {
     assert!(with_descriptor(0x61, 0x40).is_err(), "dictionary");
     assert!(with_descriptor(0xa0, 0x40).is_err(), "version 2");
     assert!(with_descriptor(0x60, 0x30).is_err(), "block size");
+
     let mut wrong_checksum = out.clone();
     wrong_checksum[6] ^= 1;
     assert!(Compression::Lz4.decompress(&wrong_checksum, 100).is_err());
@@ -183,6 +185,7 @@ fn truncated_streams_are_errors() {
         compression
             .compress_into(None, &text(1000), &mut out)
             .unwrap();
+
         for len in 0..out.len() {
             // A snappy stream may end after its header, and an empty input is an empty raw block.
             let valid = compression == Compression::Snappy && (len == 16 || len == 0);

@@ -408,6 +408,7 @@ pub(in crate::config) fn old_defaults(
     let mut add = |shows_age: &str, key: &str, value: &str| {
         defaults.push((shows_age.to_owned(), key.to_owned(), value.to_owned()))
     };
+
     if is_old {
         add(SERVER_NAME, "schema.name.adjustment.mode", "avro");
         let is_avro = |key: &&str| {
@@ -419,6 +420,7 @@ pub(in crate::config) fn old_defaults(
             add(SERVER_NAME, "field.name.adjustment.mode", "avro");
         }
     }
+
     for (prefix, transform) in without_delete_mode(config) {
         match transform {
             "UnwrapFromEnvelope" => add(
@@ -432,6 +434,7 @@ pub(in crate::config) fn old_defaults(
             _ => {}
         }
     }
+
     defaults.retain(|(_, key, _)| !config.contains_key(key));
     defaults.extend(skipped_truncates(class, config));
     defaults
@@ -493,6 +496,7 @@ pub(in crate::config) fn note_implicit_settings(
                 .to_owned(),
         );
     }
+
     let is_old = is_debezium_1(class, config);
     for (prefix, _) in without_delete_mode(config)
         .filter(|(_, transform)| *transform == "ExtractNewRecordState" && !is_old)

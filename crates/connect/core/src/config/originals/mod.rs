@@ -184,6 +184,7 @@ pub fn samples_of_original_keys(class: &str) -> Vec<(String, &'static str)> {
             entry.name,
             if entry.is_prefix { "kafka.topic" } else { "" }
         );
+
         match entry.policy {
             KeyPolicy::Renamed(successor) => {
                 (key, successor.values.first().map_or("7", |(old, _)| *old))
@@ -194,6 +195,7 @@ pub fn samples_of_original_keys(class: &str) -> Vec<(String, &'static str)> {
             _ => (key, "7"),
         }
     };
+
     rule_keys_for_class(class, false)
         .into_iter()
         .map(sample)

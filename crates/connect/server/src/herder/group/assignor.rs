@@ -88,6 +88,7 @@ impl Assignor {
         };
         let mut sharing = members.clone();
         let mut held = BTreeMap::new();
+
         for (member, state) in &mut sharing {
             let (own, shared) = split(&state.held);
             state.held = shared;
@@ -100,6 +101,7 @@ impl Assignor {
                 },
             );
         }
+
         let (wanted, shared) = split(configured);
         let mut assignments = self.assign(protocol, &shared, &sharing, now);
         let of_others: Jobs = held
@@ -108,6 +110,7 @@ impl Assignor {
             .flat_map(|(_, jobs)| jobs.clone())
             .collect();
         let allowed = &wanted - &of_others;
+
         for (member, assignment) in &mut assignments {
             if member == reserved.member {
                 assignment.assigned.extend(&allowed - &held[member]);
@@ -116,6 +119,7 @@ impl Assignor {
                 assignment.revoked.extend(held[member].iter().cloned());
             }
         }
+
         assignments
     }
 
@@ -317,6 +321,7 @@ mod tests {
                 simulate_rebalance(&mut assignor, &jobs, &mut members, 4 * SECOND)["a1"].delay,
                 7 * SECOND
             );
+
             members.extend(returns.then(|| member("b2", "b")));
             let (now, heir) = if returns {
                 (5 * SECOND, "b2")
@@ -359,6 +364,7 @@ mod tests {
         let jobs = configured_jobs(&[2, 2]);
         let mut members: Members = [member("a", "u"), member("b", "u")].into();
         simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
+
         let reserved = ReservedJobs {
             member: "b",
             jobs: &|job| job.task.is_none(),
@@ -373,15 +379,18 @@ mod tests {
                 &members,
                 SECOND,
             );
+
             for (id, state) in &mut members {
                 state.held = &(&state.held - &assignments[id].revoked) | &assignments[id].assigned;
             }
+
             assert_eq!(
                 [connectors(&members["a"]), connectors(&members["b"])],
                 expected
             );
             assert_eq!(members["a"].held.len(), 2);
         }
+
         let eager =
             assignor.assign_with_reserved(&reserved, Protocol::Eager, &jobs, &members, SECOND);
         assert_eq!(

@@ -85,12 +85,14 @@ impl<'a> Lease<'a> {
                     .lease
                     .filter(|_| !matches!(group.leader, Leader::Unknown(_)))
             };
+
             if end.is_some_and(|end| end <= Instant::now()) {
                 self.give_up(
                     "this worker has not reached its group's coordinator within session.timeout.ms",
                 );
                 continue;
             }
+
             tokio::select! {
                 () = sleep_until(end.unwrap_or_else(Instant::now)), if end.is_some() => {}
                 _ = membership.changed() => {}
@@ -109,12 +111,14 @@ impl<'a> Lease<'a> {
             if generation_id < 0 {
                 continue;
             }
+
             let request = HeartbeatRequest {
                 group_id: self.group.group_id.clone(),
                 generation_id,
                 member_id,
                 ..Default::default()
             };
+
             // If the coordinator hangs, there must be time left to find its successor.
             match self
                 .heartbeat(
@@ -166,6 +170,7 @@ impl<'a> Lease<'a> {
             if generation >= 0 {
                 return;
             }
+
             let Some(Ok(group)) = admin
                 .describe_classic_groups(&groups)
                 .await
@@ -173,6 +178,7 @@ impl<'a> Lease<'a> {
             else {
                 continue;
             };
+
             let Some(own) = group
                 .members
                 .iter()
@@ -180,6 +186,7 @@ impl<'a> Lease<'a> {
             else {
                 continue;
             };
+
             let earlier = group.members.iter().filter(|it| {
                 it.member_id != own_id && (&it.client_id, &it.host) == (&own.client_id, &own.host)
             });
@@ -189,6 +196,7 @@ impl<'a> Lease<'a> {
                     group_instance_id: None,
                 })
                 .collect();
+
             if !earlier.is_empty()
                 && admin
                     .remove_members_from_group(&groups[0], &earlier)

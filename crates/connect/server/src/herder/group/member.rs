@@ -108,6 +108,7 @@ impl<'a> Member<'a> {
                 ),
             }
         }
+
         let urls: BTreeSet<&str> = members
             .values()
             .map(|state| state.url.as_str())
@@ -118,6 +119,7 @@ impl<'a> Member<'a> {
                  its own listeners or rest.advertised.host.name"
             );
         }
+
         let furthest = members
             .values()
             .map(|state| state.revision)
@@ -125,6 +127,7 @@ impl<'a> Member<'a> {
             .unwrap_or(0);
         let is_failed = !self.catch_up(furthest).await;
         let configs = self.core.configs.snapshot();
+
         // Only the leader stores task configs and fences tasks, and followers need REST for that.
         let lacks_ports = urls.contains(NO_URL);
         let exactly_once = self.core.worker.config().exactly_once();
@@ -133,6 +136,7 @@ impl<'a> Member<'a> {
             member: &response.leader,
             jobs: &is_reserved,
         };
+
         let mut assignments = match is_failed {
             true => BTreeMap::new(),
             false => self.assignor.assign_with_reserved(
@@ -143,6 +147,7 @@ impl<'a> Member<'a> {
                 self.began.elapsed(),
             ),
         };
+
         self.owners.clear();
         for (id, state) in &members {
             let assigned = assignments
@@ -157,6 +162,7 @@ impl<'a> Member<'a> {
                     .map(|job| (job.clone(), state.url.clone())),
             );
         }
+
         let leader = &response.leader;
         let leader_url = &self.core.context.url;
         let revision = configs.revision.max(furthest);
@@ -171,6 +177,7 @@ impl<'a> Member<'a> {
             };
             Ok((id.clone(), assignment.encode(protocol)?))
         };
+
         response
             .members
             .iter()
@@ -194,7 +201,9 @@ impl<'a> Member<'a> {
             revoked,
             delay,
         } = assignment;
+
         self.lease.renew(self.joined_at);
+
         // The group may just have switched to the eager protocol, while members still held jobs.
         let revoked = if protocol == Protocol::Eager {
             &self.state.held - &assigned
@@ -203,18 +212,22 @@ impl<'a> Member<'a> {
         };
         self.core
             .reschedule(&mut |schedule| schedule.revoke(&revoked));
+
         if !self.catch_up(revision).await {
             self.is_behind = true;
             self.lease
                 .give_up("this worker cannot read the config topic within worker.sync.timeout.ms");
             return Err(NextStep::Leave("taking too long to read the log").into());
         }
+
         if is_failed {
             sleep(REJOIN_BACKOFF).await;
             return Err(NextStep::Join.into());
         }
+
         self.protocol = Some(protocol);
         self.refusal = None;
+
         self.core.membership.send_modify(|group| {
             let leader = if leader == group.member.0 {
                 self.term += u64::from(!matches!(group.leader, Leader::This { .. }));
@@ -226,20 +239,24 @@ impl<'a> Member<'a> {
                     url: leader_url.clone(),
                 }
             };
+
             if std::mem::replace(&mut group.leader, leader) != group.leader {
                 info!(
                     "the leader of the group {} is {leader_url}",
                     self.settings.group.group_id
                 );
             }
+
             group.is_rebalancing = false;
             group.generation = generation;
             group.owners = std::mem::take(&mut self.owners);
         });
+
         // If the process was suspended since the join, its assignment may be stale.
         if !self.core.membership.borrow().is_member() {
             return Err(NextStep::Join.into());
         }
+
         if !(assigned.is_empty() && revoked.is_empty()) {
             info!(
                 "generation {generation}: {} connectors and tasks assigned to this worker, {} \
@@ -248,6 +265,7 @@ impl<'a> Member<'a> {
                 revoked.len()
             );
         }
+
         // Startup scripts wait for these Kafka log lines.
         info!("Joined group at generation {generation}");
         info!("Starting connectors and tasks using config offset {revision}");
@@ -255,6 +273,7 @@ impl<'a> Member<'a> {
             .reschedule(&mut |schedule| schedule.assign(assigned.clone(), revision));
         info!("Finished starting connectors and tasks");
         self.rejoin_at = (!delay.is_zero()).then(|| Instant::now() + delay);
+
         if self.rejoin_at.is_some() {
             info!(
                 "a worker has left; delaying reassignment of its connectors and tasks by {} ms",
@@ -266,6 +285,7 @@ impl<'a> Member<'a> {
                 wake.notify_one();
             });
         }
+
         // Rejoin after a revocation, so that the leader can reassign the stopped jobs.
         if revoked.is_empty() {
             Ok(())

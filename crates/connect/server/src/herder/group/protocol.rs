@@ -209,6 +209,7 @@ mod tests {
             state.encode(Protocol::Sessioned).unwrap(),
             [&b"\0\x02\0\x01u"[..], &[0xff; 12]].concat()
         );
+
         let assignment = Assignment {
             leader: "l".to_owned(),
             leader_url: "u".to_owned(),
@@ -217,6 +218,7 @@ mod tests {
             delay: Duration::from_millis(9),
             ..Assignment::default()
         };
+
         let common = b"\0\0\0\x01l\0\x01u\0\0\0\0\0\0\0\x07\0\0\0\x01\0\x01a\0\0\0\x02\xff\xff\xff\xff\0\0\0\x01";
         assert_eq!(
             assignment.encode(Protocol::Eager).unwrap(),

@@ -33,6 +33,7 @@ impl HybridRequest<'_> {
         else {
             return Ok(false);
         };
+
         let mut is_needed = requests_java_runtime(config) || self.uses_java_provider(config);
         let lacking = missing_plugins(self.plugins, config);
         let may_need = is_needed
@@ -41,10 +42,12 @@ impl HybridRequest<'_> {
         if !may_need {
             return Ok(false);
         }
+
         self.require_java_host()?;
         for (_, class) in &lacking {
             is_needed = is_needed || self.java.has_plugin(class).await?;
         }
+
         match (self.java.has_plugin(connector).await?, is_needed) {
             (false, true) => Err(RestError::bad_request(format!(
                 "This config needs Java's worker, which lacks the class {connector}. A connector \
@@ -75,12 +78,14 @@ impl HybridRequest<'_> {
         if names.is_empty() {
             return Ok(Vec::new());
         }
+
         self.keep_out_of_log(config).await?;
         let path = format!(
             "/connector-plugins/{}/config/validate",
             encode_segment(class)
         );
         let (status, mut infos) = self.java.send(&Method::PUT, &path, &json!(config)).await?;
+
         if !status.is_success() {
             self.sanitize(config, &mut infos).await?;
             return Ok(vec![format!(
@@ -88,6 +93,7 @@ impl HybridRequest<'_> {
                 infos["message"].as_str().unwrap_or_default()
             )]);
         }
+
         let has = |key: &str| {
             infos["configs"]
                 .as_array()
@@ -95,6 +101,7 @@ impl HybridRequest<'_> {
                 .flatten()
                 .any(|it| it["definition"]["name"] == key)
         };
+
         let ignored = names.iter().filter(|(new, old)| has(new) && !has(old));
         Ok(ignored
             .map(|(new, old)| {
@@ -165,9 +172,11 @@ impl HybridRequest<'_> {
         if !is_for_java {
             return Ok(None);
         }
+
         reject_masked_values(&new.config)?;
         self.reject_ignored_keys(&new.config, &Properties::new())
             .await?;
+
         let mut created = self
             .store(
                 &new.name,
@@ -177,6 +186,7 @@ impl HybridRequest<'_> {
                 &new.to_json(),
             )
             .await?;
+
         let location = HeaderValue::try_from(connector_path(&new.name, ""))
             .ok()
             .filter(|_| created.status().is_success());
@@ -192,9 +202,11 @@ impl HybridRequest<'_> {
                 "Java's REST API cannot address the name {name:?}; choose one without /, \\ and %"
             )));
         }
+
         if !self.java.is_child() || !self.worker.exactly_once() {
             return Ok(());
         }
+
         // Names can collide: transactional ids are GROUP-NAME-TASK, and Java uses GROUP-java.
         let rival = match (is_for_java, name.strip_prefix("java-")) {
             (true, _) => self
@@ -204,6 +216,7 @@ impl HybridRequest<'_> {
             (false, Some(rest)) => self.java.find(rest).await?.map(|_| rest.to_owned()),
             (false, None) => None,
         };
+
         let refusal = |rival| {
             RestError::bad_request(format!(
                 "{name} would have the transactional ids of {rival}; choose another name"
@@ -234,6 +247,7 @@ impl HybridRequest<'_> {
     pub(super) async fn change(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
         let name = self.call.path[1].as_str();
         let _turn = self.java.turn(name).await;
+
         // Route these to the leader, or another worker could start tasks in the middle of a move.
         if matches!(
             route,
@@ -241,6 +255,7 @@ impl HybridRequest<'_> {
         ) {
             self.herder.require_leader().await?;
         }
+
         if let Some(native) = self.native_connector(name).await? {
             if let Some(config) = self.requested_config(route, &native.config)?
                 && self.needs_java(&config).await?
@@ -253,11 +268,13 @@ impl HybridRequest<'_> {
             }
             return self.native().one(route).await;
         }
+
         if let Some(connector) = self.java.find(name).await? {
             // A move holds the connector's lock on the leader.
             self.herder.require_leader().await?;
             return self.change_in_java(route, name, &connector).await;
         }
+
         if route == ConnectorRoute::PutConfig
             && let Some(config) = self.requested_config(route, &Properties::new())?
             && let Some(created) = self
@@ -270,6 +287,7 @@ impl HybridRequest<'_> {
         {
             return Ok(created);
         }
+
         self.native().one(route).await
     }
 
@@ -338,6 +356,7 @@ impl HybridRequest<'_> {
             }
             _ => {}
         }
+
         let (status, mut answer) = self
             .java
             .send(self.call.request.method(), &target, &body)
@@ -345,6 +364,7 @@ impl HybridRequest<'_> {
         if route == ConnectorRoute::Delete && status.is_success() {
             self.java.remember(name, None);
         }
+
         self.sanitize(&connector.config, &mut answer).await?;
         Ok(response(status, &answer))
     }
@@ -384,11 +404,13 @@ impl HybridRequest<'_> {
         if stored.is_none() && !self.needs_java(&config).await? {
             return Ok(None);
         }
+
         self.require_java_host()?;
         if let Some(stored) = &stored {
             self.java.send(&Method::GET, "/", &Value::Null).await?;
             self.secrets(stored).await.restore(&mut config, stored);
         }
+
         reject_masked_values(&config)?;
         self.keep_out_of_log(&config).await?;
         let (status, mut infos) = self

@@ -17,6 +17,7 @@ pub(in crate::rest) async fn metrics(
     if herder.remote_leader_url().is_some() {
         return String::new();
     }
+
     let mut answer = java
         .read("/connectors?expand=status")
         .await
@@ -24,6 +25,7 @@ pub(in crate::rest) async fn metrics(
         .filter(|(status, _)| status.is_success());
     let mut connectors = Vec::new();
     let mut tasks = Vec::new();
+
     for (name, expanded) in answer
         .as_mut()
         .and_then(|(_, all)| all.as_object_mut())
@@ -40,6 +42,7 @@ pub(in crate::rest) async fn metrics(
                 .as_str()
                 .unwrap_or_default()
                 .to_ascii_lowercase();
+
             match part["id"].as_u64().map(|task| task.to_string()) {
                 None => connectors.push((
                     Labels::new([("connector", name.as_str()), ("status", &state)]),
@@ -56,6 +59,7 @@ pub(in crate::rest) async fn metrics(
             }
         }
     }
+
     let mut out = Exposition::new(format);
     out.value(
         "kafka_connect_java_worker_up",
@@ -72,6 +76,7 @@ pub(in crate::rest) async fn metrics(
         "1 for the state of each connector that runs in Java.",
         connectors,
     );
+
     out.gauge(
         "kafka_connect_java_task_status",
         "1 for the state of each task that runs in Java.",

@@ -59,6 +59,7 @@ impl HybridRequest<'_> {
     pub(super) async fn move_connector(&self) -> Result<Response<Bytes>> {
         let name = self.call.path[1].as_str();
         let deadline = Instant::now() + MOVE_TIMEOUT;
+
         let body: Value = serde_json::from_slice(self.call.body()?).unwrap_or_default();
         let (from, to) = match body["to"].as_str() {
             Some("native") => (WorkerRuntime::Java, WorkerRuntime::Native),
@@ -69,6 +70,7 @@ impl HybridRequest<'_> {
                 ));
             }
         };
+
         let _turn = self.java.turn(name).await;
         self.herder.require_leader().await?;
         let mut moving = ConnectorMove {
@@ -78,6 +80,7 @@ impl HybridRequest<'_> {
             to,
             config: Properties::new(),
         };
+
         let answer = |is_moved: bool, state: TargetState| {
             ok(
                 &json!({"name": name, "runtime": body["to"], "moved": is_moved, "state": state.name()}),
@@ -93,11 +96,13 @@ impl HybridRequest<'_> {
         moving.config = without_runtime(&old.config);
         self.keep_out_of_log(&moving.config).await?;
         moving.check(&old, new.as_ref()).await?;
+
         let late = || {
             RestError::bad_request(
                 "The old tasks did not stop in time, or the sink's group has other members.",
             )
         };
+
         match timeout_at(deadline, moving.run(&old, new.as_ref()))
             .await
             .unwrap_or_else(|_| Err(late()))
@@ -180,6 +185,7 @@ impl ConnectorMove<'_> {
                     state,
                 }));
         }
+
         let Some(found) = both.java.find(name).await? else {
             return Ok(None);
         };
@@ -222,6 +228,7 @@ impl ConnectorMove<'_> {
                 "{name} stays where it is. {reason}"
             )))
         };
+
         if new.is_some_and(|new| without_runtime(&new.config) != self.config) {
             return refuse(
                 "Both groups have a connector of this name, with different configs; delete one of \
@@ -229,6 +236,7 @@ impl ConnectorMove<'_> {
                     .to_owned(),
             );
         }
+
         if new.is_some() && both.java.group().is_none() {
             return refuse(
                 "Both runtimes list the connector and may share a group, so deleting one would \
@@ -236,10 +244,12 @@ impl ConnectorMove<'_> {
                     .to_owned(),
             );
         }
+
         // A connector that cannot run here has never used this worker's converters.
         let can_run_here = missing_plugins(both.plugins, &self.config).is_empty();
         let mut unset = both.java.uncertain_converters();
         unset.retain(|key| can_run_here && !self.config.contains_key(*key));
+
         if !unset.is_empty() {
             let keys = unset.join(" and ");
             return refuse(format!(
@@ -247,6 +257,7 @@ impl ConnectorMove<'_> {
                  properties in the connector config."
             ));
         }
+
         let is_sink = both.plugins.connector_type(&self.config) == Some(PluginType::Sink);
         if self.old_group().is_none() && both.worker.exactly_once() && !is_sink {
             return refuse(
@@ -255,18 +266,22 @@ impl ConnectorMove<'_> {
                     .to_owned(),
             );
         }
+
         if self.call_java(Method::GET, "/", &Value::Null).await?["kafka_cluster_id"].as_str()
             != both.cluster_id.as_deref()
         {
             return refuse("Java's workers use another Kafka cluster.".to_owned());
         }
+
         if self.to == WorkerRuntime::Native && both.uses_java_provider(&self.config) {
             return refuse(
                 "The config uses a config provider that only Java's worker has.".to_owned(),
             );
         }
+
         both.check_name(name, self.to == WorkerRuntime::Java)
             .await?;
+
         if self.has_conflicting_offsets(old, new).await? {
             return refuse(format!(
                 "Both sides have it stopped, at different offsets, as after an interrupted move to \
@@ -275,6 +290,7 @@ impl ConnectorMove<'_> {
                 shell_word(name)
             ));
         }
+
         let mut errors = if self.to == WorkerRuntime::Java {
             self.errors_in_java().await?
         } else {
@@ -287,6 +303,7 @@ impl ConnectorMove<'_> {
         if errors.is_empty() {
             return Ok(());
         }
+
         let mut answer = json!({"message": errors.join(" ")});
         both.sanitize(&self.config, &mut answer).await?;
         refuse(answer["message"].as_str().unwrap_or_default().to_owned())
@@ -338,6 +355,7 @@ impl ConnectorMove<'_> {
                 "Java's worker lacks the class {class}; add its jar to plugin.path."
             )]);
         }
+
         let path = format!(
             "/connector-plugins/{}/config/validate",
             encode_segment(class)
@@ -379,10 +397,12 @@ impl ConnectorMove<'_> {
     ) -> Result<TargetState> {
         let both = self.both;
         self.stop_old_connector().await?;
+
         // A resumed copy is ahead of the old connector, and keeps a sink's group non-empty.
         if let Some(new) = new.filter(|new| new.state != TargetState::Stopped) {
             return self.delete_old_connector().await.map(|()| new.state);
         }
+
         let excluded = exclude_old_tasks(
             both.worker,
             both.plugins,
@@ -391,10 +411,12 @@ impl ConnectorMove<'_> {
             old.task_count,
         );
         excluded.await.map_err(HerderError::from)?;
+
         match self.to {
             WorkerRuntime::Native => self.create_native(new.is_some()).await?,
             WorkerRuntime::Java => self.create_in_java(new.is_some()).await?,
         }
+
         self.delete_old_connector().await?;
         match (self.to, old.state) {
             (_, TargetState::Stopped) => {}
@@ -408,6 +430,7 @@ impl ConnectorMove<'_> {
                 _ = self.call_java_no_body(Method::PUT, "/resume").await?
             }
         }
+
         info!(
             "moved the connector {} {} Java's workers",
             self.name,
@@ -417,6 +440,7 @@ impl ConnectorMove<'_> {
                 "from"
             }
         );
+
         Ok(old.state)
     }
 
@@ -424,6 +448,7 @@ impl ConnectorMove<'_> {
         if self.from == WorkerRuntime::Native {
             return Ok(self.both.herder.stop_everywhere(self.name).await?);
         }
+
         // Java removes task statuses after the rebalance in which the tasks stop. A task cancelled
         // during startup may write its status later, and only another rebalance removes it.
         let mut next_stop = Instant::now();
@@ -432,6 +457,7 @@ impl ConnectorMove<'_> {
                 self.call_java_no_body(Method::PUT, "/stop").await?;
                 next_stop = Instant::now() + STOP_PAUSE;
             }
+
             let status = self.status_in_java().await?;
             if status["tasks"] == json!([])
                 && matches!(
@@ -489,6 +515,7 @@ impl ConnectorMove<'_> {
                 ),
             );
         }
+
         let changes = self.offset_changes_for_java().await?;
         if !changes.is_empty() {
             self.call_java(
@@ -498,6 +525,7 @@ impl ConnectorMove<'_> {
             )
             .await?;
         }
+
         Ok(())
     }
 

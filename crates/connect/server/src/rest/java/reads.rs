@@ -35,15 +35,18 @@ impl HybridRequest<'_> {
                 .collect_set();
             return Ok(ok(&json!(names)));
         }
+
         if connectors.is_empty() {
             return Ok(ok(&all));
         }
+
         let native = self.native();
         let wanted = native.expansions();
         let wanted: Vec<&str> = ["status", "info"]
             .into_iter()
             .filter(|part| wanted.contains(part))
             .collect();
+
         let host = self.host();
         let mut live = match &host {
             Some(url) => self.ask_leader(url).await,
@@ -53,6 +56,7 @@ impl HybridRequest<'_> {
                 .await
                 .map(|(_, all)| all),
         };
+
         for (name, connector) in &connectors {
             if let Some(native) = all.get_mut(name) {
                 native
@@ -61,6 +65,7 @@ impl HybridRequest<'_> {
                     .for_each(|status| self.warn_of_duplicate(name, status));
                 continue;
             }
+
             let mut expanded = json!({});
             for &part in &wanted {
                 expanded[part] = match live
@@ -83,8 +88,10 @@ impl HybridRequest<'_> {
                     ),
                 };
             }
+
             all[name] = expanded;
         }
+
         Ok(ok(&all))
     }
 
@@ -113,6 +120,7 @@ impl HybridRequest<'_> {
             self.warn_of_duplicate(name, &mut status);
             return Ok(ok(&status));
         }
+
         let found = if known.is_some() {
             known
         } else {
@@ -121,6 +129,7 @@ impl HybridRequest<'_> {
         let Some(connector) = found else {
             return self.native().one(route).await;
         };
+
         let answer = match (self.host(), route) {
             (Some(url), ConnectorRoute::Info | ConnectorRoute::Status) => {
                 self.ask_leader(&url).await.map(|it| ok(&it))
@@ -128,6 +137,7 @@ impl HybridRequest<'_> {
             (Some(url), _) => return Err(RestError::Forward(url)),
             (None, _) => self.read_from_java(route, &connector).await?,
         };
+
         match (answer, route) {
             (Ok(answer), _) => Ok(answer),
             (Err(reason), _) if self.is_deleted(name).await => Err(RestError::not_found(format!(
@@ -165,6 +175,7 @@ impl HybridRequest<'_> {
             }
             _ => self.java.read(&self.path()).await,
         };
+
         let (status, mut body) = match answer {
             Ok(answer) => answer,
             Err(reason) => return Ok(Err(reason)),
@@ -177,6 +188,7 @@ impl HybridRequest<'_> {
             (StatusCode::OK, ConnectorRoute::Topics | ConnectorRoute::Offsets) => {}
             _ => self.sanitize(&of.config, &mut body).await?,
         }
+
         Ok(Ok(response(status, &body)))
     }
 
@@ -223,6 +235,7 @@ impl HybridRequest<'_> {
                 .is_some();
             !is_native && (has_all || plugin["type"] == "source" || plugin["type"] == "sink")
         };
+
         if let Some(all) = all.as_array_mut() {
             all.extend(
                 of_java
@@ -233,6 +246,7 @@ impl HybridRequest<'_> {
                     .cloned(),
             );
         }
+
         Ok(ok(&all))
     }
 

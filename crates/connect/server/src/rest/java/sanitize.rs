@@ -46,9 +46,11 @@ impl HybridRequest<'_> {
         if let Some(shown) = answer.get_mut("config") {
             self.sanitize_config(shown).await;
         }
+
         if answer["connector"].is_object() && !self.worker.like_kafka() {
             answer["connector"]["runtime"] = json!("java");
         }
+
         let mut texts = Vec::new();
         for part in status_objects(answer) {
             fix_stale_state(self.java, part);
@@ -63,6 +65,7 @@ impl HybridRequest<'_> {
                     .map(|(_, text)| text),
             );
         }
+
         self.redact(config, texts).await
     }
 
@@ -82,6 +85,7 @@ impl HybridRequest<'_> {
         if !self.worker.hides_passwords() {
             return Ok(());
         }
+
         let secrets = self.secrets(config).await;
         let mut values = Vec::new();
         for shown in tasks
@@ -98,6 +102,7 @@ impl HybridRequest<'_> {
                     .flat_map(|all| all.values_mut()),
             );
         }
+
         self.redact(config, values).await
     }
 
@@ -115,6 +120,7 @@ impl HybridRequest<'_> {
             .and_then(Value::as_array_mut)
             .into_iter()
             .flatten();
+
         for value in keys.filter_map(|key| key.get_mut("value")?.as_object_mut()) {
             if let Some(own) = value.get("name").and_then(|name| shown.get(name.as_str()?)) {
                 value.insert("value".to_owned(), json!(own));
@@ -127,6 +133,7 @@ impl HybridRequest<'_> {
                     .flatten(),
             );
         }
+
         self.redact(config, errors).await
     }
 }

@@ -38,6 +38,7 @@ fn numbers(json: &str) -> impl Iterator<Item = &str> {
                 rest = after;
                 return Some(number);
             };
+
             let mut is_escaped = false;
             let is_end = |byte: u8| {
                 let is_end = byte == b'"' && !is_escaped;

@@ -54,6 +54,7 @@ fn nothing_is_rounded_or_truncated() {
         ),
         Err(TOO_MANY_DIGITS)
     );
+
     assert_eq!(
         convert_for_dialect(Dialect::Sqlite, "", f64::NAN, SqlType::Float64),
         Err(NOT_A_NUMBER)
@@ -111,6 +112,7 @@ fn the_infinite_times_of_change_capture_stay_infinite() {
         ),
         text("infinity")
     );
+
     assert_eq!(
         fit(
             Value::Timestamp(-9_223_372_036_832_400),
@@ -214,6 +216,7 @@ fn years_beyond_9999_reach_postgres() {
         ),
         text("12345-01-01 10:00:00.5 UTC")
     );
+
     assert_eq!(
         fit(
             "IsoTimestamp",
@@ -267,6 +270,7 @@ fn rare_types_are_not_rounded_or_reinterpreted() {
         fit("10:00:00.25Z", SqlType::ZonedTime(1)),
         Err(SUBSECONDS_LOST)
     );
+
     let money = || SqlType::Money {
         scale: 2,
         point: ",".to_owned(),
@@ -279,6 +283,7 @@ fn rare_types_are_not_rounded_or_reinterpreted() {
         ],
         [text("-1,5"), text("1,50 €"), Err(TOO_MANY_DIGITS)]
     );
+
     let labels = || SqlType::Labels {
         labels: vec!["a".to_owned(), "7".to_owned()],
         is_set: false,

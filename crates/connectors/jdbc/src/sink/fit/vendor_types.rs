@@ -91,6 +91,7 @@ impl ValueConverter<'_> {
         unit: Unit,
     ) -> Result<Cell, ConvertError> {
         const MONTH_SECONDS: i64 = 2_629_800;
+
         let (unit_seconds, zeros) = match unit {
             Unit::Year => (12 * MONTH_SECONDS, "Y0M0DT0H0M0S"),
             Unit::Month => (MONTH_SECONDS, "M0DT0H0M0S"),
@@ -99,11 +100,13 @@ impl ValueConverter<'_> {
             Unit::Minute => (60, "M0S"),
             Unit::Second(_) => (1, "S"),
         };
+
         let digits = if let Unit::Second(digits) = unit {
             digits
         } else {
             0
         };
+
         let Datum::Time(time) = datum else {
             let text = self.text(schema, datum)?;
             let has_all_units = text.starts_with('P')
@@ -116,6 +119,7 @@ impl ValueConverter<'_> {
                 check_fraction_digits(text, digits)
             };
         };
+
         check_digits(time.subsec_nanos(), digits)?;
         Ok(Cell::Text(match unit {
             _ if time.as_secs() % unit_seconds != 0 => return Err(INTERVAL_UNIT_LOST),
@@ -136,6 +140,7 @@ impl ValueConverter<'_> {
         let Some(Value::Bytes(wkb)) = shape.get("wkb") else {
             return Err(NOT_WKB);
         };
+
         let (order, rest) = wkb.split_first().ok_or(NOT_WKB)?;
         let read = if *order == 1 {
             u32::from_le_bytes
@@ -147,6 +152,7 @@ impl ValueConverter<'_> {
         } else {
             u32::to_be_bytes
         };
+
         let (kind, rest) = rest
             .split_first_chunk()
             .map(|(kind, rest)| (read(*kind), rest))
@@ -161,6 +167,7 @@ impl ValueConverter<'_> {
                 .map(|(srid, body)| (read(*srid), body))
                 .ok_or(NOT_WKB)?,
         };
+
         Ok(match (self.dialect, srid) {
             (Dialect::Mysql, _) => Cell::Bytes(
                 [
@@ -209,6 +216,7 @@ pub(super) fn scaled_float(
         .to_scientific_notation()
         .parse()
         .map_err(|_| NOT_A_NUMBER)?;
+
     // Mimic MySQL's rounding steps, whose result for -0.1 is not the nearest float to -0.1.
     let whole = given.floor();
     let factor = BigDecimal::new(1.into(), -i64::from(scale))
@@ -227,6 +235,7 @@ pub(super) fn scaled_float(
     let is_kept = stored == given
         || is_number(format!("{stored:.*}", usize::from(scale)))
         || is_single && is_number((stored as f32).to_string());
+
     if is_kept {
         Ok(Cell::Float(stored))
     } else {
@@ -264,6 +273,7 @@ pub(super) fn check_fraction_digits(text: String, digits: u8) -> Result<Cell, Co
 pub(super) fn hstore(datum: &Datum) -> Result<Cell, ConvertError> {
     const NON_STRING_ENTRY: ConvertError =
         ConvertError::Value("has a key or a value that is not a string");
+
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""));
     let pair = |key: Option<&str>, value: Option<&str>, is_null: bool| {
         let value = if is_null {
@@ -273,6 +283,7 @@ pub(super) fn hstore(datum: &Datum) -> Result<Cell, ConvertError> {
         };
         Ok(format!("{}=>{value}", quoted(key.ok_or(NON_STRING_ENTRY)?)))
     };
+
     let pairs: Result<Vec<String>, ConvertError> = match datum {
         Datum::Nested(Value::Map(entries)) => entries
             .iter()
@@ -287,6 +298,7 @@ pub(super) fn hstore(datum: &Datum) -> Result<Cell, ConvertError> {
         },
         _ => return Err(ConvertError::Type(datum.noun())),
     };
+
     Ok(Cell::Text(pairs?.join(",")))
 }
 

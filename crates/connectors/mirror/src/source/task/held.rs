@@ -25,6 +25,7 @@ impl Task {
             refused = later;
             start = start + span.count;
         }
+
         for (&index, &(offset, from)) in &firsts {
             let partition = &mut self.partitions[index];
             // An offset without records would tell the worker that the partition has been released.
@@ -36,6 +37,7 @@ impl Task {
             let _ = self.consumer.seek(&partition.id, offset);
             self.held.push((index, Instant::now() + pause));
         }
+
         firsts
             .keys()
             .map(|index| self.source_partition(*index))

@@ -59,6 +59,7 @@ pub(in crate::capture) enum Content {
 pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
     const THREAD_SPECIFIC: u16 = 0x04;
     const IGNORABLE: u16 = 0x80;
+
     let header = event.header();
     let mut cursor = Cursor(event.data());
     Ok(match header.event_type_raw() {
@@ -70,6 +71,7 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
         4 => {
             let position = cursor.uint_le(8)?;
             let name = cursor.0;
+
             // The first rotate event arrives before the driver knows whether there are checksums.
             let is_whole = name
                 .rsplit(|byte| *byte == b'.')
@@ -100,6 +102,7 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
                 .into_iter()
                 .fold(uuid(&read.sid()), |uuid, tag| format!("{uuid}:{tag}"));
             let micros = Some(read.original_commit_timestamp() as i64).filter(|micros| *micros > 0);
+
             Content::Opening(GroupStart {
                 gtid: Some(Gtid::MySql {
                     source,
@@ -137,10 +140,12 @@ fn decode_mariadb_gtid(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStar
     const PREPARED_XA: u8 = 64;
     const COMPLETED_XA: u8 = 128;
     const START_OR_ROLLBACK_OF_ALTER: u8 = 2 | 8;
+
     let sequence = cursor.uint_le(8)?;
     let domain = cursor.uint_le(4)? as u32;
     let flags = cursor.byte()?;
     cursor.take(if flags & HAS_COMMIT_ID != 0 { 8 } else { 0 })?;
+
     Ok(GroupStart {
         gtid: Some(Gtid::MariaDb {
             domain,
@@ -160,15 +165,18 @@ fn decode_mariadb_gtid(mut cursor: Cursor<'_>, server: u32) -> Decoded<GroupStar
 fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
     const LOAD_DATA: u8 = 18;
     const COMPRESSED: u8 = 165;
+
     let thread = cursor.uint_le(4)? as u32;
     let _seconds = cursor.take(4)?;
     let name_length = cursor.byte()?;
     let _error = cursor.take(2)?;
     let status_length = cursor.uint_le(2)? as usize;
     cursor.take(if code == LOAD_DATA { 13 } else { 0 })?;
+
     let mut status = Cursor(cursor.take(status_length)?);
     let database = String::from_utf8_lossy(cursor.take(name_length.into())?).into_owned();
     cursor.byte()?;
+
     let text = if code == COMPRESSED {
         cursor.inflate()?
     } else {
@@ -184,6 +192,7 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
         time_zone: None,
         has_xid: false,
     };
+
     // The relevant status variables come first, and each type has its own length.
     loop {
         match status.byte() {

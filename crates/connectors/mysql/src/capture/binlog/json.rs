@@ -65,6 +65,7 @@ impl Json {
     pub(super) fn update(&mut self, mut changes: Cursor<'_>) -> Decoded<()> {
         const INSERT: u8 = 1;
         const REMOVE: u8 = 2;
+
         while !changes.0.is_empty() {
             let operation = changes.byte()?;
             let mut legs = parse_json_path(
@@ -79,6 +80,7 @@ impl Json {
                 *self = value.ok_or(BAD_PARTIAL_UPDATE)?;
                 continue;
             };
+
             match (
                 legs.iter()
                     .try_fold(&mut *self, Json::child)
@@ -113,6 +115,7 @@ impl Json {
                 _ => return Err(BAD_PARTIAL_UPDATE),
             }
         }
+
         Ok(())
     }
 
@@ -152,6 +155,7 @@ fn parse_json_path(path: &str) -> Option<Vec<PathSegment>> {
             rest = after;
             continue;
         }
+
         rest = rest.strip_prefix('.')?;
         let (key, length) = if rest.starts_with('"') {
             let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
@@ -163,6 +167,7 @@ fn parse_json_path(path: &str) -> Option<Vec<PathSegment>> {
         legs.push(PathSegment::Key(key));
         rest = &rest[length..];
     }
+
     Some(legs)
 }
 
@@ -224,10 +229,12 @@ impl Reader {
         let _size = entries.take(width)?;
         let mut keys = Vec::new();
         let mut values = Vec::new();
+
         for _ in 0..if is_object { count } else { 0 } {
             let key = Cursor(at(entries.uint_le(width)?)?).take(entries.uint_le(2)? as usize)?;
             keys.push(String::from_utf8_lossy(self.charge_budget(key)?).into_owned());
         }
+
         for _ in 0..count {
             let kind = entries.byte()?;
             let entry = self.charge_budget(entries.take(width)?)?;
@@ -242,6 +249,7 @@ impl Reader {
                 depth + 1,
             )?);
         }
+
         Ok(if is_object {
             Json::Object(keys.into_iter().zip(values).collect())
         } else {
@@ -274,6 +282,7 @@ fn format_opaque(column_type: u8, mut bytes: Cursor<'_>) -> Decoded<String> {
             seconds % 60
         )
     };
+
     Ok(quoted(&match column_type {
         246 => {
             let precision = bytes.byte()?;

@@ -38,6 +38,7 @@ pub(super) fn unpack_datetime(packed: i64) -> Moment {
 /// Decodes a packed decimal: nine digits per four bytes, with all bits inverted if negative.
 pub(super) fn decimal(cursor: &mut Cursor<'_>, precision: usize, scale: usize) -> Decoded<String> {
     const BYTES_PER_DIGIT_COUNT: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
+
     let whole = precision.checked_sub(scale).ok_or(CORRUPT_EVENT)?;
     let is_negative = cursor.0.first().ok_or(CORRUPT_EVENT)? & 0x80 == 0;
     let mut digits = String::with_capacity(precision);
@@ -45,6 +46,7 @@ pub(super) fn decimal(cursor: &mut Cursor<'_>, precision: usize, scale: usize) -
         .into_iter()
         .chain(std::iter::repeat_n(9, whole / 9 + scale / 9))
         .chain([scale % 9]);
+
     for count in groups.filter(|count| *count > 0) {
         let bits = 8 * BYTES_PER_DIGIT_COUNT[count];
         let sign = if digits.is_empty() {
@@ -57,6 +59,7 @@ pub(super) fn decimal(cursor: &mut Cursor<'_>, precision: usize, scale: usize) -
             ^ if is_negative { (1 << bits) - 1 } else { 0 };
         let _ = write!(digits, "{group:0count$}");
     }
+
     let (whole, fraction) = digits.split_at(whole);
     let whole = Some(whole.trim_start_matches('0'))
         .filter(|whole| !whole.is_empty())

@@ -58,10 +58,12 @@ pub(in crate::capture) fn row_bytes<'a>(
 ) -> Decoded<Cow<'a, [u8]>> {
     let mut cursor = Cursor(event);
     cursor.take(8)?;
+
     if matches!(event_type, 30..=39 | 169..=171) {
         let extra = cursor.uint_le(2)? as usize;
         cursor.take(extra.saturating_sub(2))?;
     }
+
     let count = Some(cursor.packed()?)
         .filter(|count| *count == map.columns.len())
         .ok_or(CORRUPT_EVENT)?;
@@ -77,6 +79,7 @@ pub(in crate::capture) fn row_bytes<'a>(
             );
         }
     }
+
     if event_type >= 166 {
         cursor.inflate().map(Cow::Owned)
     } else {
@@ -124,6 +127,7 @@ impl<'a> Images<'a> {
         let nulls = self.cursor.take(columns.len().div_ceil(8))?;
         let mut cells = Vec::with_capacity(columns.len());
         let mut json = Vec::new();
+
         for (place, column) in columns.iter().enumerate() {
             let is_null = has_bit(nulls, place);
             let StorageType::Json(width) = column.stored else {
@@ -134,12 +138,14 @@ impl<'a> Images<'a> {
                 });
                 continue;
             };
+
             let bytes = if is_null {
                 &[]
             } else {
                 self.cursor.length_prefixed(width.into())?
             };
             let mut text = String::new();
+
             if has_bit(partial, json.len()) {
                 let mut value = Json::parse(self.old_json.get(json.len()).ok_or(CORRUPT_EVENT)?)?;
                 value.update(Cursor(bytes))?;
@@ -147,6 +153,7 @@ impl<'a> Images<'a> {
             } else {
                 Json::parse(bytes)?.write(&mut text);
             }
+
             json.push(bytes);
             cells.push(if is_null {
                 Cell::Null
@@ -154,6 +161,7 @@ impl<'a> Images<'a> {
                 Cell::Text(text)
             });
         }
+
         self.old_json = json;
         Ok(cells)
     }

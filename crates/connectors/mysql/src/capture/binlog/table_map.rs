@@ -82,6 +82,7 @@ impl TableMap {
             has_text_fields: false,
             primary_key: Vec::new(),
         };
+
         for (place, code) in types.iter().enumerate() {
             map.columns.push(MapColumn {
                 stored: decode_storage_type(*code, &mut details)?,
@@ -94,9 +95,11 @@ impl TableMap {
                 labels: Vec::new(),
             });
         }
+
         while !cursor.0.is_empty() {
             map.add_metadata(cursor.byte()?, Cursor(cursor.packed_bytes()?), is_mariadb)?;
         }
+
         if map.columns.is_empty() || map.primary_key.iter().any(|place| *place >= types.len()) {
             Err(CORRUPT_EVENT)
         } else {
@@ -122,8 +125,10 @@ impl TableMap {
             StorageType::Enum(_) => matches!(field, 6 | 10 | 11),
             _ => false,
         };
+
         let mut listed: Vec<_> = self.columns.iter_mut().filter(is_listed).collect();
         self.has_text_fields |= field == 4;
+
         match field {
             // A default collation, followed by the columns that use a different one.
             2 | 10 => {
@@ -164,6 +169,7 @@ impl TableMap {
                 }
             }
         }
+
         Ok(())
     }
 }
@@ -178,6 +184,7 @@ fn decode_storage_type(code: u8, details: &mut Cursor<'_>) -> Decoded<StorageTyp
             }
         })
     };
+
     Ok(match code {
         1 => StorageType::Integer(1),
         2 => StorageType::Integer(2),

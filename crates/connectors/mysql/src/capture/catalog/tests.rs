@@ -259,6 +259,7 @@ fn a_conditional_create_defines_only_a_table_that_was_not_there() {
             "{shown}"
         );
     }
+
     assert!(
         definition_after(&format!("?{create}")).is_err()
             && definition_after(&format!("CREATE TABLE t (b INT); !{create}")).is_err()
@@ -334,6 +335,7 @@ fn foreign_keys_track_renames() {
                 key.parent_columns.concat()
             )
         };
+
         let keys: Vec<_> = definition_after(&format!("{made}; {statements}"))
             .unwrap()
             .foreign_keys

@@ -79,10 +79,12 @@ pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
         is_versioned: false,
     };
     let mut is_serial = declared.column.type_name == "SERIAL";
+
     if is_serial {
         declared.column.type_name = "BIGINT UNSIGNED".to_owned();
         declared.column.is_unsigned = true;
     }
+
     while !tokens.is_at_end_of_item() && !tokens.is_any("FIRST AFTER PARTITION REMOVE") {
         if tokens.eat("SERIAL DEFAULT VALUE") {
             is_serial = true;
@@ -90,6 +92,7 @@ pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
             tokens.unknown()?;
         }
     }
+
     if is_serial {
         let column = &mut declared.column;
         column.is_optional = false;
@@ -97,6 +100,7 @@ pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
         column.is_auto_increment = true;
         declared.index = declared.index.or(Some(""));
     }
+
     Ok(declared)
 }
 
@@ -149,6 +153,7 @@ impl ColumnDecl {
         } else {
             return tokens.eat_charset(&mut column.charset);
         }
+
         Ok(true)
     }
 }
@@ -184,6 +189,7 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
         _ => (kind, spelling),
     };
     let mut column = ColumnDefinition::new(name, kind, spelling);
+
     if tokens.eat_symbol('(') {
         if matches!(kind, Kind::Enum | Kind::Set) {
             while column.labels.is_empty() || tokens.eat_symbol(',') {
@@ -197,6 +203,7 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
                 };
                 column.labels.push(label);
             }
+
             column.length = Some(if kind == Kind::Set {
                 column.labels.len() as u32 * 2 - 1
             } else {
@@ -210,8 +217,10 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
                 None
             };
         }
+
         tokens.expect_symbol(')')?;
     }
+
     let mut suffix = "";
     while tokens.is_any("SIGNED UNSIGNED ZEROFILL") {
         if tokens.is_any("ZEROFILL") {
@@ -221,8 +230,10 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
         }
         tokens.skip();
     }
+
     column.type_name.push_str(suffix);
     column.is_unsigned = !suffix.is_empty();
+
     match kind {
         Kind::Decimal => {
             (column.length, column.scale) = (
@@ -239,5 +250,6 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
         }
         _ => {}
     }
+
     Ok(column)
 }

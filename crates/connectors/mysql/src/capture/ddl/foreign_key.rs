@@ -42,6 +42,7 @@ pub(super) fn parse_references(
         on_update: FkAction::Nothing,
         may_be_ignored: false,
     };
+
     loop {
         if tokens.eat("MATCH") {
             tokens.skip();

@@ -29,6 +29,7 @@ fn constant(tokens: &mut Tokens<'_>) -> Option<Literal> {
     if tokens.eat_symbol('+') {
         return number(tokens, "");
     }
+
     match tokens.peek()? {
         Token::Word(word) if word.starts_with('_') => {
             let charset = word[1..].to_ascii_lowercase();
@@ -75,23 +76,28 @@ fn string(tokens: &mut Tokens<'_>) -> Option<Literal> {
         tokens.skip();
         return bytes(digits, bits).map(Literal::Bytes);
     }
+
     let bits_per_digit = [("B", 1), ("X", 4)]
         .into_iter()
         .find(|(letter, _)| tokens.eat(letter))
         .map(|(_, bits)| bits);
+
     let mut text = None::<String>;
     while let Some(Token::Text(part)) = tokens.peek() {
         text.get_or_insert_default().push_str(part);
         tokens.skip();
     }
+
     let Some(bits) = bits_per_digit else {
         return text.map(Literal::Text);
     };
     let bytes = bytes(&text?, bits)?;
+
     // MariaDB treats this form as a string even in a numeric context.
     if tokens.is_mariadb && bits == 4 && !bytes.is_empty() && bytes.iter().all(u8::is_ascii_digit) {
         return String::from_utf8(bytes).ok().map(Literal::Text);
     }
+
     Some(Literal::Bytes(bytes))
 }
 

@@ -172,6 +172,7 @@ pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statemen
         is_strict: sql.sql_mode & STRICT != 0,
     }
     .statement()?;
+
     if let Statement::CreateTable {
         body: CreateTableBody::Changes(changes),
         ..
@@ -188,6 +189,7 @@ pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statemen
                 Err("it copies a temporary table, whose character set it leaves out".to_owned());
         }
     }
+
     Ok(statement)
 }
 
@@ -262,6 +264,7 @@ impl Parser<'_> {
             self.is_strict = false;
             self.skip_to("FOR");
         }
+
         let Some(Token::Word(verb)) = self.tokens.take() else {
             return Ok(Statement::Other);
         };
@@ -356,12 +359,14 @@ impl Parser<'_> {
                 replaces,
             });
         }
+
         let is_sequence = self.tokens.is_any("SEQUENCE");
         if self.tokens.eat_any("TABLE SEQUENCE") {
             let condition = self.condition();
             let table = self.table()?;
             let mut ahead = self.tokens.clone();
             ahead.eat_symbol('(');
+
             let body = if is_sequence {
                 CreateTableBody::Sequence
             } else if ahead.eat("LIKE") {
@@ -374,23 +379,27 @@ impl Parser<'_> {
                         .map(|changes| self.apply_session_state(&table, changes)),
                 )
             };
+
             return Ok(Statement::CreateTable {
                 table,
                 body,
                 condition,
             });
         }
+
         let is_unique = self.tokens.eat("UNIQUE");
         self.tokens.eat_any("FULLTEXT SPATIAL VECTOR");
         if !self.tokens.eat("INDEX") {
             return Ok(self.view_or_other());
         }
+
         let mut changes = Box::new(Changes {
             has_conditional_index: self.tokens.eat("IF NOT EXISTS"),
             ..Changes::default()
         });
         let name = self.tokens.unqualified_name()?;
         self.skip_to("ON");
+
         let table = self.table()?;
         changes
             .dropped_indexes
@@ -416,14 +425,17 @@ impl Parser<'_> {
                 charset: self.database_charset()?,
             });
         }
+
         while self.tokens.eat_any("ONLINE OFFLINE") {}
         let ignores = self.tokens.eat("IGNORE");
         self.tokens.eat("ONLINE");
         if !self.tokens.eat("TABLE") {
             return Ok(self.view_or_other());
         }
+
         self.is_strict &= !ignores;
         let is_conditional = self.tokens.eat("IF EXISTS");
+
         let table = self.table()?;
         let changes = Changes::parse_alter(&mut self.tokens.clone()).map(|changes| {
             // With IGNORE, MariaDB drops each row that breaks a new key or check.
@@ -436,6 +448,7 @@ impl Parser<'_> {
                 },
             )
         });
+
         // Find the other affected tables even if an earlier clause cannot be parsed.
         let mut new_name = None;
         let mut partner = None;
@@ -444,6 +457,7 @@ impl Parser<'_> {
             ("TO TABLE", PartitionMove::Made),
             ("CONVERT TABLE", PartitionMove::Absorbed),
         ];
+
         while self.tokens.peek().is_some() {
             if self.tokens.eat_symbol('.') {
                 self.tokens.skip();
@@ -458,6 +472,7 @@ impl Parser<'_> {
                 self.tokens.skip();
             }
         }
+
         Ok(Statement::AlterTable {
             table,
             changes,
@@ -472,6 +487,7 @@ impl Parser<'_> {
             self.tokens.eat("IF EXISTS");
             return Ok(Statement::DropDatabase(self.database_name()?));
         }
+
         if self.tokens.eat_any("TABLE TABLES SEQUENCE") {
             self.tokens.eat("IF EXISTS");
             let mut tables = vec![self.table()?];
@@ -480,9 +496,11 @@ impl Parser<'_> {
             }
             return Ok(Statement::DropTables(tables));
         }
+
         if !self.tokens.eat("INDEX") {
             return Ok(self.view_or_other());
         }
+
         self.tokens.eat("IF EXISTS");
         let changes = Changes {
             dropped_indexes: vec![self.tokens.unqualified_name()?],

@@ -140,6 +140,7 @@ impl Changes {
         if is_versioned {
             self.is_versioned = Some(true);
         }
+
         let place = match (tokens.eat("FIRST"), tokens.eat("AFTER")) {
             (true, _) => Place::First,
             (_, true) => Place::After(tokens.name()?),
@@ -163,10 +164,12 @@ impl Changes {
                 name = tokens.unqualified_name()?;
             }
         }
+
         if tokens.eat("FOREIGN KEY") {
             self.foreign_keys.push(foreign_key(tokens, name)?);
             return Ok(true);
         }
+
         let is_primary = tokens.eat("PRIMARY KEY");
         let is_unique = is_primary || tokens.eat("UNIQUE");
         if is_unique
@@ -178,6 +181,7 @@ impl Changes {
             tokens.eat_any("KEY INDEX");
             let is_conditional = tokens.eat("IF NOT EXISTS");
             self.has_conditional_index |= is_conditional;
+
             if !tokens.is_symbol('(') && !tokens.is_any("USING") {
                 name = tokens.unqualified_name()?;
             } else if is_conditional && name.is_empty() {
@@ -189,6 +193,7 @@ impl Changes {
                     name
                 };
             }
+
             self.index(
                 tokens,
                 if is_primary { PRIMARY.to_owned() } else { name },
@@ -197,6 +202,7 @@ impl Changes {
         } else if !(tokens.is_any("CHECK") || tokens.eat("PERIOD FOR") || tokens.eat("PERIOD IF")) {
             return Ok(false);
         }
+
         // Index and CHECK options do not affect columns or keys.
         tokens.skip_item();
         Ok(true)
@@ -212,6 +218,7 @@ impl Changes {
         while !tokens.is_symbol('(') && !tokens.is_at_end_of_item() {
             tokens.skip();
         }
+
         tokens.expect_symbol('(')?;
         let mut columns = Vec::new();
         while columns.is_empty() || tokens.eat_symbol(',') {
@@ -222,6 +229,7 @@ impl Changes {
             });
             tokens.skip_item();
         }
+
         self.indexes.extend(
             columns
                 .into_iter()
@@ -232,6 +240,7 @@ impl Changes {
                     is_unique,
                 }),
         );
+
         tokens.expect_symbol(')')
     }
 
@@ -263,6 +272,7 @@ impl Changes {
                 "ENABLE KEYS",
                 "DISABLE KEYS",
             ];
+
             let is_known = tokens.eat_charset(&mut self.charset)?
                 || tokens.eat_any("DEFAULT FORCE SECONDARY_LOAD SECONDARY_UNLOAD")
                 || phrases.iter().any(|phrase| tokens.eat(phrase))
@@ -271,6 +281,7 @@ impl Changes {
                 tokens.unknown()?;
             }
         }
+
         Ok(())
     }
 
@@ -298,6 +309,7 @@ impl Changes {
         if self.partitions(tokens) {
             return Ok(());
         }
+
         if tokens.eat("ADD SYSTEM VERSIONING") {
             self.is_versioned = Some(true);
         } else if tokens.eat("DROP SYSTEM VERSIONING") {
@@ -332,6 +344,7 @@ impl Changes {
         } else if tokens.eat("CONVERT TO") {
             tokens.eat_charset(&mut self.converted)?;
         }
+
         Ok(())
     }
 
@@ -377,6 +390,7 @@ impl Changes {
                 .push((tokens.unqualified_name()?, is_conditional));
             tokens.eat_any("RESTRICT CASCADE");
         }
+
         Ok(())
     }
 

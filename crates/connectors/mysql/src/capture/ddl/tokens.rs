@@ -77,6 +77,7 @@ impl<'a> Tokens<'a> {
                     .unwrap_or(self.rest.len()),
             );
             self.rest = rest;
+
             // As on the server, a keyword used as a qualifier is an identifier.
             let qualifies = !first.is_ascii_digit()
                 && rest
@@ -88,6 +89,7 @@ impl<'a> Tokens<'a> {
                 Token::Word(word)
             });
         }
+
         self.rest = &self.rest[1..];
         Some(match first {
             '`' => Token::Name(self.quoted('`', false)),
@@ -108,6 +110,7 @@ impl<'a> Tokens<'a> {
             let is_dashes = rest
                 .strip_prefix("--")
                 .is_some_and(|after| after.chars().next().is_none_or(|it| it <= ' '));
+
             // The binlog replaces the `!` with a space in versioned comments that were not
             // executed.
             self.rest = if let Some(code) = rest
@@ -151,6 +154,7 @@ impl<'a> Tokens<'a> {
                 _ => break,
             }
         }
+
         self.rest = characters.as_str();
         text
     }

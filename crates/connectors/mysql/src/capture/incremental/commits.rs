@@ -43,6 +43,7 @@ pub(super) async fn wait(
     } else {
         None
     };
+
     // Before MySQL 8 there is no NOWAIT, so a locking query could deadlock.
     let may_lock =
         end.is_none() && sent.is_none() && server.connection().server_version() >= (8, 0, 1);
@@ -60,9 +61,11 @@ pub(super) async fn wait(
         if is_visible {
             return Ok(Visibility::Visible);
         }
+
         if may_lock && began.elapsed() >= QUIET_TIMEOUT {
             return Ok(Visibility::NeedsLocks);
         }
+
         if began.elapsed() >= TIMEOUT {
             return Err(ConnectError::retriable(
                 "queries do not see all commits in the binlog yet: check the semi-synchronous \

@@ -79,6 +79,7 @@ impl Incremental {
             },
             next => next,
         };
+
         if let NextEvent::Step(Step {
             action: Action::Statement(statement),
             ..
@@ -90,6 +91,7 @@ impl Incremental {
                 .flat_map(|statement| statement.tables())
                 .for_each(|table| output.events.redefine(table));
         }
+
         Ok(next)
     }
 
@@ -107,6 +109,7 @@ impl Incremental {
         {
             return Ok(());
         }
+
         let mut records = std::mem::take(&mut output.records);
         let mut stream = Stream {
             settings: &self.settings,
@@ -117,6 +120,7 @@ impl Incremental {
         };
         self.chunks.step(&mut stream, Instant::now(), &mut records);
         output.records = records;
+
         if output.snapshots.is_dirty() {
             output.send(Some(progress.offset)).await
         } else {
@@ -168,6 +172,7 @@ impl Log for Stream<'_> {
                     .zip(&present.columns)
                     .all(|(one, other)| columns_match(one, other))
         });
+
         let layout = Layout::new(
             id,
             known.as_ref().unwrap_or(&present),
@@ -175,6 +180,7 @@ impl Log for Stream<'_> {
             &mut self.output.events,
         )?;
         let mut converted = Vec::with_capacity(rows.len());
+
         for row in rows {
             let mut cells: Vec<Cell<'_>> = present.columns.iter().map(|_| Cell::Null).collect();
             for (&column, value) in columns.iter().zip(row) {
@@ -182,6 +188,7 @@ impl Log for Stream<'_> {
             }
             converted.push(layout.row(cells, &mut self.output.events)?);
         }
+
         let Offset { file, pos, .. } = self.progress.offset;
         let micros = now_nanos() / 1000;
         let snapshot = Snapshot::Incremental;
@@ -196,6 +203,7 @@ impl Log for Stream<'_> {
             thread: None,
             query: None,
         };
+
         Ok(ConvertedRows {
             table: layout.table,
             rows: converted,

@@ -172,6 +172,7 @@ impl ChunkReader {
                 "the query connection reached a different server than the binlog connection",
             ));
         }
+
         let no_limit = if self.facts.is_mariadb {
             "max_statement_time"
         } else {
@@ -183,6 +184,7 @@ impl ChunkReader {
             .millis("snapshot.lock.timeout.ms")
             .as_secs()
             .max(1);
+
         // Without an index, the server would sort by the first kilobyte of each value.
         let sorting = "max_sort_length = 65536, sort_buffer_size = 4194304";
         server
@@ -228,6 +230,7 @@ impl ChunkReader {
                 .map(|key| comparison(&self.table, scan.order, key, ["<", "<="]))
                 .transpose()?,
         );
+
         // The newline terminates any comment in the condition.
         conditions.extend(scan.condition.map(|condition| format!("({condition}\n)")));
         let order = if scan.order.is_empty() {
@@ -235,6 +238,7 @@ impl ChunkReader {
         } else {
             format!("ORDER BY {}", self.names(scan.order, "").join(", "))
         };
+
         // NOWAIT cannot deadlock, so the query never causes a writer to fail.
         let locks = if self.proof == Visibility::NeedsLocks {
             "FOR SHARE NOWAIT"
@@ -257,9 +261,11 @@ impl ChunkReader {
         let limit = server.timeout;
         let statement = with_timeout(limit, server.connection().prep(sql)).await?;
         let mut result = with_timeout(limit, server.connection().exec_iter(&statement, ())).await?;
+
         while let Some(row) = with_timeout(limit, result.next()).await? {
             let row = Row::unwrap(row);
             let cells = row.len();
+
             let bytes = row
                 .iter()
                 .map(|value| {
@@ -270,12 +276,14 @@ impl ChunkReader {
                     }
                 })
                 .sum();
+
             if !piece.push(row, cells, bytes) {
                 drop(result);
                 self.server = None;
                 return Ok(piece);
             }
         }
+
         drop(result);
         with_timeout(limit, server.connection().close(statement)).await?;
         Ok(piece)
@@ -319,13 +327,16 @@ impl Reader for ChunkReader {
         if !self.settings.captures(id)? {
             return Err(ConnectError::failed(format!("{id} is no longer captured")));
         }
+
         let server = self.server().await?;
         let proof = commits::wait(server, &facts, sent).await?;
         server.query("START TRANSACTION READ ONLY").await?;
+
         // Take the metadata lock, which blocks DDL on the table until the commit.
         server
             .query(&format!("SELECT 1 FROM {from} LIMIT 0"))
             .await?;
+
         let sql = server
             .definition(id)
             .await?
@@ -336,6 +347,7 @@ impl Reader for ChunkReader {
                 "{id} is a sequence, which has no events"
             )));
         }
+
         let shown = server
             .query(&format!("SHOW FULL COLUMNS FROM {from}"))
             .await?;
@@ -353,6 +365,7 @@ impl Reader for ChunkReader {
                 it.is_unique && matches!(&it.columns[..], [only] if same_name(only, &column.name))
             }),
         };
+
         // The binlog has every schema change, so no version stamp is needed.
         let definition = Definition {
             columns: table.columns.iter().map(column).collect(),
@@ -438,6 +451,7 @@ mod tests {
             ColumnDefinition::new("b".to_owned(), Kind::VarChar, ""),
         ];
         columns[1].set_charset("latin1");
+
         let table = TableDefinition {
             columns,
             ..TableDefinition::default()

@@ -90,10 +90,12 @@ impl Schemas {
                 databases.push((name, sql));
             }
         }
+
         let tables = server.captured_tables(&settings, &facts).await?;
         if !(self.has_snapshot && settings.tracks_all_tables()) {
             self.lookups.complete_from = server.end(&facts).await?.place();
         }
+
         self.compare(
             server,
             start,
@@ -149,11 +151,13 @@ impl Schemas {
                 .filter(|table| self.catalog.table(table).is_err())
                 .cloned()
                 .collect_set();
+
             for (table, known) in self.catalog.tables() {
                 if known.is_err() && settings.captures(table)? {
                     unknown.insert(table.clone());
                 }
             }
+
             if unknown
                 .iter()
                 .all(|table| self.lookups.settled.contains(table))
@@ -187,12 +191,14 @@ impl Schemas {
         {
             return Ok(false);
         }
+
         let began = Instant::now();
         let mut suspects = std::mem::take(&mut self.lookups.suspects);
         suspects.retain(|table| !self.lookups.settled.contains(table));
         if suspects.is_empty() {
             return Ok(true);
         }
+
         let mut server = match Server::connect(&self.settings).await {
             Ok(server) => server,
             // Do not fail: a server out of connections keeps streaming, but accepts no new reader.
@@ -205,6 +211,7 @@ impl Schemas {
                 return Ok(false);
             }
         };
+
         self.compare(
             &mut server,
             &start_position(place),
@@ -214,6 +221,7 @@ impl Schemas {
             events,
         )
         .await?;
+
         server.close().await;
         self.lookups.paid_at = self.lookups.paid_at.max(began) + began.elapsed() * 10;
         Ok(true)
@@ -242,6 +250,7 @@ impl Schemas {
                     .into_iter()
                     .filter(|(other, _)| other == name)
                     .collect();
+
                 self.compare(
                     &mut server,
                     &start_position(place),
@@ -251,6 +260,7 @@ impl Schemas {
                     events,
                 )
                 .await?;
+
                 server.close().await;
                 !self.catalog.has_database(name) && !would_prove
             }
@@ -265,6 +275,7 @@ impl Schemas {
             }
             _ => false,
         };
+
         Ok(
             (may_have_made && place.place() >= self.lookups.complete_from).then(|| Sql {
                 outcome: CreateOutcome::Made,
@@ -294,6 +305,7 @@ impl Schemas {
                 .zip(present.database_charset(name))
                 .is_some_and(|(one, other)| same_encoding(one, other))
         });
+
         let mut differing = Vec::new();
         for table in tables {
             let sql = server.definition(&table).await?;
@@ -305,15 +317,18 @@ impl Schemas {
                 None => drop(self.lookups.settled.insert(table)),
             }
         }
+
         if databases.is_empty() && differing.is_empty() {
             return Ok(());
         }
+
         let changed = DdlChanges::since(&settings, &facts, server, start).await?;
         let mut statements: Vec<_> = databases
             .into_iter()
             .filter(|(name, _)| !changed.databases.contains(name))
             .map(|(_, sql)| sql)
             .collect();
+
         for (table, sql, reason) in differing {
             match reason {
                 _ if changed.has(&table) => {
@@ -346,12 +361,14 @@ impl Schemas {
                     });
                 }
             }
+
             tracing::info!(
                 "took the definition of {} from the server",
                 escape::line(&table.to_string())
             );
             statements.push(sql);
         }
+
         self.define(&start.offset, &statements).await
     }
 
@@ -372,10 +389,12 @@ impl Schemas {
             Ok(known) if has_names || known.columns.len() != present.columns.len() => return None,
             Ok(known) => known,
         };
+
         let pairs = || known.columns.iter().zip(&present.columns);
         if pairs().any(|(one, other)| !same_name(&one.name, &other.name)) {
             return Some(ReplaceReason::OtherNames);
         }
+
         let misread =
             pairs().filter(|(one, other)| decodes_differently(one, other, self.facts.is_mariadb));
         Some(

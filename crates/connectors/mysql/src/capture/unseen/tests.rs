@@ -35,6 +35,7 @@ fn run(statements: &str, sql_mode: u64) -> (Catalog, String) {
     let mut catalog = Catalog::default();
     let events = events(&settings).unwrap();
     let mut found = Vec::new();
+
     for text in ["CREATE DATABASE d", "CREATE DATABASE o", TABLE, "ROWS"]
         .into_iter()
         .chain(statements.split("; "))
@@ -42,6 +43,7 @@ fn run(statements: &str, sql_mode: u64) -> (Catalog, String) {
         if text == "ROWS" {
             unseen.mark_has_rows(&TableId::new("d", "t"));
         }
+
         let statement = parse(
             &Sql {
                 sql_mode,
@@ -54,6 +56,7 @@ fn run(statements: &str, sql_mode: u64) -> (Catalog, String) {
         found.extend(unseen.statement(&statement, &catalog, &events).unwrap());
         catalog.apply(&statement, Some("utf8"));
     }
+
     (catalog, format_discrepancies(&found))
 }
 
@@ -187,6 +190,7 @@ fn a_cascade_reaches_captured_tables_through_others() {
          top INT REFERENCES o.middle (top) ON UPDATE CASCADE)",
         STRICT,
     );
+
     let settings = test_settings(&[]);
     let top = TableId::new("o", "top");
     let cascades = Cascades::new(&catalog, |table| Ok(table.namespace == "d"), |_| true).unwrap();
@@ -197,6 +201,7 @@ fn a_cascade_reaches_captured_tables_through_others() {
         true,
     )
     .unwrap();
+
     let found = |event_type: u8, flags: u8, rows: &[u8]| {
         let event = [&[0, 0, 0, 0, 0, 0, flags, 0, 2][..], rows].concat();
         let triggered_by = cascades.triggered_by(&top, &map, event_type, &event);
@@ -211,6 +216,7 @@ fn a_cascade_reaches_captured_tables_through_others() {
                 .collect::<Vec<_>>(),
         )
     };
+
     let insert = 23;
     let update = 24;
     let delete = 25;

@@ -40,6 +40,7 @@ fn lossy_conversions_are_reported() {
     let bytes = |bytes: &'static [u8]| Cell::Bytes(bytes.into());
     let connect = "time.precision.mode=connect";
     let iso = "time.precision.mode=isostring";
+
     let double = "decimal.handling.mode=double";
     for (column, key, kept, changed, expected) in [
         (
@@ -161,6 +162,7 @@ fn lossy_conversions_are_reported() {
             "{column}"
         );
     }
+
     let mut loss = None;
     assert!(
         converter("TIME", iso)
@@ -240,6 +242,7 @@ fn a_default_is_the_value_that_the_server_stores() {
         };
         assert_eq!(default(written), default(stored), "{column}");
     }
+
     assert_eq!(
         converter("ENUM('Yes','No') DEFAULT 'no'", "")
             .schema

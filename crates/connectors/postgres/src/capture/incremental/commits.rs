@@ -138,6 +138,7 @@ impl Commits {
             if began.elapsed() >= TIMEOUT {
                 return Err(ConnectError::retriable(problem));
             }
+
             sleep(began.elapsed().min(Duration::from_millis(250))).await;
             visible = XidSnapshot::now(session).await?;
             hidden.retain(|xid| visible.is_invisible(*xid));

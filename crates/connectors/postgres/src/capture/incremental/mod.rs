@@ -125,6 +125,7 @@ impl Log for Stream<'_> {
         } = &mut *self.changes;
         let mut captured = TableVersion::new(id.clone(), described.0, described.1, forms, events)?;
         let mut tuples = Vec::with_capacity(rows.len());
+
         for row in &rows {
             let mut cells = vec![Cell::Null; captured.attributes.len()];
             for (column, text) in columns.iter().zip(Reader::new(row).data_row()?) {
@@ -139,6 +140,7 @@ impl Log for Stream<'_> {
             }
             tuples.push(tuple);
         }
+
         let rows = tuples
             .iter()
             .map(|tuple| captured.values(&tuple.cells, forms, events))
@@ -153,12 +155,14 @@ impl Log for Stream<'_> {
         };
         let mut source =
             provenance.source(events, Some(id), position.commit, Snapshot::Incremental);
+
         // As in Debezium, only `sequence` has the LSN.
         if let (Some(place), Value::Struct(fields)) =
             (events.source_schema().index_of("lsn"), &mut source)
         {
             fields.values_mut()[place] = Value::Null;
         }
+
         Ok(ConvertedRows {
             table: captured.table,
             rows,

@@ -198,6 +198,7 @@ impl Reader for ChunkReader {
             .collect();
         let names: HashMap<i64, &TableId> =
             tables.iter().map(|table| (table.oid, &table.id)).collect();
+
         let streamed: HashSet<i64> = published.iter().map(|row| row.number(0)).collect();
         let mut partitions: HashMap<i64, Vec<TableId>> = HashMap::new();
         for row in &published {
@@ -206,6 +207,7 @@ impl Reader for ChunkReader {
                 .or_default()
                 .extend(names.get(&row.number(0)).map(|id| TableId::clone(id)));
         }
+
         let readable = |table: &catalog::PgTable| {
             let root = names
                 .get(&table.root)
@@ -223,18 +225,21 @@ impl Reader for ChunkReader {
                 parts: parts.unwrap_or_else(|| vec![table.id.clone()]),
             }
         };
+
         Ok(tables.iter().map(readable).collect())
     }
 
     async fn open(&mut self, table: &TableId, (): ()) -> Result<(Definition, Self::Described)> {
         let name = sql_name(table);
         let commits = self.commits.clone();
+
         let settings = self.settings.clone();
         if !catalog::is_captured(&settings, table)? {
             return Err(ConnectError::failed(format!(
                 "{table} is no longer captured"
             )));
         }
+
         let session = self.session().await?;
         let oid = format!("{}::regclass::oid", literal(&name));
         let tree = format!("SELECT {oid} UNION SELECT relid::oid FROM pg_partition_tree({oid})");
@@ -247,6 +252,7 @@ impl Reader for ChunkReader {
         let facts = session.query_one(&query).await?;
         let mut attributes = catalog::attributes(session, facts.number(0)).await?;
         let types = catalog::types(session, &attributes).await?;
+
         let query = format!(
             "SELECT format_type(atttypid, atttypmod), attcollation,
                EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique AND indisvalid AND indpred IS NULL
@@ -255,6 +261,7 @@ impl Reader for ChunkReader {
              FROM pg_attribute WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
             facts.number(0)
         );
+
         let details = session.query(&query).await?;
         let narrowing = PublicationFilter::read(session, &settings, facts.number(0)).await?;
         narrowing.choose_key(&mut attributes);
@@ -267,6 +274,7 @@ impl Reader for ChunkReader {
             .zip(details)
             .filter(|(it, _)| narrowing.keeps(it))
             .unzip();
+
         let column = |(attribute, detail): (&Attribute, &Row)| SortColumn {
             name: attribute.name.clone(),
             // Include the OID, so that a replaced table is read from the start.
@@ -279,6 +287,7 @@ impl Reader for ChunkReader {
             is_required: attribute.is_required,
             is_unique: detail.flag(2),
         };
+
         let mut key: Vec<usize> = (0..attributes.len())
             .filter(|&place| attributes[place].key_position.is_some())
             .collect();
@@ -288,6 +297,7 @@ impl Reader for ChunkReader {
             .collect();
         let identity = if index.is_empty() { key.clone() } else { index };
         let columns = attributes.iter().zip(&details).map(column).collect();
+
         // Exclude inheriting tables, whose changes are streamed under their own names.
         self.from = if facts.text(1) == "p" {
             name
@@ -300,6 +310,7 @@ impl Reader for ChunkReader {
             .map(|(it, detail)| (quoted(&it.name), detail.text(0).to_owned()))
             .collect();
         self.filter = narrowing.filter.unwrap_or_else(|| "true".to_owned());
+
         Ok((
             Definition {
                 columns,
@@ -347,19 +358,23 @@ impl Reader for ChunkReader {
         let columns = selected_columns(scan);
         let mut piece = ChunkRows::<BytesMut>::default();
         let session = self.session().await?;
+
         // A cursor takes its snapshot before reading, which may itself write unflushed WAL.
         run_single_statement(
             session,
             &format!("DECLARE chunk NO SCROLL CURSOR FOR {select}"),
         )
         .await?;
+
         let seen = session.query_one(VISIBILITY_SQL).await?;
         session.begin("FETCH ALL FROM chunk").await?;
+
         loop {
             let frame = session.next().await?;
             if frame.tag == b'Z' {
                 break;
             }
+
             // A copy, because the frame would keep the session's whole buffer alive.
             if frame.tag == b'D'
                 && !piece.push(
@@ -372,6 +387,7 @@ impl Reader for ChunkReader {
                 break;
             }
         }
+
         self.seen = Some(seen);
         if let Some(row) = piece.rows.last() {
             let cells = Fields::new(row).data_row()?;
@@ -383,6 +399,7 @@ impl Reader for ChunkReader {
                     .into_owned(),
                 )
             };
+
             piece.key = scan
                 .order
                 .iter()
@@ -390,6 +407,7 @@ impl Reader for ChunkReader {
                 .collect::<Option<_>>()
                 .ok_or_else(malformed)?;
         }
+
         Ok(piece)
     }
 
@@ -401,6 +419,7 @@ impl Reader for ChunkReader {
         if let Some(session) = &mut self.session {
             session.query("COMMIT").await?;
         }
+
         if seen.text(1).is_empty() {
             return Lsn::parse(
                 self.session()
@@ -410,6 +429,7 @@ impl Reader for ChunkReader {
                     .text(0),
             );
         }
+
         let mark = match &self.marked {
             Some((commits, mark)) if commits == seen.text(0) => *mark,
             _ => self.flushed(&seen).await?,

@@ -134,6 +134,7 @@ impl<'a> Reader<'a> {
             if self.input.branch(2).map_err(to_connect_error)? == 0 {
                 continue;
             }
+
             found = match field {
                 "array" => Value::Array(self.blocks(|reader| reader.read_schemaless(depth))?),
                 "map" => map_from_entries(self.blocks(|reader| {
@@ -151,6 +152,7 @@ impl<'a> Reader<'a> {
                 _ => self.read_primitive(&Schema::new(Type::String))?,
             };
         }
+
         Ok(found)
     }
 }
@@ -202,6 +204,7 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
                     0
                 },
             );
+
             out.extend_from_slice(&bytes);
             Ok(())
         }
@@ -239,6 +242,7 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
                 )
                 .map_err(|error| error.context(name))?;
             }
+
             Ok(())
         }
         (NodeKind::Nullable(branches) | NodeKind::Union(branches), _) => {
@@ -264,6 +268,7 @@ fn write_branch(
             .or_else(|| own.schema().index_of(name)),
         _ => node.schema.index_of(name),
     });
+
     let type_name = match (member, value) {
         (Some((name, _)), Value::Struct(own)) => own
             .schema()
@@ -271,11 +276,13 @@ fn write_branch(
             .and_then(|at| own.schema().fields()[at].schema.name.as_ref()),
         _ => None,
     };
+
     let value = member.map_or(value, |(_, value)| value);
     let mut typed = branches
         .iter()
         .enumerate()
         .filter_map(|(index, branch)| Some((index, branch.as_ref()?)));
+
     if value.is_null() {
         let index = branches
             .iter()
@@ -284,6 +291,7 @@ fn write_branch(
         write_long(out, index as i64);
         return Ok(());
     }
+
     // A member's name may lack its namespace, so `U` can be `a.U` in one union and `b.U` in
     // another.
     let has_type_name = |(_, branch): &(usize, &Node)| {
@@ -298,6 +306,7 @@ fn write_branch(
     let start = out.len();
     let mut failure = None;
     let chosen = named.or_else(|| typed.clone().find(same_name));
+
     for (index, branch) in chosen
         .into_iter()
         .chain(typed.by_ref().filter(|_| chosen.is_none()))
@@ -309,6 +318,7 @@ fn write_branch(
         }
         out.truncate(start);
     }
+
     Err(failure.unwrap_or_else(|| type_mismatch(value, &node.schema)))
 }
 
@@ -331,6 +341,7 @@ pub(super) fn write_schemaless(value: &Value, depth: usize, out: &mut Vec<u8>) -
             ));
         }
     };
+
     for field in SCHEMALESS_FIELDS {
         write_long(out, (field == own).into());
         match value {
@@ -347,5 +358,6 @@ pub(super) fn write_schemaless(value: &Value, depth: usize, out: &mut Vec<u8>) -
             _ => write_primitive(&Schema::new(ty.clone()), value, out)?,
         }
     }
+
     Ok(())
 }

@@ -97,9 +97,11 @@ impl SchemaWriter {
             Type::Struct(fields) => (branch.ty.name(), branch.name.as_ref(), Some(fields)),
             ty => (ty.name(), None, None),
         };
+
         if !is_union(schema) || is_oneof(schema) {
             return false;
         }
+
         let kinds: Vec<_> = schema
             .fields()
             .iter()
@@ -154,6 +156,7 @@ impl SchemaWriter {
             }
             Type::Struct(_) => self.record(schema, depth)?,
         };
+
         match ty {
             Json::Object(mut properties) => {
                 self.add_connect_metadata(schema, &mut properties)?;
@@ -182,6 +185,7 @@ impl SchemaWriter {
             .join(".");
         let (namespace, simple) = name.rsplit_once('.').unwrap_or(("", &name));
         let rival = format!("{}.{name}", self.namespace);
+
         match self.defined.get(&name) {
             // An unqualified name would resolve to the same-named type in the enclosing namespace.
             Some(_) if namespace.is_empty() && self.defined.contains_key(&rival) => {
@@ -197,6 +201,7 @@ impl SchemaWriter {
             }
             None => self.defined.insert(name.clone(), schema.ty.clone()),
         };
+
         let mut ty = json!({"type": kind, "name": simple, "namespace": namespace});
         let around = std::mem::replace(&mut self.namespace, namespace.to_owned());
         fill(self, &mut ty)?;
@@ -219,10 +224,12 @@ impl SchemaWriter {
                     index => format!("{DEFAULT_NAME}{}", index + 1),
                 }
             });
+
         self.named(&name, "record", schema, |writer, ty| {
             if let Some(doc) = schema.parameters.get(RECORD_DOC) {
                 ty["doc"] = doc.as_str().into();
             }
+
             let doc = |name: &str| schema.parameters.get(&format!("{FIELD_DOC}{name}"));
             let name = |name: &str| {
                 if is_union(schema) {
@@ -231,6 +238,7 @@ impl SchemaWriter {
                     name.to_owned()
                 }
             };
+
             let fields = schema.fields().iter().map(|field| {
                 writer.field(&name(&field.name), &field.schema, doc(&field.name), depth)
             });
@@ -302,6 +310,7 @@ impl SchemaWriter {
                 ),
             );
         }
+
         if !self.options.drops_meta_data {
             add("connect.doc", schema.doc.as_deref().map(Json::from));
             add("connect.version", schema.version.map(Json::from));
@@ -316,6 +325,7 @@ impl SchemaWriter {
                 "connect.parameters",
                 (!parameters.is_empty()).then(|| parameters.into()),
             );
+
             if let Some(default) = schema
                 .default
                 .as_ref()
@@ -323,6 +333,7 @@ impl SchemaWriter {
             {
                 add("connect.default", self.default(schema, default)?);
             }
+
             add("connect.name", schema.name.as_deref().map(Json::from));
             add(
                 "connect.type",
@@ -330,6 +341,7 @@ impl SchemaWriter {
                     .then(|| schema.ty.name().to_lowercase().into()),
             );
         }
+
         let logical = schema.logical().map(|logical| match logical {
             Logical::Decimal => "decimal",
             Logical::Date => "date",
@@ -337,6 +349,7 @@ impl SchemaWriter {
             Logical::Timestamp => "timestamp-millis",
         });
         add("logicalType", logical.map(Json::from));
+
         for (key, value) in schema
             .parameters
             .iter()
@@ -344,6 +357,7 @@ impl SchemaWriter {
         {
             add(key, Some(value.as_str().into()));
         }
+
         Ok(())
     }
 
@@ -356,6 +370,7 @@ impl SchemaWriter {
                 .collect::<Option<JsonMap>>()
                 .map(Json::from)
         };
+
         Ok(match (&schema.ty, value) {
             (_, Value::Null) => Some(Json::Null),
             (_, Value::Boolean(value)) => Some((*value).into()),

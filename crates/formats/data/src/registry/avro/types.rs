@@ -88,6 +88,7 @@ impl TypeMapper<'_> {
             _ => (primitive_schema(avro)?, NodeKind::Primitive),
         };
         self.copy_metadata(avro, &mut schema);
+
         let texts = schema
             .parameters
             .iter()
@@ -97,6 +98,7 @@ impl TypeMapper<'_> {
         self.budget.spend(
             1 + avro.properties.len() / 16 + texts.map(|text| 1 + text.len() / 256).sum::<usize>(),
         )?;
+
         let node = Node {
             schema: schema.into(),
             shape,
@@ -139,6 +141,7 @@ impl TypeMapper<'_> {
                 "the record {name} contains itself; recursive types are not supported"
             )));
         }
+
         self.open.push(id);
         let doc = avro.named.as_ref().and_then(|named| named.doc.as_ref());
         let mut fields = IndexMap::new();
@@ -148,6 +151,7 @@ impl TypeMapper<'_> {
                 .node(field.id, depth)
                 .map_err(|error| error.context(name))?;
             let default = self.default(field.id, &node, field.default.as_ref())?;
+
             // Like Confluent, skip the Avro default of an optional field: it would replace nulls.
             if let Some(default) = default
                 .clone()
@@ -159,6 +163,7 @@ impl TypeMapper<'_> {
                         .with_parameter(FIELD_DEFAULT, "true")
                 });
             }
+
             docs.extend(
                 field
                     .doc
@@ -168,6 +173,7 @@ impl TypeMapper<'_> {
             self.budget.spend(name.len() / 256)?;
             fields.insert(name.clone(), (node, default));
         }
+
         self.open.pop();
         let mut schema = Schema::structure(
             fields
@@ -175,11 +181,13 @@ impl TypeMapper<'_> {
                 .map(|(name, (node, _))| Field::new(name, node.schema.clone()))
                 .collect(),
         );
+
         if !self.options.drops_meta_data {
             schema
                 .parameters
                 .extend(docs.into_iter().map(|(key, doc)| (key, doc.clone())));
         }
+
         Ok((schema, NodeKind::Record(fields)))
     }
 
@@ -213,9 +221,11 @@ impl TypeMapper<'_> {
             fields.push(Field::new(self.types[id].full_name(), node.schema.clone()));
             branches.push(Some(node));
         }
+
         if !self.options.is_enhanced {
             drop_namespaces(&mut fields);
         }
+
         let optional = branches.iter().any(Option::is_none);
         let is_single = fields.len() == 1;
         for (node, field) in branches
@@ -227,6 +237,7 @@ impl TypeMapper<'_> {
             *node = map_schema(node.clone(), |schema| schema.with_optional(true));
             field.schema = node.schema.clone();
         }
+
         Ok(match is_single {
             true => Node {
                 schema: fields[0].schema.clone(),
@@ -246,6 +257,7 @@ impl TypeMapper<'_> {
         if let Some(version) = avro.long_property("connect.version") {
             schema.version = version.try_into().ok();
         }
+
         let mut add = |key: &str, value: &Json<'_>| {
             // The Avro type's scale takes precedence, because the bytes were written with it.
             if let Some(value) = value.as_str() {
@@ -255,12 +267,14 @@ impl TypeMapper<'_> {
                     .or_insert_with(|| value.to_owned());
             }
         };
+
         if let Some(Json::Object(parameters)) = avro
             .property("connect.parameters")
             .filter(|_| !self.options.drops_meta_data)
         {
             parameters.iter().for_each(|(key, value)| add(key, value));
         }
+
         avro.properties
             .iter()
             .filter(|(key, _)| key.starts_with("avro"))
@@ -268,6 +282,7 @@ impl TypeMapper<'_> {
         if !self.options.drops_meta_data {
             schema.doc = avro.text_property("connect.doc").map(str::to_owned);
         }
+
         if schema.name.is_none() {
             let name = avro
                 .text_property("connect.name")

@@ -92,11 +92,13 @@ fn non_null_schema(
             (json, None)
         }
     };
+
     let mut default = Vec::new();
     schema
         .default
         .iter()
         .try_for_each(|value| values::write(Some(schema), value, options, depth, &mut default))?;
+
     let parameters = schema
         .parameters
         .iter()
@@ -104,6 +106,7 @@ fn non_null_schema(
     let parameters: JsonMap = parameters
         .map(|(key, value)| (key.clone(), value.as_str().into()))
         .collect();
+
     for (key, value) in [
         ("title", schema.name.as_deref().map(Json::from)),
         ("description", schema.doc.as_deref().map(Json::from)),
@@ -126,5 +129,6 @@ fn non_null_schema(
             json[key] = value;
         }
     }
+
     Ok(json)
 }

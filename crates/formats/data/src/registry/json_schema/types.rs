@@ -21,6 +21,7 @@ pub(super) fn to_connect_schema(
     if !has_type(&root) {
         return Ok(None);
     }
+
     let others = dependencies
         .iter()
         .map(|it| Ok((it.name.as_str(), parse(&it.text)?)))
@@ -30,6 +31,7 @@ pub(super) fn to_connect_schema(
         others: &others,
         budget: ExpansionBudget::new_for_schema(),
     };
+
     reader
         .schema(
             Subschema {
@@ -117,6 +119,7 @@ impl<'a> Reader<'a> {
             .collect();
         let mut properties = Properties::default();
         self.collect(place, &mut properties, depth)?;
+
         let branches: Vec<Subschema<'a>> = place.list("oneOf").chain(place.list("anyOf")).collect();
         let mut schema = if let Some(reference) = json["$ref"]
             .as_str()
@@ -162,6 +165,7 @@ impl<'a> Reader<'a> {
         } else {
             return Err(ConnectError::data("the schema has no type"));
         };
+
         if json.get("allOf").is_some() {
             let ty = self.narrow_type(&[place], schema.ty.clone(), depth)?;
             if ty != schema.ty {
@@ -169,6 +173,7 @@ impl<'a> Reader<'a> {
                 schema.default = None;
             }
         }
+
         self.copy_metadata(json, &mut schema)?;
         Ok(schema)
     }
@@ -245,6 +250,7 @@ impl<'a> Reader<'a> {
             }
             _ => return self.object(properties, depth),
         };
+
         Ok(Schema::new(ty))
     }
 
@@ -282,6 +288,7 @@ impl<'a> Reader<'a> {
         if places.len() == 1 || is_union(&schema) {
             return Ok(schema);
         }
+
         let depth = self.deeper(depth)?;
         let ty = match &schema.ty {
             Type::Struct(fields) => {
@@ -300,6 +307,7 @@ impl<'a> Reader<'a> {
             }
             other => other.clone(),
         };
+
         let ty = self.narrow_type(places, ty, depth)?;
         if ty != schema.ty {
             // Clear the default so that it is parsed again with the merged fields.
@@ -307,6 +315,7 @@ impl<'a> Reader<'a> {
             schema.default = None;
             self.copy_metadata(last.json, &mut schema)?;
         }
+
         Ok(schema)
     }
 
@@ -316,6 +325,7 @@ impl<'a> Reader<'a> {
         for place in places {
             self.flatten_all_of(*place, &mut parts, depth)?;
         }
+
         let inner = |key: &str| -> Vec<Subschema<'a>> {
             parts
                 .iter()
@@ -323,13 +333,16 @@ impl<'a> Reader<'a> {
                 .filter(|inner| has_type(inner.json))
                 .collect()
         };
+
         let (items, values) = (inner("items"), inner("additionalProperties"));
+
         // The collected parts do not include the items of `oneOf` and `anyOf` branches.
         let has_branches = parts.iter().any(|part| {
             part.list("oneOf")
                 .chain(part.list("anyOf"))
                 .any(|branch| has_type(branch.json))
         });
+
         Ok(match ty {
             Type::Array(_) if items.len() > 1 && !has_branches => {
                 Type::Array(SchemaRef::new(self.merge_subschemas(&items, depth)?))
@@ -371,6 +384,7 @@ impl<'a> Reader<'a> {
             .as_i64()
             .and_then(|version| version.try_into().ok())
             .or(schema.version);
+
         let parameters = json["connect.parameters"].as_object().into_iter().flatten();
         schema.parameters.extend(
             parameters.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned()))),
@@ -383,6 +397,7 @@ impl<'a> Reader<'a> {
             .chain(&schema.name);
         self.budget
             .spend(texts.map(|text| 1 + text.len() / 256).sum())?;
+
         if let Some(default) = json.get("default").filter(|default| !default.is_null()) {
             let raw = serde_json::value::to_raw_value(default).map_err(ConnectError::data)?;
             self.budget.spend(raw.get().len() / 16)?;
@@ -390,6 +405,7 @@ impl<'a> Reader<'a> {
                 values::Reader::new(self.options, ExpansionBudget::from_record_size(0));
             schema.default = reader.value(Some(&schema.clone().into()), &raw, 0).ok();
         }
+
         Ok(())
     }
 }

@@ -74,6 +74,7 @@ impl Reader {
         let Some(schema) = schema else {
             return self.schemaless(json, depth);
         };
+
         if json.get() == "null" {
             return match &schema.default {
                 Some(default) if !(self.options.keeps_nulls && schema.optional) => {
@@ -83,9 +84,11 @@ impl Reader {
                 _ => Err(type_mismatch(&Value::Null, schema)),
             };
         }
+
         let is_number = matches!(schema.ty, Type::Float32 | Type::Float64)
             || schema.logical() == Some(Logical::Decimal);
         self.dropped += usize::from(is_number && json.get().starts_with('"'));
+
         match &schema.ty {
             Type::Boolean => parse(json, "true or false").map(Value::Boolean),
             Type::String => parse(json, "a string").map(Value::String),
@@ -132,6 +135,7 @@ impl Reader {
             Type::Struct(fields) => {
                 let mut members: Members<'_> = parse(json, "an object")?;
                 self.budget.spend(fields.len())?;
+
                 let values = fields
                     .iter()
                     .map(|field| match members.remove(&field.name) {
@@ -142,6 +146,7 @@ impl Reader {
                             .budget
                             .copy(field.schema.default.as_ref().unwrap_or(&Value::Null)),
                     });
+
                 let values = values.collect::<Result<_>>()?;
                 self.dropped += members
                     .iter()
@@ -199,6 +204,7 @@ impl Reader {
             .spend(schema.fields().len() * (1 + json.get().len() / 64))?;
         let members: Members<'_> = parse(json, "").unwrap_or_default();
         let mut branches: Vec<_> = schema.fields().iter().enumerate().collect();
+
         let known = |branch: &Schema| match branch.ty {
             Type::Map(..) => members.len(),
             _ => branch
@@ -208,6 +214,7 @@ impl Reader {
                 .count(),
         };
         branches.shared_sort_by_cached_key(|(_, branch)| std::cmp::Reverse(known(&branch.schema)));
+
         let before = self.dropped;
         let mut best = None::<(usize, usize, Value)>;
         for (index, branch) in branches {
@@ -225,11 +232,13 @@ impl Reader {
                 best = Some((self.dropped, index, value));
             }
         }
+
         // A better branch may have failed only because the budget has run out.
         self.budget.spend(1)?;
         let (dropped, index, value) =
             best.ok_or_else(|| ConnectError::data("the value matches no branch of the union"))?;
         self.dropped = before + dropped;
+
         let mut values = vec![Value::Null; index];
         values.push(value);
         Ok(Struct::new(schema.clone(), values).into())
@@ -282,6 +291,7 @@ pub(super) fn write(
             .iter()
             .find(|branch| branch.name == name)
             .map(|branch| &*branch.schema);
+
         // Readers would mistake a Base64 decimal for the union's string branch.
         let is_ambiguous = matches!(member, Value::Decimal(_))
             && branches
@@ -293,6 +303,7 @@ pub(super) fn write(
         };
         return write(own, member, options, depth, out);
     }
+
     let schema = schema.filter(|schema| !is_union(schema));
     let named = |out: &mut Vec<u8>, (name, schema, value): (&str, Option<&Schema>, &Value)| {
         write_text(name, out)?;
@@ -304,6 +315,7 @@ pub(super) fn write(
         Some(Type::Map(keys, values)) => (Some(&**keys), Some(&**values)),
         _ => (None, None),
     };
+
     // Try the same index first: struct fields are usually in the registered order.
     let member = |index: usize, name: &str| {
         let fields = schema.map_or(&[][..], Schema::fields);
@@ -313,6 +325,7 @@ pub(super) fn write(
             .or_else(|| fields.iter().find(|field| field.name == name));
         field.map(|field| &*field.schema).or(inner)
     };
+
     match value {
         Value::Array(items) => list(out, b"[]", items, |out, item| {
             write(inner, item, options, depth, out)
@@ -378,6 +391,7 @@ fn write_scalar(
             _ => return Err(type_mismatch(value, schema)),
         }
     }
+
     let written = match value {
         Value::String(text) => return write_text(text, out),
         Value::Bytes(bytes) => return write_text(&STANDARD.encode(bytes), out),

@@ -51,6 +51,7 @@ impl<'a> Reader<'a> {
             .found
             .open(declared, parts)
             .map_err(ConnectError::data)?;
+
         let value = match &node.shape {
             NodeKind::Message(message) => Struct::new(
                 node.schema.clone(),
@@ -65,6 +66,7 @@ impl<'a> Reader<'a> {
             )?,
             NodeKind::Plain => self.logical(node, declared, &fields)?,
         };
+
         self.found.close(fields);
         Ok(value)
     }
@@ -81,6 +83,7 @@ impl<'a> Reader<'a> {
         self.found
             .check_required(declared, &fields)
             .map_err(ConnectError::data)?;
+
         let mut values = vec![Value::Null; message.slots.len()];
         for (index, (member, mapping)) in declared.members.iter().zip(&message.mappings).enumerate()
         {
@@ -88,6 +91,7 @@ impl<'a> Reader<'a> {
             if own.is_empty() && mapping.is_nullable {
                 continue;
             }
+
             let mut value = self
                 .field(member, mapping, own)
                 .map_err(|error| error.context(&member.name))?;
@@ -99,6 +103,7 @@ impl<'a> Reader<'a> {
             }
             values[mapping.slot] = value;
         }
+
         Ok(values)
     }
 
@@ -204,6 +209,7 @@ impl<'a> Reader<'a> {
                 .part(declared, fields, number, scalar)
                 .map_err(ConnectError::data)
         };
+
         let integer = |number: u32, scalar: Scalar| {
             part(number, scalar).map(|plain| {
                 if let ScalarValue::Int(it) | ScalarValue::Long(it) = plain {
@@ -213,6 +219,7 @@ impl<'a> Reader<'a> {
                 }
             })
         };
+
         let int = |number: u32| integer(number, Scalar::Int32);
         let milliseconds = |number: u32| {
             let nanos = int(number)?;
@@ -227,6 +234,7 @@ impl<'a> Reader<'a> {
             }
             Result::<i64>::Ok(nanos / 1_000_000)
         };
+
         let number = match schema.logical() {
             Some(Logical::Decimal) => {
                 let unscaled = match part(1, Scalar::Bytes)? {
@@ -247,6 +255,7 @@ impl<'a> Reader<'a> {
                     .and_then(|ms| ms.checked_add(rest))
             }
         };
+
         from_integer(
             number.ok_or_else(|| ConnectError::data("the date or time does not exist"))?,
             schema,

@@ -120,6 +120,7 @@ fn an_unsigned_overflow_warns_once_and_round_trips() {
             "nEntry.value",
         ),
     ];
+
     for (field, head, number, name) in cases {
         let rig = Fixture::new(&format!("syntax = 'proto3'; message M {{ {field} }}"));
         let record = [head, number].concat();
@@ -229,6 +230,7 @@ fn malformed_records_do_not_decode_to_made_up_values() {
             "a: the record has bytes with a length here",
         ),
     ];
+
     for (field, record, expected) in cases {
         let error = Fixture::new(&format!("message M {{ {field} }}"))
             .read(record)
@@ -287,6 +289,7 @@ fn values_and_json_agree_on_any_order_of_fields() {
             ..CodecOptions::default()
         })
         .expect("a codec");
+
     let fields: Vec<&[u8]> = vec![
         b"\x08\0",
         b"\x08\x83\x80\x80\x80\x10",
@@ -299,6 +302,7 @@ fn values_and_json_agree_on_any_order_of_fields() {
         b"\x23\x10\x02\x24",
         b"\x28\0",
     ];
+
     proptest!(|(fields in prop::collection::vec(prop::sample::select(fields), 0..8))| {
         let (record, mut json, mut expected) = (fields.concat(), Vec::new(), Vec::new());
         codec.decode(&[], &record, &mut json).expect("decoded");

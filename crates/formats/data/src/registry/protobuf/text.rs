@@ -20,6 +20,7 @@ pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Resu
         imports: IndexSet::new(),
         nameless: 0,
     };
+
     let (package, body) = match &schema.ty {
         Type::Struct(fields) => {
             let package = schema
@@ -49,6 +50,7 @@ pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Resu
             )
         }
     };
+
     let package = if package.is_empty() {
         package
     } else {
@@ -163,6 +165,7 @@ impl ProtoFileBuilder {
                 std::slice::from_ref(field)
             }
         });
+
         let taken = members
             .filter_map(|field| field_tag(&field.schema))
             .collect();
@@ -173,6 +176,7 @@ impl ProtoFileBuilder {
             depth: increment_depth(depth)?,
         };
         let mut body = String::new();
+
         for field in fields {
             if is_oneof(&field.schema) {
                 body += &format!("oneof {} {{\n", self.simple_name(&field.schema)?);
@@ -184,6 +188,7 @@ impl ProtoFileBuilder {
                 body += &self.field(&mut message, field, false)?;
             }
         }
+
         body.extend(
             message
                 .nested
@@ -201,6 +206,7 @@ impl ProtoFileBuilder {
     ) -> Result<String> {
         let name = self.identifier(&field.name)?;
         let number = message.number(&field.schema);
+
         let (label, schema) = match &field.schema.ty {
             Type::Array(items) if matches!(items.ty, Type::Array(_) | Type::Map(..)) => {
                 return Err(ConnectError::failed(format!(
@@ -214,6 +220,7 @@ impl ProtoFileBuilder {
             }
             _ => ("", &field.schema),
         };
+
         let ty = self.type_of(message, &name, schema, is_member)?;
         let number_of = |key: &str| {
             schema
@@ -223,6 +230,7 @@ impl ProtoFileBuilder {
                 .ok()
                 .map(|number| number.to_string())
         };
+
         let params = match schema.ty {
             Type::Int8 | Type::Int16 => {
                 vec![("connect.type", Some(schema.ty.name().to_lowercase()))]
@@ -233,6 +241,7 @@ impl ProtoFileBuilder {
             ],
             _ => Vec::new(),
         };
+
         let params = params.iter().filter_map(|(key, value)| {
             Some(format!(
                 "{{ key: \"{key}\", value: \"{}\" }}",
@@ -311,6 +320,7 @@ impl ProtoFileBuilder {
                             .map(|first| first + &word[1..])
                     })
                     .collect();
+
                 name += "Entry";
                 self.message(
                     &[
@@ -322,6 +332,7 @@ impl ProtoFileBuilder {
             }
             _ => self.message(schema.fields(), message.depth)?,
         };
+
         Ok(message.declare(
             if name == field {
                 name + "Message"

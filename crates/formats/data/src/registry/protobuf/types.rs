@@ -111,12 +111,14 @@ impl TypeMapper<'_> {
                 message.full_name
             )));
         }
+
         if self.open.len() >= DEPTH / 2 {
             return Err(ConnectError::data(format!(
                 "messages nest deeper than {}",
                 DEPTH / 2
             )));
         }
+
         self.budget.spend(message.full_name.len() / 64)?;
         self.open.push(index);
         let (fields, mapped) = self.slots(message)?;
@@ -133,6 +135,7 @@ impl TypeMapper<'_> {
         members.shared_sort_by_key(|(_, member)| {
             (member.oneof.unwrap_or(usize::MAX), member.position)
         });
+
         let mut mappings = Vec::new();
         let mut slots = IndexMap::new();
         let mut fields = Vec::new();
@@ -148,6 +151,7 @@ impl TypeMapper<'_> {
                 indexes.insert(member.name.clone(), index);
                 mappings.push((index, mapping));
             }
+
             let has_namesakes = indexes.len() < own.len();
             let (field, filled) = match group[0].1.oneof.map(|oneof| &message.oneofs[oneof]) {
                 Some(name) => {
@@ -164,6 +168,7 @@ impl TypeMapper<'_> {
                 }
                 None => (own.swap_remove(0), StructSlot::Member(group[0].0)),
             };
+
             if slots.insert(field.name.clone(), filled).is_some() || has_namesakes {
                 return Err(ConnectError::data(format!(
                     "the message {} has two fields named {}",
@@ -172,6 +177,7 @@ impl TypeMapper<'_> {
             }
             fields.push(field);
         }
+
         mappings.shared_sort_by_key(|(index, _)| *index);
         Ok((
             fields,
@@ -191,8 +197,10 @@ impl TypeMapper<'_> {
                 .find(|param| param.0 == key)
                 .map(|param| param.1.as_str())
         };
+
         let types = self.types;
         let options = self.options;
+
         let index = match member.kind {
             Kind::Scalar(scalar) => {
                 return Ok((
@@ -205,6 +213,7 @@ impl TypeMapper<'_> {
             }
             Kind::Message(index) => index,
         };
+
         let message = &types.messages[index];
         Ok(
             match (message.full_name.as_str(), wrapped_scalar(message)) {
@@ -273,10 +282,12 @@ impl TypeMapper<'_> {
                 .map(|it| 1 + it.len() / 64)
                 .sum(),
         )?;
+
         let (schema, shape) = self.item(member)?;
         let is_map = member.is_list
             && matches!(member.kind, Kind::Message(index) if is_map_entry(&self.types.messages[index]));
         let is_scalar = !matches!(member.kind, Kind::Message(_));
+
         // A missing map key or value reads as zero. Only proto3 omits zeros when writing.
         let presence = if owner.is_map_entry && member.presence == Presence::Explicit {
             Presence::Required
@@ -294,6 +305,7 @@ impl TypeMapper<'_> {
                     .with_parameter(TAG, member.number.to_string()),
             )
         };
+
         let (own, of_node) = if is_map {
             let name = schema
                 .name
@@ -313,6 +325,7 @@ impl TypeMapper<'_> {
             let schema = tagged(schema);
             (schema.clone(), schema)
         };
+
         let node = Node::new(of_node, shape, &name);
         Ok((
             own,

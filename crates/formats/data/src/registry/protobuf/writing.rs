@@ -82,6 +82,7 @@ impl Writer<'_> {
                     if let Some((index, choice)) = set.next() {
                         given[*index] = choice;
                     }
+
                     if set.next().is_some() {
                         return Err(ConnectError::data(format!(
                             "the oneof {name} has several values, and readers would keep only one"
@@ -90,6 +91,7 @@ impl Writer<'_> {
                 }
             }
         }
+
         for ((member, mapping), own) in declared.members.iter().zip(&message.mappings).zip(given) {
             match own {
                 Some(own) => self
@@ -104,6 +106,7 @@ impl Writer<'_> {
                 None => {}
             }
         }
+
         Ok(())
     }
 
@@ -130,6 +133,7 @@ impl Writer<'_> {
             }
             self.content(node, member.kind, value, out)
         };
+
         match value {
             _ if !member.is_list => member.write(out, |out| content(value, out)),
             Value::Array(items) if !mapping.is_map => member.write_list(items.iter(), out, content),
@@ -244,6 +248,7 @@ fn write_logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()
         }
         _ => return Err(type_mismatch(value, schema)),
     }
+
     Ok(())
 }
 

@@ -37,6 +37,7 @@ fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
         ('w' | 'W', _) => None,
         _ => Field::from_letter(letter),
     };
+
     let field = field.ok_or_else(|| format!("Illegal pattern character '{letter}'"))?;
     Ok(Part::from_field(field, count, NumberStyle::Signed))
 }

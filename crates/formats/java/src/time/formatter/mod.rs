@@ -72,6 +72,7 @@ fn compile_section(
             Token::Letter(letter, count) => parts.push(compile_letter(letter, count)?),
         }
     }
+
     Ok(parts)
 }
 
@@ -91,6 +92,7 @@ fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
             Field::from_letter(letter).ok_or_else(|| format!("Unknown pattern letter: {letter}"))?
         }
     };
+
     let number = |least, most, form| {
         Part::Number(NumberField {
             field,
@@ -99,6 +101,7 @@ fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
             form,
         })
     };
+
     let name = Part::Name(
         field,
         [NameStyle::Short, NameStyle::Long, NameStyle::Narrow][count.clamp(3, 5) - 3],

@@ -30,6 +30,7 @@ impl DateTimeFormatter {
                 "Text '{text}' could not be parsed{detail} at index {index}"
             ));
         }
+
         match parsed
             .fields
             .iter()
@@ -86,6 +87,7 @@ impl ParsedFields {
                 }
             }
         }
+
         Some(())
     }
 
@@ -169,6 +171,7 @@ impl ParsedFields {
             (Some(month), ..) => in_week(week_start(epoch_day(year, month, 1)), Field::WeekOfMonth),
             _ => None,
         };
+
         let by_julian_day = || Some(get(Field::JulianDay)? - JULIAN_DAY_OF_EPOCH);
         let by_week_year = || {
             in_week(
@@ -199,6 +202,7 @@ impl ParsedFields {
     pub fn time(&self) -> Result<i64, String> {
         let get = |field| self.get(field);
         let or_zero = |field| get(field).unwrap_or(0);
+
         // AM or PM alone means 06:00 or 18:00.
         let is_half_day_alone = self
             .fields
@@ -222,6 +226,7 @@ impl ParsedFields {
         if nanos > DAY_NANOS {
             return Err("Invalid value for Hour: 24".to_owned());
         }
+
         self.cross_check(|field, value| match field {
             Field::Hour | Field::ClockHour => (field.value_at_nanos(nanos) - value) % 24 == 0,
             Field::ClockHourOfHalfDay => (field.value_at_nanos(nanos) - value) % 12 == 0,
@@ -266,15 +271,18 @@ impl ParsedFields {
             }
             None => epoch_day(year, month, day),
         };
+
         let date = Date::new(Calendar::Iso, days);
         let checked = [Field::Era, Field::YearOfEra, Field::Month, Field::Day];
         self.cross_check(|field, value| !checked.contains(&field) || date.get(field) == value)?;
+
         let has_any = |fields: &[Field]| fields.iter().any(|field| self.fields.contains_key(field));
         if has_any(&[Field::Day, Field::DayOfYear])
             || !has_any(&[Field::Weekday, Field::AlignedDay])
         {
             return Ok(days);
         }
+
         match self.get(Field::Weekday).filter(|_| {
             self.fields
                 .keys()
@@ -294,6 +302,7 @@ fn read_number(number: &NumberField, following: &[Part], rest: &mut &str) -> Opt
         && eat_ignore_case(rest, "-").is_some();
     let has_plus =
         !is_negative && number.form == NumberStyle::Year && eat_ignore_case(rest, "+").is_some();
+
     // Reserve digits for the fixed-width numbers that follow directly, as in `yyyyMMdd`.
     let fixed = |part: &Part| {
         if let Part::Number(next) = part {
@@ -302,16 +311,19 @@ fn read_number(number: &NumberField, following: &[Part], rest: &mut &str) -> Opt
             None
         }
     };
+
     let reserved: usize = following.iter().map_while(fixed).sum();
     let available = leading_digits(rest);
     let width = available
         .saturating_sub(reserved)
         .clamp(number.least, number.most);
+
     if available < width
         || number.form == NumberStyle::Year && !is_negative && has_plus != (width > number.least)
     {
         return None;
     }
+
     let value: i64 = rest[..width].parse().ok()?;
     *rest = &rest[width..];
     Some(match number.form {
@@ -336,6 +348,7 @@ fn read_zone(rest: &mut &str, by_name: bool) -> Option<ZoneId> {
     if let Some(seconds) = read_offset(rest, OffsetFormat::ID).or(prefix.map(|_| 0)) {
         return ZoneId::fixed(prefix.unwrap_or(""), seconds);
     }
+
     let word = rest
         .bytes()
         .take(40)
@@ -349,6 +362,7 @@ fn read_zone(rest: &mut &str, by_name: bool) -> Option<ZoneId> {
     } else {
         None
     };
+
     // The longer match wins. In a tie, the zone name beats the region id.
     let (zone, length) = region
         .into_iter()

@@ -71,6 +71,7 @@ fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
         _ => Field::from_letter(letter)
             .ok_or_else(|| format!("Illegal pattern character '{letter}'"))?,
     };
+
     let is_short_year = matches!((letter, count), ('y' | 'Y', 2));
     Ok(Part::from_field(
         field,

@@ -14,6 +14,7 @@ impl SimpleDateFormat {
     pub fn parse(&self, text: &str) -> Option<i64> {
         let mut rest = text;
         let mut fields = ParsedFields::default();
+
         // Two-digit years map to the 100-year window starting 80 years ago. The boundary year can
         // fall at either end, depending on the date.
         let mut not_before = None;
@@ -46,6 +47,7 @@ impl SimpleDateFormat {
                 _ => fields.offset = read_zone(&mut rest)?,
             }
         }
+
         let time = fields.time(0)?;
         if not_before.is_some_and(|start| time < start) {
             fields.time(100)
@@ -156,6 +158,7 @@ impl ParsedFields {
         };
         let month = self.or(Field::Month, 1);
         let day_field = self.day_field();
+
         let days_in = |calendar: Calendar| match day_field {
             Field::Day => calendar.epoch_day(year, month, self.or(Field::Day, 1)),
             Field::DayOfYear => calendar.epoch_day(year, 1, self.or(Field::DayOfYear, 1)),
@@ -175,6 +178,7 @@ impl ParsedFields {
                 first + (week_start(first) + self.or(Field::Weekday, 1) - 1 - first).rem_euclid(7)
             }
         };
+
         // Days and weeks of the year 1582 are counted from the Julian 1 January.
         let first_gregorian_year = if matches!(day_field, Field::DayOfYear | Field::WeekOfYear) {
             1583
@@ -182,6 +186,7 @@ impl ParsedFields {
             1582
         };
         let gregorian = days_in(Calendar::Iso);
+
         if year >= first_gregorian_year && gregorian + carried >= GREGORIAN_START_DAY {
             gregorian
         } else {
@@ -205,6 +210,7 @@ impl ParsedFields {
         } else {
             Field::Day
         };
+
         match week {
             Some(week)
                 if self.place(day) == 0
@@ -229,6 +235,7 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
     let mut value = 0_i64;
     let mut length = 0;
     let mut after = unsigned;
+
     for character in unsigned.chars() {
         let Some(digit) = digit_value(character) else {
             break;
@@ -237,6 +244,7 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
         length += 1;
         after = &after[character.len_utf8()..];
     }
+
     // Differs: Java parses `1E1` as day 10. Exponents are rejected here.
     let exponent = after
         .strip_prefix('E')
@@ -249,6 +257,7 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
     {
         return None;
     }
+
     *rest = &rest[end - after.len()..];
     Some(if unsigned.len() < signed.len() {
         ((-value as i32).into(), None)

@@ -46,6 +46,7 @@ fn each_incompatibility_has_its_error_type() {
             &["AMBIGUOUS_FIELD_ALIAS"],
         ),
     ];
+
     for (reader, writer, kinds) in cases {
         assert_eq!(
             compare(reader, writer)
@@ -69,6 +70,7 @@ fn the_reason_names_the_field_inside_an_optional_record() {
             ),
         )
     };
+
     let found = compare(&order("{'name':'email','type':'string'}"), &order("")).remove(0);
     assert_eq!(found.field, "Order.customer.email");
     assert_eq!(
@@ -122,6 +124,7 @@ fn a_chain_of_names_is_followed_up_to_the_limit() {
                 )
             )
         });
+
         let writer = record(
             "n0.R",
             &format!(
@@ -132,6 +135,7 @@ fn a_chain_of_names_is_followed_up_to_the_limit() {
         );
         reader.incompatibilities(&*schema(&writer), Policy::Strict)
     };
+
     assert_eq!(compare(AVRO_DEPTH), Ok(Vec::new()));
     assert!(matches!(
         compare(AVRO_DEPTH + 1),

@@ -48,6 +48,7 @@ fn a_value_has_one_binary_form_and_two_in_json() {
         record("A", "{'name':'x','type':'int'}"),
         record("B", "{'name':'x','type':'long'}")
     );
+
     let cases: [(&str, &[u8], &str, &str); 16] = [
         (
             "'long'",
@@ -111,6 +112,7 @@ fn a_value_has_one_binary_form_and_two_in_json() {
             "'6a6a6a6a-6a6a-6a6a-6a6a-6a6a6a6a6a6a'",
         ),
     ];
+
     for (field_type, bytes, avro_text, plain_text) in cases {
         let avro = codec(&single_field_schema(field_type), false);
         let plain = codec(&single_field_schema(field_type), true);
@@ -123,9 +125,11 @@ fn a_value_has_one_binary_form_and_two_in_json() {
             ),
             (avro_text.clone(), plain_text.clone())
         );
+
         for (codec, text) in [(&avro, &avro_text), (&plain, &plain_text)] {
             assert_eq!(encode(&**codec, text).unwrap(), bytes, "{text}");
         }
+
         let is_only_avros = field_type == DECIMAL || field_type.contains("uuid");
         assert_eq!(
             encode(&*plain, &avro_text).ok().as_deref(),
@@ -303,10 +307,12 @@ fn a_hostile_record_gets_an_error_that_names_the_field() {
             "R.v.v.v.v.v.v.v.v.(...).v.v.v.v.v.v.v.v: the values nest deeper",
         ),
     ];
+
     for (field_type, bytes, expected) in cases {
         let error = decode(&*codec(&single_field_schema(field_type), false), bytes).unwrap_err();
         assert!(error.starts_with(expected), "{error}");
     }
+
     let wide_leaf = format!("{{'name':'{}','type':'null'}}", "n".repeat(1_000));
     assert!(
         decode(&*codec(&exponential_schema(60, &wide_leaf, ""), false), b"")

@@ -44,6 +44,7 @@ fn fields_are_matched_by_name_or_alias_and_get_their_defaults() {
         resolve_bytes(&record("R", ""), &reader, &[]).unwrap_err(),
         "R.new: the field is missing from the record and has no default"
     );
+
     let either = record("R", "{'name':'new','aliases':['a','old'],'type':'int'}");
     assert_eq!(
         resolve_bytes(&writer, &either, &[2, 0, 6]).unwrap_err(),

@@ -82,6 +82,7 @@ fn json_is_read_and_printed_as_jackson_does() {
             .contains(&&*needs)
             .then(|| doubles.replace('\u{fffd}', "?"));
         assert_eq!(crate::avro::strip_comments(&text), expected, "{line}");
+
         let mut record = Vec::new();
         let mut printed = Vec::new();
         let outcome = strings
@@ -213,6 +214,7 @@ fn redefinition_checks_do_not_recurse_into_named_types() {
             list(&|at| holder(&format!("c{at}"), "'Wide'"))
         ),
     ));
+
     for other in ["'int'".to_owned(), record("Other", ""), record("Wide", "")] {
         let error = try_parse(
             &record("R", &format!("{first},{}", holder("c", &other))),

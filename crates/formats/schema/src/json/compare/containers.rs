@@ -86,6 +86,7 @@ impl<'a> Comparison<'a> {
             };
             self.record_change(out, PathStep::Name("required", name), kind, harm);
         }
+
         for name in self.names(&old.properties, Some(&new.properties))? {
             let step = PathStep::Name("properties", name);
             match (old.properties.get(name), new.properties.get(name)) {
@@ -97,6 +98,7 @@ impl<'a> Comparison<'a> {
                 (None, None) => {}
             }
         }
+
         for name in self.names(&old.dependent_required, Some(&new.dependent_required))? {
             let old = old.dependent_required.get(name);
             let new = new.dependent_required.get(name);
@@ -105,6 +107,7 @@ impl<'a> Comparison<'a> {
                 self.record_change(out, PathStep::Name("dependencies", name), kind, harm);
             }
         }
+
         for name in self.names(&old.dependent_schemas, Some(&new.dependent_schemas))? {
             let step = PathStep::Name("dependencies", name);
             match (
@@ -120,6 +123,7 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
+
         self.compare_unlisted(out, old, new, &PROPERTIES)
     }
 
@@ -203,6 +207,7 @@ impl<'a> Comparison<'a> {
                 excerpt(pattern)
             ))
         };
+
         self.spend(MATCH_STEPS + pattern.len() + name.len())?;
         if !self.patterns.contains_key(pattern) {
             let spelled = make_classes_ascii(&expand_posix_classes(pattern));
@@ -219,6 +224,7 @@ impl<'a> Comparison<'a> {
                     .map_err(refusal)?,
             );
         }
+
         self.patterns[pattern].is_match(name).map_err(refusal)
     }
 
@@ -265,12 +271,14 @@ impl<'a> Comparison<'a> {
             };
             self.record_change(out, step, kind, harm);
         }
+
         let node = &self.new.nodes[id];
         let is_required = if let PathStep::Name(_, name) = step {
             Some(new.required.contains(name))
         } else {
             None
         };
+
         let (kind, harm) = match (rule, is_required, node.default.is_some()) {
             (AdditionalRule::Allowed, ..) if matches!(node.shape, NodeKind::Anything) => {
                 (empty, Breakage::None)
@@ -326,12 +334,14 @@ impl<'a> Comparison<'a> {
             new.additional,
             content.additional_kinds,
         )?;
+
         let old_rule = unevaluated_rule(self.old, old);
         let new_rule = unevaluated_rule(self.new, new);
         let (step, [_, _, narrowed, extended]) = (
             PathStep::Keyword(content.unevaluated),
             content.unevaluated_kinds,
         );
+
         match (old.unevaluated, new.unevaluated) {
             // The registry treats an explicit `true` differently from a missing keyword.
             (None, Some(_)) if new_rule == AdditionalRule::Allowed => {
@@ -348,6 +358,7 @@ impl<'a> Comparison<'a> {
                 content.unevaluated_kinds,
             )?,
         }
+
         Ok(())
     }
 
@@ -379,6 +390,7 @@ impl<'a> Comparison<'a> {
                 self.record_change(out, step, extended, Breakage::None)
             }
         }
+
         Ok(())
     }
 }

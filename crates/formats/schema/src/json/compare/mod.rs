@@ -40,6 +40,7 @@ pub(super) fn compare<'a>(
         depth: 0,
         steps: 0,
     };
+
     loop {
         let root = run.pair(old.root, new.root)?;
         while let Some((is_reversed, old, new)) = run.postponed.pop() {
@@ -47,12 +48,14 @@ pub(super) fn compare<'a>(
             run.compare_memoized(old, new)?;
             run.reverse_if(is_reversed);
         }
+
         let before = run.broken.len();
         run.broken.extend(
             run.known
                 .drain()
                 .filter_map(|(pair, id)| Some((pair, id.filter(|id| run.outcomes[*id].breaks)?))),
         );
+
         if !std::mem::take(&mut run.has_assumed) || run.broken.len() == before {
             return Ok(Report {
                 outcomes: run.outcomes,
@@ -213,6 +216,7 @@ impl<'a> Comparison<'a> {
                 }
                 _ => return Ok(false),
             };
+
         for &member in combination.members.values() {
             let (old, new) = if is_new { (old, member) } else { (member, new) };
             if let Some(id) = self.try_match(old, new)? {
@@ -223,6 +227,7 @@ impl<'a> Comparison<'a> {
                 return Ok(true);
             }
         }
+
         Ok(false)
     }
 
@@ -247,6 +252,7 @@ impl<'a> Comparison<'a> {
             }
             return Ok(());
         }
+
         let annotations = [
             (old.id != new.id, "ID_CHANGED"),
             (old.title != new.title, "TITLE_CHANGED"),
@@ -257,6 +263,7 @@ impl<'a> Comparison<'a> {
             .iter()
             .filter(|(differs, _)| *differs)
             .for_each(|(_, kind)| self.record_change(out, PathStep::Here, kind, Breakage::None));
+
         match (&old.shape, &new.shape) {
             (NodeKind::Typed(of, old), NodeKind::Typed(_, new)) => {
                 match of {
@@ -298,6 +305,7 @@ impl<'a> Comparison<'a> {
             }
             _ => {}
         }
+
         Ok(())
     }
 
@@ -320,6 +328,7 @@ impl<'a> Comparison<'a> {
                 );
                 return Ok(());
             }
+
             self.record_change(
                 out,
                 PathStep::Here,
@@ -327,6 +336,7 @@ impl<'a> Comparison<'a> {
                 Breakage::None,
             );
         }
+
         let old_count = old.members.len();
         let new_count = new.members.len();
         match (old.criterion, new.criterion) {
@@ -342,10 +352,12 @@ impl<'a> Comparison<'a> {
             }
             _ => self.record_change(out, PathStep::Here, "SUM_TYPE_NARROWED", Breakage::Fewer),
         }
+
         let matched = self.match_members(old, new)?;
         matched.iter().for_each(|(index, id)| {
             self.include(out, PathStep::Index(old.criterion.keyword(), *index), *id)
         });
+
         if matched.len() < old_count.min(new_count) {
             self.record_change(
                 out,
@@ -354,6 +366,7 @@ impl<'a> Comparison<'a> {
                 Breakage::TypeChanged,
             );
         }
+
         Ok(())
     }
 
@@ -376,6 +389,7 @@ impl<'a> Comparison<'a> {
             .collect();
         let mut order: Vec<usize> = (0..old.members.len()).collect();
         order.shared_sort_by_key(|row| unchanged[*row].is_none());
+
         for start in order {
             let mut reached: HashMap<usize, (usize, OutcomeId)> = HashMap::new();
             let mut rows = VecDeque::from([start]);
@@ -386,17 +400,20 @@ impl<'a> Comparison<'a> {
                     if reached.contains_key(&column) {
                         continue;
                     }
+
                     let edge = match edges.get(&(row, column)) {
                         Some(edge) => *edge,
                         None => self.try_match(old.members[row], new.members[column])?,
                     };
                     edges.insert((row, column), edge);
+
                     let Some(id) = edge else { continue };
                     reached.insert(column, (row, id));
                     if let Some(owner) = owners[column] {
                         rows.push_back(owner);
                         continue;
                     }
+
                     let mut free = Some(column);
                     while let Some(column) = free {
                         let (row, id) = reached[&column];
@@ -409,6 +426,7 @@ impl<'a> Comparison<'a> {
                 }
             }
         }
+
         Ok(partners
             .into_iter()
             .enumerate()

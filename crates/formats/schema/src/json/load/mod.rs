@@ -269,8 +269,10 @@ impl<'a> Loader<'a> {
             Json::Object(members) => members,
             _ => return Err(self.expected("a schema, which is an object or a boolean,", schema)),
         };
+
         let draft = self.documents.draft(schema);
         let mut node = self.annotations(schema, members, draft)?;
+
         let parts = self.parts(schema, members, draft)?;
         let mut shapes = Vec::new();
         for part in parts {
@@ -282,6 +284,7 @@ impl<'a> Loader<'a> {
                 }
             });
         }
+
         node.shape = if shapes.len() > 1 {
             self.combine(Combinator::All, shapes, schema)?
         } else {
@@ -290,6 +293,7 @@ impl<'a> Loader<'a> {
         if draft == Draft::Modern && matches!(node.shape, NodeKind::Reference(_)) {
             node.default = None;
         }
+
         Ok(node)
     }
 
@@ -338,8 +342,10 @@ impl<'a> Loader<'a> {
                 }
                 _ => {}
             }
+
             self.place.pop();
         }
+
         Ok(node)
     }
 
@@ -355,12 +361,14 @@ impl<'a> Loader<'a> {
                 "object" => Type::Object,
                 other => return Err(self.invalid(&format!("unknown type '{}'", excerpt(other)))),
             };
+
             Ok(TypedKeywords {
                 of,
                 is_integer: name.as_str() == Some("integer"),
                 keywords: Vec::new(),
             })
         };
+
         let part = if let Json::Array(names) = value {
             let mut types: Vec<TypedKeywords<'a>> = Vec::new();
             for name in names {
@@ -376,6 +384,7 @@ impl<'a> Loader<'a> {
         } else {
             Part::Typed(named(value)?)
         };
+
         self.place.pop();
         Ok(part)
     }
@@ -407,6 +416,7 @@ impl<'a> Loader<'a> {
         if let Some(reference) = part("$ref") {
             return Ok(vec![reference]);
         }
+
         let mut parts: Vec<Part<'a>> = ["enum", "allOf", "anyOf", "oneOf", "not"]
             .into_iter()
             .filter_map(part)
@@ -415,6 +425,7 @@ impl<'a> Loader<'a> {
         if let Some(value) = members.get("type") {
             parts.push(self.type_part(value)?);
         }
+
         for (name, value) in members {
             let Some((keyword, of)) = typed_keyword(name, draft) else {
                 continue;
@@ -424,6 +435,7 @@ impl<'a> Loader<'a> {
                 _ => merge(&mut parts, TypedKeywords { of, is_integer: false, keywords: vec![(keyword, value)] }),
             }
         }
+
         parts.extend(
             ["if", "then", "else"]
                 .into_iter()
@@ -446,10 +458,12 @@ impl<'a> Loader<'a> {
             "unevaluatedItems",
             "unevaluatedProperties",
         ];
+
         let mut names: Vec<&str> = members.keys().collect();
         if !self.documents.is_in_dependency(schema) {
             sort_as_map(&mut names, |name| *name);
         }
+
         names.retain(|name| !LAST.contains(name));
         let mut parts = Vec::new();
         let mut is_interrupted = false;
@@ -481,6 +495,7 @@ impl<'a> Loader<'a> {
                     continue;
                 }
             };
+
             match (&mut parts[..], part) {
                 ([Part::Types(types)], Part::Typed(typed))
                     if !is_interrupted && types.iter().any(|known| known.of == typed.of) =>
@@ -505,6 +520,7 @@ impl<'a> Loader<'a> {
                 (_, part) => parts.push(part),
             }
         }
+
         Ok(parts)
     }
 
@@ -564,6 +580,7 @@ impl<'a> Loader<'a> {
             }
             return Ok(NodeKind::Opaque);
         }
+
         self.place.push(keyword);
         let shape = match keyword {
             "const" => NodeKind::Const(value.fingerprint(&mut self.fingerprints)),
@@ -579,6 +596,7 @@ impl<'a> Loader<'a> {
             "oneOf" => self.combination(Combinator::One, value, schema)?,
             _ => self.reference(value, schema)?,
         };
+
         self.place.pop();
         Ok(shape)
     }
@@ -631,6 +649,7 @@ impl<'a> Loader<'a> {
         let Some(members) = member.members() else {
             return member.fingerprint(&mut self.fingerprints);
         };
+
         let is_ignored = |name: &str, value: &Json| {
             matches!(
                 (name, value),
@@ -644,6 +663,7 @@ impl<'a> Loader<'a> {
             .map(|(name, value)| (&**name, value.fingerprint(&mut self.fingerprints)))
             .collect();
         kept.sort_unstable();
+
         let is_bare = kept.iter().all(|(name, _)| {
             matches!(*name, "type" | "enum" | "const" | "$ref")
                 || typed_keyword(name, Draft::Modern).is_some()

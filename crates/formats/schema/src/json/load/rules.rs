@@ -93,6 +93,7 @@ impl<'a> Loader<'a> {
                         self.dependent_required(rules, name, member)?;
                         continue;
                     }
+
                     let id = self.child(name, member)?;
                     match keyword {
                         "properties" => _ = rules.properties.insert(name.to_string(), id),
@@ -105,6 +106,7 @@ impl<'a> Loader<'a> {
             }
             _ => return Ok(false),
         }
+
         Ok(true)
     }
 
@@ -166,6 +168,7 @@ impl<'a> Loader<'a> {
                     .push((keyword, if is_count { number.trunc() } else { number }));
             }
         }
+
         Ok(())
     }
 

@@ -80,6 +80,7 @@ fn new_tags<'a>(
         .iter()
         .enumerate()
         .for_each(|(index, edit)| wanted.entry(edit.path).or_default().push(index));
+
     let mut targets: Vec<Option<&Json>> = vec![None; edits.len()];
     TagVisitor {
         viewer: &viewer,
@@ -121,6 +122,7 @@ fn new_tags<'a>(
         edit.apply(&mut tags);
         changed.insert(target.address(), tags);
     }
+
     Ok(changed)
 }
 
@@ -188,12 +190,14 @@ impl<'a> TagVisitor<'a, '_> {
                 if !is_field {
                     walk.visit_entity(Entity::Record, json)?;
                 }
+
                 for (name, property) in properties.into_iter().flatten() {
                     walk.below(name, |walk| {
                         walk.visit_entity(Entity::Field, property)
                             .and_then(|()| walk.subschema(property, true))
                     })?;
                 }
+
                 if std::mem::take(has_definitions_left) {
                     walk.definitions(json)
                 } else {
@@ -276,9 +280,11 @@ fn resolve_source_path<'a>(
             }
             _ => None,
         };
+
         let Some(next) = next else { break };
         json = next;
     }
+
     Ok(None)
 }
 

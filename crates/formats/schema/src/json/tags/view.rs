@@ -116,12 +116,14 @@ impl<'a> ViewBuilder<'a> {
             is_whole: false,
             parts: vec![part],
         };
+
         if parts.len() > 1 {
             return Ok(ViewKind::Combined(
                 "allof",
                 parts.into_iter().map(alone).collect(),
             ));
         }
+
         Ok(match parts.pop() {
             None => ViewKind::Plain(if let Json::Bool(allows) = json {
                 if *allows { "true" } else { "false" }
@@ -173,6 +175,7 @@ impl<'a> ViewBuilder<'a> {
                 .map(|value| self.text(value))
                 .transpose()?;
         }
+
         let mut inner = Vec::new();
         rank.kind = match self.shape(view)? {
             ViewKind::Plain(kind) => kind,
@@ -228,12 +231,15 @@ impl<'a> ViewBuilder<'a> {
                 "reference"
             }
         };
+
         for view in inner {
             rank.inner.push(self.rank(view, references)?);
         }
+
         if rank.kind == "combined" {
             rank.inner.shared_sort();
         }
+
         rank.inner_count = rank.inner.len();
         Ok(rank)
     }
@@ -268,6 +274,7 @@ fn typed_shape<'a>(typed: &TypedKeywords<'a>) -> ViewKind<'a> {
             .find(|(name, _)| *name == wanted)
             .map(|(_, value)| *value)
     };
+
     match typed.of {
         Type::Array => {
             ViewKind::Array(keyword("items").filter(|items| !matches!(items, Json::Array(_))))

@@ -126,10 +126,12 @@ impl<'a> Builder<'a> {
         if let Some(&known) = self.kinds.get(&scope) {
             return Ok(Some(known));
         }
+
         let node = self.names.node(scope);
         let Some((definition, _)) = node.definition else {
             return Ok(None);
         };
+
         let full_name = self.charge_name_bytes(self.names.full_name(scope))?;
         let kind = match definition {
             _ if node.name.is_empty() => {
@@ -179,6 +181,7 @@ impl<'a> Builder<'a> {
             oneof: None,
         };
         self.add_members(place, &message.fields, &message.groups)?;
+
         let mut oneofs = IndexSet::new();
         for oneof in message
             .oneofs
@@ -196,6 +199,7 @@ impl<'a> Builder<'a> {
                 &oneof.groups,
             )?;
         }
+
         self.types.messages[owner].oneofs = oneofs.into_iter().collect();
         let is_type = |name: &str| {
             self.names
@@ -264,6 +268,7 @@ impl<'a> Builder<'a> {
                 true,
             );
         }
+
         let kind = match field
             .kind
             .name()
@@ -276,6 +281,7 @@ impl<'a> Builder<'a> {
                 .map_or(Ok(None), |found| self.declare(found))?,
             None => None,
         };
+
         kind.ok_or_else(|| {
             let kind = field.kind.to_string();
             let owner = &self.types.messages[place.owner].full_name;
@@ -290,6 +296,7 @@ impl<'a> Builder<'a> {
     fn member(&self, place: FieldScope, field: &Field, kind: Kind) -> BuildResult<Member> {
         let owner = &self.types.messages[place.owner];
         let features = place.features.of_field(field);
+
         let is_reserved =
             (19_000..20_000).contains(&field.number) && self.purpose != OutputFormat::Values;
         if !(1..=MAX_FIELD_NUMBER).contains(&field.number) || is_reserved {
@@ -298,6 +305,7 @@ impl<'a> Builder<'a> {
                 owner.full_name, field.name, field.number
             )));
         }
+
         let is_list = field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
         let is_map = matches!(kind, Kind::Message(index) if is_list && self.types.messages[index].is_map_entry);
         let is_single_scalar = !is_list && !matches!(kind, Kind::Message(_));
@@ -307,6 +315,7 @@ impl<'a> Builder<'a> {
             && !features.lacks_groups
             && !features.is_delimited
             && !is_map;
+
         let mut params = Vec::new();
         for option in field
             .options
@@ -315,6 +324,7 @@ impl<'a> Builder<'a> {
         {
             collect_params(&option.value, &mut params);
         }
+
         Ok(Member {
             name: field.name.clone(),
             json_name: field
@@ -376,6 +386,7 @@ impl<'a> Builder<'a> {
             }
             (Kind::Message(_), text) => text.is_none().then_some(()),
         };
+
         written.map(|()| bytes).ok_or_else(|| {
             invalid(format!(
                 "the default of {} is not a value of the type {}",
@@ -401,12 +412,14 @@ impl<'a> Builder<'a> {
                     });
             }
         }
+
         by_number.retain(|&(owner, number), rivals| {
             rivals.len() == 1 && self.types.messages[owner].index_of(number).is_none()
         });
         for ((owner, _), members) in by_number {
             self.types.messages[owner].members.extend(members);
         }
+
         Ok(())
     }
 
@@ -417,6 +430,7 @@ impl<'a> Builder<'a> {
         let Some(field) = node.extension else {
             return Ok(None);
         };
+
         let Some(Kind::Message(owner)) = self
             .names
             .find_type(scope, node.extendee)
@@ -424,6 +438,7 @@ impl<'a> Builder<'a> {
         else {
             return Ok(None);
         };
+
         self.count(self.types.messages[owner].full_name.len())?;
         let place = FieldScope {
             owner,
@@ -431,12 +446,14 @@ impl<'a> Builder<'a> {
             features: node.features,
             oneof: None,
         };
+
         let Ok(member) = self
             .kind(place, field)
             .and_then(|kind| self.member(place, field, kind))
         else {
             return Ok(None);
         };
+
         let is_hidden = self.purpose == OutputFormat::JavaJson;
         Ok(Some((
             owner,
@@ -464,6 +481,7 @@ fn check_members(
         ..
     } = message;
     members.shared_sort_by_key(|member| member.number);
+
     if let Some([first, second]) = members
         .windows(2)
         .find(|pair| pair[0].number == pair[1].number)
@@ -473,20 +491,24 @@ fn check_members(
             first.number, first.name, second.name
         )));
     }
+
     if purpose == OutputFormat::Values {
         return Ok(());
     }
+
     disambiguate_json_names(members);
     let mut seen = HashSet::new();
     let mut names = members
         .iter()
         .map(|member| &member.name)
         .chain(oneofs.iter());
+
     if let Some(name) = names.find(|name| name.is_empty() || is_type(name) || !seen.insert(*name)) {
         return Err(invalid(format!(
             "in {full_name}, the name {name:?} is empty or defined twice"
         )));
     }
+
     seen.clear();
     match members
         .iter()
@@ -553,9 +575,11 @@ fn enum_type(full_name: String, enumeration: &Enum, features: Features) -> Build
         }
         first_names.entry(constant.number).or_insert(index);
     }
+
     if numbers.is_empty() {
         return Err(invalid(format!("the enum {full_name} has no constants")));
     }
+
     Ok(EnumType {
         numbers,
         first_names,

@@ -98,11 +98,13 @@ impl Writer<'_> {
                     excerpt(key)
                 ))
             };
+
             let index = *message.by_key.get(key).ok_or_else(unknown)?;
             let member = &message.members[index];
             if json.0.is_null() && (member.is_list || !self.accepts_null(member.kind)) {
                 continue;
             }
+
             if let Some(oneof) = member.oneof
                 && let Some(other) = oneofs.insert(oneof, index).filter(|other| *other != index)
             {
@@ -115,6 +117,7 @@ impl Writer<'_> {
             }
             present_fields.push((index, json));
         }
+
         present_fields.sort_by_key(|present_fields| present_fields.0);
         match present_fields
             .windows(2)
@@ -148,11 +151,13 @@ impl Writer<'_> {
             }
             return Ok(());
         }
+
         if !member.is_list {
             return member.write(self.out, |out| {
                 Writer { types, out }.value(member, json, depth)
             });
         }
+
         let items = json.items()?;
         let numbered = items.iter().map(Json).enumerate();
         member.write_list(numbered, self.out, |(index, item), out| {
@@ -317,12 +322,14 @@ impl Writer<'_> {
         if members.is_empty() {
             return Ok(());
         }
+
         let url = members
             .iter()
             .position(|(key, _)| *key == "@type")
             .and_then(|place| members.remove(place).1.text());
         let url = url.ok_or_else(|| Fault::new("an Any needs \"@type\""))?;
         let mut content = Vec::new();
+
         match members.iter().find(|(key, _)| *key == ANY_BYTES_KEY) {
             Some((_, json)) if members.len() == 1 => {
                 content = json
@@ -341,6 +348,7 @@ impl Writer<'_> {
             }
             .write_any_content(url, members, depth)?,
         }
+
         self.part(any, 1, Scalar::String, WireValue::Sized(url.as_bytes()))?;
         self.part(any, 2, Scalar::Bytes, WireValue::Sized(&content))
     }

@@ -71,6 +71,7 @@ pub(super) fn list_possible_groups(types: &Types, message: usize) -> Option<Stri
             }
         }
     }
+
     let more = if fields.len() > 5 { " and more" } else { "" };
     let named = fields
         .chunks(5)

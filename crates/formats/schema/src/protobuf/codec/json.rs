@@ -47,6 +47,7 @@ pub(super) fn normalize_quotes(text: &str) -> String {
             json.push(first);
         }
     }
+
     json
 }
 

@@ -65,6 +65,7 @@ impl ProtobufCodec {
             marks_bytes: options.marks_bytes,
             is_for_sql: options.for_sql,
         };
+
         let mut types = builder::build(names, style.as_java)?;
         for member in types
             .messages
@@ -73,6 +74,7 @@ impl ProtobufCodec {
         {
             member.key = to_json::field_prefix(member, style);
         }
+
         let messages = build_message_tree(&types, &file.qualify(""), &file.messages)?;
         let name_of = |indexed: &MessageNode| types.messages[indexed.message].full_name.as_str();
         let first = messages
@@ -88,6 +90,7 @@ impl ProtobufCodec {
                 .get(name)
                 .and_then(|&message| Some((message, find_message_indexes(&messages, message)?)))
         };
+
         let (chosen, chosen_path) = with_path(wanted)
             .or_else(|| with_path(&file.qualify(wanted)))
             .ok_or_else(|| {
@@ -102,6 +105,7 @@ impl ProtobufCodec {
                     known.join(", ")
                 ))
             })?;
+
         Ok(ProtobufCodec {
             types,
             messages,

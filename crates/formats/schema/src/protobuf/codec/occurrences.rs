@@ -61,17 +61,21 @@ impl<'a> Occurrences<'a> {
                     self.unknown += 1;
                     continue;
                 };
+
                 let member = &message.members[index];
                 if !member.accepts_wire_type(raw) {
                     return Err(wire_type_error(raw).in_field(&member.name));
                 }
+
                 in_oneofs += usize::from(member.oneof.is_some());
                 self.stack.push((index, raw));
             }
         }
+
         if in_oneofs > 1 && !self.keeps_replaced {
             self.drop_overwritten_oneofs(message, start);
         }
+
         self.stack[start..].sort_by_key(|(index, _)| *index);
         Ok(start..self.stack.len())
     }

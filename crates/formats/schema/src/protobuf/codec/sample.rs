@@ -24,6 +24,7 @@ fn encode(types: &Types, index: usize, parents: &[usize], count: &mut usize) -> 
         if *count >= MAX_FIELDS || member.oneof.is_some_and(|oneof| oneofs.contains(&oneof)) {
             continue;
         }
+
         *count += 1;
         let nested;
         let value = match member.kind {
@@ -52,5 +53,6 @@ fn encode(types: &Types, index: usize, parents: &[usize], count: &mut usize) -> 
         value.write_field(member.number, &mut bytes);
         oneofs.extend(member.oneof);
     }
+
     bytes
 }

@@ -158,6 +158,7 @@ fn unescape_c(text: &str) -> Option<Vec<u8>> {
                 .count(),
         );
         bytes.extend(plain.bytes());
+
         if digits.is_empty() {
             let named = ESCAPES
                 .iter()
@@ -170,6 +171,7 @@ fn unescape_c(text: &str) -> Option<Vec<u8>> {
             rest = after;
         }
     }
+
     bytes.extend(rest.bytes());
     Some(bytes)
 }

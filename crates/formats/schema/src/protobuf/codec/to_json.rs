@@ -56,6 +56,7 @@ pub(super) fn write(
             .message(message, record, 1)
             .map(|()| (printer.found.unknown, printer.discarded_bytes))
     };
+
     let (unknown_fields, discarded_bytes) = print(out, UNMEASURED_BYTES)?;
     if discarded_bytes > 0 {
         let len = discarded_bytes + out.len() - start;
@@ -64,6 +65,7 @@ pub(super) fn write(
         out.reserve_exact(len);
         print(out, usize::MAX)?;
     }
+
     Ok(unknown_fields)
 }
 
@@ -87,6 +89,7 @@ pub(super) fn field_prefix(member: &Member, style: Style) -> Vec<u8> {
             &mut key,
         );
     }
+
     key.push(b':');
     key
 }
@@ -100,6 +103,7 @@ fn write_string(text: &str, style: Style, out: &mut Vec<u8>) {
                     '<' | '>' | '&' | '=' | '\'' | '\u{2028}' | '\u{2029}'
                 )
     };
+
     out.push(b'"');
     let mut done = 0;
     for (at, found) in text.match_indices(is_escaped) {
@@ -112,6 +116,7 @@ fn write_string(text: &str, style: Style, out: &mut Vec<u8>) {
         // Gson uses lowercase hex digits, unlike Jackson.
         out[start..].make_ascii_lowercase();
     }
+
     out.extend_from_slice(&text.as_bytes()[done..]);
     out.push(b'"');
 }
@@ -192,6 +197,7 @@ impl<'a> Printer<'a, '_> {
                 self.put("}");
             }
         }
+
         self.found.close(fields);
         Ok(())
     }
@@ -283,6 +289,7 @@ impl<'a> Printer<'a, '_> {
             }
             _ => None,
         };
+
         match key {
             Some(ScalarValue::Text(text)) => self.string(text),
             Some(ScalarValue::Bool(key)) => self.string(if key { "true" } else { "false" }),
@@ -294,6 +301,7 @@ impl<'a> Printer<'a, '_> {
                 ));
             }
         }
+
         self.put(":");
         self.print_well_known_field(entry, &fields, 2, depth)?;
         self.found.close(fields);
@@ -378,6 +386,7 @@ impl<'a> Printer<'a, '_> {
         let (ScalarValue::Long(seconds), ScalarValue::Int(nanos)) = parts else {
             return Err(message.redefinition_error());
         };
+
         let text = match message.well_known {
             Some(WellKnown::Timestamp) => check_timestamp(Timestamp {
                 seconds,
@@ -421,8 +430,10 @@ impl<'a> Printer<'a, '_> {
         if url.is_empty() && bytes.is_empty() {
             return self.end("{}");
         }
+
         self.put("{\"@type\":");
         self.string(url);
+
         let types = self.types;
         let content = self.found.push(bytes);
         match types.resolve_type_url(url) {
@@ -440,6 +451,7 @@ impl<'a> Printer<'a, '_> {
                 self.plain(ScalarValue::Bytes(bytes));
             }
         }
+
         self.end("}")
     }
 }

@@ -80,6 +80,7 @@ mod tests {
         let validate = |path: &[i32], bytes: &[u8]| codec.validate(path, bytes, &mut Vec::new());
         assert_eq!(validate(&[0], b"\x0a\x02\x08\x00\x10\x01"), Ok(()));
         assert_eq!(validate(&[0, 0], b"\x08\x01"), Ok(()));
+
         for (path, bytes) in [
             (&[0][..], &b"\x0a\x00"[..]),
             (&[0], b"\x0a\x05\x08"),
@@ -87,6 +88,7 @@ mod tests {
         ] {
             assert!(validate(path, bytes).is_err(), "{path:?} {bytes:?}");
         }
+
         assert_eq!(
             (codec.message_name(&[0, 0]), codec.message_name(&[1])),
             (Some("p.A.B"), None)

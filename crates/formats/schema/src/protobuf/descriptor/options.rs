@@ -333,6 +333,7 @@ fn read_meta(
         .iter()
         .map(|entry| (text(entry, 1), text(entry, 2)))
         .collect();
+
     let params = params.into_iter().map(|(key, value)| {
         let value_first = key == "precision" || key == "scale";
         let mut entry = IndexMap::from([
@@ -344,6 +345,7 @@ fn read_meta(
         }
         Value::Map(entry)
     });
+
     let rules = meta.children(4, budget)?;
     let rules = rules.iter().filter_map(|rule| {
         nonempty_message(
@@ -353,6 +355,7 @@ fn read_meta(
                 .collect(),
         )
     });
+
     Ok(nonempty_message(vec![
         ("doc", Value::Text(text(meta, 1))),
         ("params", Value::List(params.collect())),
@@ -429,11 +432,13 @@ fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> EncodedMessage {
             _ => "",
         }
     }
+
     let mut items = |name: &str| match by_name.swap_remove(name).unwrap_or_default() {
         mut values if values.len() == 1 => values.remove(0).into_items(),
         values => distinct_items(values),
     };
     let mut meta = EncodedMessage::default();
+
     if let Some(doc) = items("doc")
         .last()
         .and_then(Value::literal)
@@ -441,6 +446,7 @@ fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> EncodedMessage {
     {
         meta.text(1, doc);
     }
+
     for (key, value) in items("params")
         .iter()
         .map(|entry| (text(entry, "key"), text(entry, "value")))
@@ -451,10 +457,12 @@ fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> EncodedMessage {
         entry.text(2, value);
         meta.child(2, &entry);
     }
+
     items("tags")
         .iter()
         .filter_map(Value::literal)
         .for_each(|tag| meta.text(3, tag));
+
     for item in items("rules") {
         let mut rule = EncodedMessage::default();
         let texts = (1..).zip(RULE_FIELDS.map(|key| text(&item, key)));
@@ -463,5 +471,6 @@ fn write_meta(mut by_name: IndexMap<String, Vec<Value>>) -> EncodedMessage {
             .for_each(|(number, text)| rule.text(number, text));
         meta.write_child_if_nonempty(4, &rule);
     }
+
     meta
 }

@@ -26,6 +26,7 @@ pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut ElementBudget) -> Rea
     };
     let [public, weak] =
         [10, 11].map(|number| proto.integers(number).into_iter().collect::<HashSet<i32>>());
+
     for (index, path) in (0..).zip(proto.texts(3)) {
         match (public.contains(&index), weak.contains(&index)) {
             (true, _) => file.public_imports.push(path),
@@ -33,6 +34,7 @@ pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut ElementBudget) -> Rea
             (false, false) => file.imports.push(path),
         }
     }
+
     let mut reader = Reader {
         budget,
         proto3: file.is_proto3(),
@@ -58,6 +60,7 @@ pub(in crate::protobuf) fn drop_default_json_names(
         .iter_mut()
         .flat_map(|extend| &mut extend.fields)
         .for_each(drop_default);
+
     for message in messages {
         message
             .fields
@@ -135,8 +138,10 @@ impl Reader<'_> {
             enums: self.read_repeated(proto, 4, Reader::enumeration)?,
             ..Message::default()
         };
+
         for proto in proto.children(2, self.budget)? {
             let field = self.field(&proto)?;
+
             // A proto3 optional field has a synthetic oneof, which the text does not show.
             match proto.integer(9).filter(|_| !proto.flag(17)) {
                 Some(index) => {
@@ -157,6 +162,7 @@ impl Reader<'_> {
                 None => message.fields.push(field),
             }
         }
+
         message.oneofs.retain(|oneof| !oneof.fields.is_empty());
         Ok(message)
     }
@@ -171,6 +177,7 @@ impl Reader<'_> {
             _ if self.proto3 => None,
             label => label.or(Some(Label::Optional)),
         };
+
         let name = proto.name(1)?;
         let mut kind = proto.name(6)?;
         if kind.is_empty() {
@@ -183,6 +190,7 @@ impl Reader<'_> {
                     .0,
             );
         }
+
         Ok(Field {
             default: proto.text(7).filter(|_| !self.proto3),
             json_name: proto.text(10),

@@ -37,6 +37,7 @@ pub(in crate::protobuf) fn write(
     file.messages
         .iter()
         .for_each(|message| out.child(4, &writer.message(scope, message)));
+
     file.enums
         .iter()
         .for_each(|item| out.child(5, &encode_enum(item)));
@@ -49,6 +50,7 @@ pub(in crate::protobuf) fn write(
         .iter()
         .filter_map(|path| imports.get_index_of(path))
         .for_each(|index| out.integer(10, index as i32));
+
     match file.syntax {
         Some(edition @ (Syntax::Edition2023 | Syntax::Edition2024)) => {
             out.text(12, "editions");
@@ -63,6 +65,7 @@ pub(in crate::protobuf) fn write(
         }
         syntax => syntax.iter().for_each(|syntax| out.text(12, syntax.name())),
     }
+
     out.0
 }
 
@@ -86,6 +89,7 @@ impl Writer<'_> {
         let mut out = encode_name(&message.name);
         let mut oneofs = Vec::new();
         let mut entries = Vec::new();
+
         for oneof in &message.oneofs {
             oneof.fields.iter().for_each(|field| {
                 out.child(
@@ -98,6 +102,7 @@ impl Writer<'_> {
                 options::write(&oneof.options, options::ONEOF),
             ));
         }
+
         for field in &message.fields {
             if let Type::Map(key, value) = &field.kind {
                 let entry = map_entry(&field.name, key, value);
@@ -118,14 +123,17 @@ impl Writer<'_> {
                 out.child(2, &self.field(scope, field, FieldOwner::Message));
             }
         }
+
         // Map entries come last, to preserve the message indexes that records use.
         for nested in message.messages.iter().chain(&entries) {
             out.child(3, &self.message(scope, nested));
         }
+
         message
             .enums
             .iter()
             .for_each(|item| out.child(4, &encode_enum(item)));
+
         for extensions in &message.extensions {
             for bounds in extensions.spans.iter().filter_map(Span::bounds) {
                 let mut range = encode_range(bounds, 1);
@@ -133,13 +141,16 @@ impl Writer<'_> {
                 out.child(5, &range);
             }
         }
+
         self.extends(&mut out, 6, scope, &message.extends);
         add_options(&mut out, 7, &message.options, options::MESSAGE);
+
         for (name, options) in oneofs {
             let mut oneof = encode_name(&name);
             oneof.child(2, &options);
             out.child(8, &oneof);
         }
+
         add_reserved(&mut out, 9, &message.reserved, 1);
         message
             .visibility
@@ -164,6 +175,7 @@ impl Writer<'_> {
         if let FieldOwner::Extend(message) = place {
             out.text(2, message);
         }
+
         out.integer(3, field.number);
         if let Some(label) = if matches!(place, FieldOwner::Oneof(_)) {
             Some(Label::Optional)
@@ -172,6 +184,7 @@ impl Writer<'_> {
         } {
             out.integer(4, label as i32);
         }
+
         let kind = field.kind.to_string();
         if let Some(scalar) = scalar_number(&kind) {
             out.integer(5, scalar);
@@ -188,6 +201,7 @@ impl Writer<'_> {
             }
             out.text(6, &kind);
         }
+
         field
             .default
             .iter()
@@ -196,10 +210,12 @@ impl Writer<'_> {
         if let FieldOwner::Oneof(index) | FieldOwner::OwnOneof(index) = place {
             out.integer(9, index);
         }
+
         field.json_name.iter().for_each(|name| out.text(10, name));
         if matches!(place, FieldOwner::OwnOneof(_)) {
             out.integer(17, 1);
         }
+
         out
     }
 }

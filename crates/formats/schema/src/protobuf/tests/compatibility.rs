@@ -86,6 +86,7 @@ fn each_change_has_the_expected_compatibility() {
         let [reader, writer] = [new, old].map(|body| parse(&format!("message M {{ {body} }}")));
         assert_eq!(findings(&*reader, &*writer), expected, "{old} -> {new}");
     }
+
     assert_eq!(
         findings(&*parse("package a;"), &*parse("package b;")),
         "PACKAGE_CHANGED package"
@@ -109,6 +110,7 @@ fn a_changed_import_is_reported_at_the_import_and_the_field() {
         findings(&*reader, &*writer),
         "FIELD_SCALAR_KIND_CHANGED Customer.id, FIELD_NAMED_TYPE_CHANGED Order.buyer"
     );
+
     let first = &reader.incompatibilities(&*writer, Policy::Strict).unwrap()[0];
     assert_eq!(
         first.reason,

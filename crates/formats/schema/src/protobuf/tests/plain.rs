@@ -170,6 +170,7 @@ fn record() -> impl Strategy<Value = Value> {
         option::of(select(&["A", "B"][..])),
         any::<Option<bool>>(),
     );
+
     let flat = (integers, lists, others, any::<Option<i8>>()).prop_map(|((a, b, c, x), (g, h), (d, e, f, k), n)| {
         let b = b.map(|b| b.to_string());
         let x = x.map(|x| x.to_string());
@@ -178,6 +179,7 @@ fn record() -> impl Strategy<Value = Value> {
         let n = n.map(|n| f64::from(n) / 4.0);
         json!({"a": a, "b": b, "c": c, "d": d, "e": e, "f": f, "g": g, "h": h, "j": [], "k": k, "n": n, "[x]": x})
     });
+
     let nested = flat.prop_recursive(3, 12, 4, |inner| {
         (
             inner.clone(),
@@ -195,6 +197,7 @@ fn record() -> impl Strategy<Value = Value> {
                 own
             })
     });
+
     nested.prop_map(without_nulls)
 }
 

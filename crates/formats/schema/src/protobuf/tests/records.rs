@@ -126,6 +126,7 @@ fn an_invalid_value_is_reported() {
     ] {
         assert_eq!(round_trip_field(declaration, given), Err(error.to_owned()));
     }
+
     let schema = parse("message M { required int32 a = 1; oneof o { int32 b = 2; int32 c = 3; } }");
     assert_eq!(
         round_trip(&*schema, "{}").unwrap_err(),
@@ -281,6 +282,7 @@ fn message_indexes_select_a_later_or_nested_message() {
         schema.codec(&options("D")).err().unwrap().to_string(),
         "the schema has no message \"D\"; it has p.A, p.B"
     );
+
     let codec = schema.codec(&options("A")).unwrap();
     let mut text = Vec::new();
     codec.decode(&[1, 0], &[8, 7], &mut text).unwrap();

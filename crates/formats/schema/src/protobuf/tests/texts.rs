@@ -115,6 +115,7 @@ fn normalize_field_options(options: &str) -> String {
             .canonical(),
         schema.canonical()
     );
+
     let normal: String = schema.normalized().unwrap().split_whitespace().collect();
     normal
         .split_once("a=1[")

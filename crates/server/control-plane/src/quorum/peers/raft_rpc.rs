@@ -104,6 +104,7 @@ pub(super) fn vote_request(
         pre_vote: asked.pre_vote,
         ..Default::default()
     };
+
     let topic = vote_request::TopicData {
         topic_name: CLUSTER_METADATA.to_owned(),
         partitions: vec![partition],
@@ -173,6 +174,7 @@ pub(super) fn end_quorum_epoch_request(
             candidate_directory_id: successor.directory_id,
             ..Default::default()
         });
+
     let partition = end_quorum_epoch_request::PartitionData {
         leader_id: options.local.id,
         leader_epoch: epoch,
@@ -180,6 +182,7 @@ pub(super) fn end_quorum_epoch_request(
         preferred_candidates: candidates.collect(),
         ..Default::default()
     };
+
     let topic = end_quorum_epoch_request::TopicData {
         topic_name: CLUSTER_METADATA.to_owned(),
         partitions: vec![partition],
@@ -213,12 +216,14 @@ pub(super) fn fetch_request(
         high_watermark: high_watermark.unwrap_or(-1),
         ..Default::default()
     };
+
     let topic = fetch_request::FetchTopic {
         topic: CLUSTER_METADATA.to_owned(),
         topic_id: METADATA_TOPIC_ID,
         partitions: vec![partition],
         ..Default::default()
     };
+
     FetchRequest {
         cluster_id: Some(options.cluster_id.clone()),
         replica_state: fetch_request::ReplicaState {
@@ -249,6 +254,7 @@ pub(super) fn parse_fetch_response(response: FetchResponse) -> Option<(Leader, F
             },
         ));
     }
+
     let partition = partition!(response, responses);
     let diverging = &partition.diverging_epoch;
     let snapshot = &partition.snapshot_id;
@@ -270,6 +276,7 @@ pub(super) fn parse_fetch_response(response: FetchResponse) -> Option<(Leader, F
             .cloned();
         FetchedContent::Records(records.unwrap_or_default())
     };
+
     let current = &partition.current_leader;
     let answer = FetchAnswer {
         error: ErrorCode::from_code(partition.error_code),
@@ -298,6 +305,7 @@ pub(super) fn fetch_snapshot_request(
         replica_directory_id: options.local.directory_id,
         ..Default::default()
     };
+
     let topic = fetch_snapshot_request::TopicSnapshot {
         name: CLUSTER_METADATA.to_owned(),
         partitions: vec![partition],
@@ -336,6 +344,7 @@ pub(super) fn parse_snapshot_response(
             .cloned()
             .unwrap_or_default(),
     };
+
     Some((leader!(current.leader_id, endpoints), part))
 }
 

@@ -24,6 +24,7 @@ impl StoppedNode {
             .handle
             .close()
             .await;
+
         let node = Node::start(
             dir.path(),
             2,
@@ -33,6 +34,7 @@ impl StoppedNode {
             },
             -1,
         );
+
         let node = node.expect("started again");
         node.create("kept", 1).await;
         node.handle.close().await;
@@ -44,9 +46,11 @@ impl StoppedNode {
             snapshot: snapshots.pop().expect("a snapshot").0,
         };
         assert_eq!(stopped.snapshot.epoch, 2);
+
         for (id, _) in snapshots.into_iter().filter(|(id, _)| id.end_offset > 0) {
             std::fs::remove_file(stopped.path(&id.file_name())).expect("removed");
         }
+
         stopped
     }
 
@@ -119,6 +123,7 @@ async fn a_snapshot_replaces_whatever_is_left_of_a_log_of_an_older_epoch() {
         let end = stopped.snapshot.end_offset;
         std::fs::remove_file(stopped.segment(0)).expect("removed");
         std::fs::write(stopped.path("leader-epoch-checkpoint"), "0\n1\n1 0\n").expect("written");
+
         for (bit, offsets) in [0..3, 3..end + 2, end + 2..end + 5, end..end]
             .into_iter()
             .enumerate()
@@ -127,6 +132,7 @@ async fn a_snapshot_replaces_whatever_is_left_of_a_log_of_an_older_epoch() {
                 stopped.write_segment(offsets, 1);
             }
         }
+
         assert_eq!(stopped.topics().await, ["kept"], "{kept:04b}");
         assert_eq!(
             stopped.snapshots(),

@@ -38,10 +38,12 @@ impl QuorumThread {
         else {
             return Ok(());
         };
+
         tracing::warn!(
             "this node is slow to apply the metadata, so its controller reads the log itself; \
              check its log directories"
         );
+
         let mut feed = MetadataFeed {
             metadata: RecoveredMetadata::new(),
             log: self.log.reader(),
@@ -55,6 +57,7 @@ impl QuorumThread {
             last_snapshot_ms: now_ms,
             next_snapshot_ms: now_ms,
         };
+
         let committed = CommitNotification {
             high_watermark,
             batches: Vec::new(),

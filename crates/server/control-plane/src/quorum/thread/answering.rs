@@ -98,6 +98,7 @@ impl QuorumThread {
                 ) {
                     return self.handle_foreign_quorum(&announcement, reply);
                 }
+
                 let event = Event::LeaderResigned {
                     leader_id: announcement.leader_id,
                     epoch: announcement.epoch,
@@ -129,6 +130,7 @@ impl QuorumThread {
                 Err(refusal) => drop(reply.send(Err(refusal))),
             },
         }
+
         Ok(())
     }
 
@@ -228,6 +230,7 @@ impl QuorumThread {
         if self.waiting_fetches.is_empty() {
             return Ok(());
         }
+
         for waiting in std::mem::take(&mut self.waiting_fetches) {
             let has_changes = !self.engine.is_leader()
                 || self.engine.epoch() != waiting.asked.epoch
@@ -236,6 +239,7 @@ impl QuorumThread {
                     .engine
                     .high_watermark()
                     .is_some_and(|offset| offset > waiting.high_watermark);
+
             if has_changes {
                 let answer = self.read_for_fetch(waiting.asked)?;
                 self.reply(waiting.reply, answer.leader_id, answer);
@@ -245,6 +249,7 @@ impl QuorumThread {
                 self.waiting_fetches.push(waiting);
             }
         }
+
         Ok(())
     }
 

@@ -63,13 +63,16 @@ impl QuorumThread {
             };
             self.next_vote_check_ms = 0;
         }
+
         let Some((target, epoch)) = target else {
             return;
         };
+
         let now = self.clock.monotonic_ms();
         if self.fetching.is_under_way || now < self.fetching.next_ms {
             return;
         }
+
         let leader = match target {
             FetchTarget::Leader(id) => self.address_of(id).map(|address| (Some(id), address)),
             FetchTarget::AnyBootstrapServer => None,
@@ -81,10 +84,12 @@ impl QuorumThread {
             .into_iter()
             .flat_map(VoterSet::iter)
             .filter(|voter| voter.key.id != self.node_id);
+
         let voters = voters.filter_map(|voter| {
             let endpoint = voter.endpoints.first()?;
             Some((Some(voter.key.id), (endpoint.host.clone(), endpoint.port)))
         });
+
         // After an upgrade of kraft.version the configured voters still help to find the leader.
         let in_log = |id: i32| self.engine.voters().latest()?.get(id)?.endpoints.first();
         let configured = self
@@ -103,15 +108,18 @@ impl QuorumThread {
                 .chain(configured)
                 .map(|address| (None, address)),
         );
+
         let (Some(((asked, address), is_leader)), Some(peers)) =
             (self.fetching.search.next(leader, servers), &self.peers)
         else {
             self.fetching.next_ms = now + MAX_BACKOFF_MS;
             return;
         };
+
         self.fetching.number += 1;
         self.fetching.is_under_way = true;
         self.fetching.asked = asked;
+
         match &self.fetching.snapshot {
             Some(part) if is_leader => peers.fetch_snapshot(
                 address,
@@ -143,6 +151,7 @@ impl QuorumThread {
         if let Some(leader) = leader {
             self.named_leader = Some(leader);
         }
+
         match content {
             ResponseBody::Vote {
                 from,
@@ -237,10 +246,12 @@ impl QuorumThread {
                 };
             }
         };
+
         let update = leader_event(self.fetching.asked, asked.epoch, &answer);
         let has_failed = answer.error.is_error();
         let high_watermark = answer.high_watermark;
         self.fetching.search.record_response(has_failed);
+
         if has_failed {
             // Let the broker try too, so that it fails with the same cause.
             self.has_reached_leader |= matches!(
@@ -252,6 +263,7 @@ impl QuorumThread {
             }
             self.fetch_failed();
         }
+
         let has_records = matches!(answer.content, FetchedContent::Records(_));
         match self
             .engine
@@ -264,13 +276,16 @@ impl QuorumThread {
                 } else if !has_failed {
                     self.fetching.failures = 0;
                     self.note_working_leader();
+
                     // A node with committed records may still reject the leader's snapshot.
                     if let Some(id) = history_id.filter(|_| has_records || !self.history.is_known())
                     {
                         self.history.adopt(id)?;
                     }
+
                     self.measuring.on_leader_response(high_watermark);
                     self.first_image_offset = self.first_image_offset.or(high_watermark);
+
                     if has_records {
                         self.check_voter_entry();
                     } else if commands.is_empty() {
@@ -279,6 +294,7 @@ impl QuorumThread {
                         self.fetching.next_ms = self.clock.monotonic_ms() + self.retry_backoff_ms;
                     }
                 }
+
                 self.execute_commands(commands)?;
                 update.map_or(Ok(()), |event| self.handle(event))
             }
@@ -300,6 +316,7 @@ impl QuorumThread {
         if now < self.next_vote_check_ms {
             return;
         }
+
         let correction = match self.engine.voters().kraft_version() {
             0 => {
                 (self.is_controller && self.engine.is_voter() && !self.fetching.has_updated_leader)
@@ -312,10 +329,12 @@ impl QuorumThread {
                 self.auto_join,
             ),
         };
+
         let leader = self.engine.leader_id().and_then(|id| self.address_of(id));
         let (Some(peers), Some(leader)) = (&self.peers, leader) else {
             return;
         };
+
         match correction {
             Some(VoterCorrection::Update) => peers.update_voter(leader, self.engine.epoch()),
             Some(VoterCorrection::Remove(older)) => peers.remove_voter(leader, older),
@@ -365,6 +384,7 @@ impl QuorumThread {
             self.fetch_failed();
             return Ok(());
         };
+
         let is_next = |snapshot: &PartialSnapshot| {
             snapshot.id == part.id && snapshot.size_bytes == part.position
         };
@@ -377,6 +397,7 @@ impl QuorumThread {
             self.fetch_failed();
             return self.handle_leader_response(part.leader);
         }
+
         self.fetching.failures = 0;
         self.handle(Event::SnapshotPartFetched {
             epoch: part.leader.epoch,
@@ -387,6 +408,7 @@ impl QuorumThread {
         if let Err(error) = snapshot.append(&part.content) {
             return self.abort_snapshot_fetch(error);
         }
+
         if snapshot.size_bytes >= part.size_bytes {
             self.install_snapshot()
         } else {
@@ -400,6 +422,7 @@ impl QuorumThread {
             return Ok(());
         };
         let id = snapshot.id;
+
         // Validate before the final rename, because startup trusts the latest snapshot.
         let content = match snapshot.read() {
             Ok(content) => content,
@@ -413,9 +436,11 @@ impl QuorumThread {
         if self.is_from_reformatted_cluster(&content)? {
             return self.refuse_leader();
         }
+
         if let Err(error) = snapshot.finish() {
             return self.abort_snapshot_fetch(error);
         }
+
         let voters = (
             content.kraft_version,
             content.voters.or_else(|| self.static_voters.clone()),

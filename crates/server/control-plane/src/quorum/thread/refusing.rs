@@ -28,10 +28,12 @@ impl QuorumThread {
              up this node's metadata, stop this node and move {} away",
             self.dir.display()
         );
+
         if self.published_high_watermark == 0 {
             // Discard the rejected leader's high watermark, which a valid leader may never reach.
             self.first_image_offset = None;
         }
+
         let commands = self
             .engine
             .refuse_leader(self.is_controller, self.clock.monotonic_ms());
@@ -81,6 +83,7 @@ impl QuorumThread {
         let Some(known) = known.filter(|_| kraft_version > 0) else {
             return Ok(false);
         };
+
         if snapshot
             .voters
             .as_ref()
@@ -88,11 +91,13 @@ impl QuorumThread {
         {
             return Ok(false);
         }
+
         let mut own = RecoveredMetadata::new();
         let newest = self.snapshots.range()?.latest;
         if let Some(id) = newest {
             own.load_snapshot(&self.snapshots, id)?;
         }
+
         own.load_log(&self.dir, newest)?;
         let topics = &own.loader.next().topics;
         let mut records = snapshot

@@ -37,6 +37,7 @@ impl LeaderDiscovery {
         if self.unanswered == 0 && self.has_asked_leader {
             return leader.map(|leader| (leader, true));
         }
+
         let is_same = |a: &FetchTarget, b: &FetchTarget| a.1 == b.1 || a.0.is_some() && a.0 == b.0;
         let mut others: Vec<FetchTarget> = Vec::new();
         for server in servers {
@@ -48,10 +49,12 @@ impl LeaderDiscovery {
                 others.push(server);
             }
         }
+
         if others.is_empty() || leader.is_some() && self.unanswered > others.len() {
             self.unanswered = 0;
             return leader.map(|leader| (leader, true));
         }
+
         self.has_asked_leader = false;
         self.turn += 1;
         Some((others.swap_remove(self.turn % others.len()), false))

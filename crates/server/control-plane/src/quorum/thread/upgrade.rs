@@ -22,12 +22,14 @@ impl QuorumThread {
         else {
             return Ok(());
         };
+
         if !active
             .controller
             .prepare_kraft_upgrade(request, self.engine.upgraded_voters().map(drop))
         {
             return Ok(());
         }
+
         let commands = self
             .engine
             .upgrade_kraft_version()
@@ -37,6 +39,7 @@ impl QuorumThread {
              controller.quorum.voters"
         );
         self.execute_commands(commands)?;
+
         // Publish before responding, so that the client sees the new level in ApiVersions.
         self.publish_leader();
         Ok(())

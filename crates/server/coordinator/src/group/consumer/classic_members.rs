@@ -43,6 +43,7 @@ impl GroupShard {
             ..Effects::default()
         };
         let group_id = request.group_id.clone();
+
         let result = self.detach_group(&group_id).and_then(|mut held| {
             let result = self.apply_classic_join(
                 now,
@@ -55,6 +56,7 @@ impl GroupShard {
             self.release(now, held, result.is_ok(), &mut effects);
             result
         });
+
         result.err().map_or(effects, |error| {
             let response = JoinGroupResponse {
                 error_code: error.error.code(),
@@ -85,6 +87,7 @@ impl GroupShard {
             false => request.member_id.clone(),
         };
         self.check_consumer_group_size(group, &member_id)?;
+
         if !group.supports_classic_protocols(
             &request.protocol_type,
             request.protocols.iter().map(|p| p.name.as_str()),
@@ -95,6 +98,7 @@ impl GroupShard {
                 message,
             ));
         }
+
         let instance = request.group_instance_id.clone();
         if client.api_version >= 4 && is_unknown_member && instance.is_none() {
             let response = classic_group::join_error(&member_id, ErrorCode::MemberIdRequired);
@@ -104,6 +108,7 @@ impl GroupShard {
             });
             return Ok(());
         }
+
         let member = match instance.as_deref() {
             None => resolve_dynamic_member(group, &member_id, None, true)?,
             Some(instance) => resolve_static_member(
@@ -115,6 +120,7 @@ impl GroupShard {
                 &mut effects.records,
             )?,
         };
+
         let replaced = instance
             .as_deref()
             .and_then(|instance| group.static_member(instance))
@@ -131,12 +137,14 @@ impl GroupShard {
         };
         let first = request.protocols.first().ok_or_else(malformed)?;
         let subscription = subscription::subscription(&first.metadata).ok_or_else(malformed)?;
+
         let mut owned = TopicPartitions::new();
         for topic in subscription.owned_partitions {
             if let Some(known) = self.topics.topic(&topic.topic) {
                 owned.entry(known.id).or_default().extend(topic.partitions);
             }
         }
+
         let mut updated = member.clone();
         updated.instance_id = instance.or(updated.instance_id);
         updated.rack_id = subscription
@@ -146,7 +154,9 @@ impl GroupShard {
         if request.rebalance_timeout_ms != -1 {
             updated.rebalance_timeout_ms = request.rebalance_timeout_ms;
         }
+
         updated.subscribed_topic_names = subscription.topics.into_iter().collect();
+
         // Classic members resolve regex subscriptions on the client side.
         updated.subscribed_topic_regex = Some(String::new());
         updated.client_id.clone_from(&client.client_id);
@@ -170,12 +180,14 @@ impl GroupShard {
             owned: Some(owned),
             is_classic: true,
         };
+
         let group_update = self.update_group(group, &update, effects)?;
         if group_update.is_refreshed {
             group
                 .common
                 .metadata_refreshed(now.wall_ms, group_update.group_epoch);
         }
+
         let mut conversion = None;
         if downgrade {
             let rebalance = group.common.assignment_epoch() < group_update.group_epoch;
@@ -185,6 +197,7 @@ impl GroupShard {
                 update.new =
                     self.reconcile(group, &update, &group_update, epoch, &target, effects)?;
             }
+
             conversion = Some(Box::new(self.downgrade(
                 now,
                 group,
@@ -198,6 +211,7 @@ impl GroupShard {
                 self.update_target_assignment(group, &update, &group_update, effects)?;
             update.new = self.reconcile(group, &update, &group_update, epoch, &target, effects)?;
         }
+
         let member = update.new;
         let response = JoinGroupResponse {
             generation_id: member.member_epoch,
@@ -208,6 +222,7 @@ impl GroupShard {
             member_id: member.member_id,
             ..JoinGroupResponse::default()
         };
+
         effects.after_commit = Some(AfterCommit::ClassicMemberJoined(Box::new(
             ClassicMemberJoined {
                 group_id: request.group_id,
@@ -218,6 +233,7 @@ impl GroupShard {
                 conversion,
             },
         )));
+
         Ok(())
     }
 
@@ -236,12 +252,14 @@ impl GroupShard {
             rebalance_timeout_ms,
             conversion,
         } = joined;
+
         let member_id = response.member_id.clone();
         let mut effects = Effects::default();
         let is_converted = conversion.is_some();
         if let Some(conversion) = conversion {
             effects = self.converted_to_classic(now, *conversion);
         }
+
         match result {
             Err(error) => {
                 response = JoinGroupResponse {
@@ -254,6 +272,7 @@ impl GroupShard {
                     group_id: group_id.clone(),
                     member_id: member_id.clone(),
                 });
+
                 if !is_converted {
                     self.schedule_session(now, &group_id, &member_id, session_timeout_ms);
                     let key = TimerKey::ClassicSync {
@@ -269,6 +288,7 @@ impl GroupShard {
                 }
             }
         }
+
         effects.completed.push(Completed {
             waiter,
             response: ParkedResponse::Join(response),
@@ -304,6 +324,7 @@ impl GroupShard {
         let is_other = |said: &Option<String>, known: Option<&str>| {
             said.as_deref().is_some_and(|said| Some(said) != known)
         };
+
         if is_other(&request.protocol_type, Some(CONSUMER_PROTOCOL_TYPE))
             || is_other(&request.protocol_name, protocol.map(|p| p.name.as_str()))
         {
@@ -316,10 +337,12 @@ impl GroupShard {
                 message,
             ));
         }
+
         let session_timeout_ms = member
             .classic
             .as_ref()
             .map_or(0, |classic| classic.session_timeout_ms);
+
         if group.common.assignment_epoch() > member.member_epoch
             && member.state != MemberState::UnrevokedPartitions
         {
@@ -336,6 +359,7 @@ impl GroupShard {
             );
             return Err(GroupError::new(ErrorCode::RebalanceInProgress, message));
         }
+
         let version = protocol
             .and_then(|protocol| subscription::version(&protocol.metadata))
             .unwrap_or(0);
@@ -398,6 +422,7 @@ impl GroupShard {
                 .classic
                 .as_ref()
                 .map_or(0, |classic| classic.session_timeout_ms);
+
             let rebalance_timeout_ms = member.rebalance_timeout_ms;
             shard.schedule_session(
                 now,
@@ -405,6 +430,7 @@ impl GroupShard {
                 &request.member_id,
                 session_timeout_ms,
             );
+
             if is_behind {
                 shard.schedule_classic_join(
                     now,
@@ -417,8 +443,10 @@ impl GroupShard {
                     "The member must rejoin to catch up with the group's rebalance.",
                 ));
             }
+
             Ok(())
         };
+
         beat(self).map_err(|error: GroupError| error.error)
     }
 
@@ -445,6 +473,7 @@ impl GroupShard {
                     Some(instance) => known_static_member(group, &identity.member_id, instance),
                 }
             });
+
             let error = match found {
                 Ok(member) => {
                     let reason = identity.reason.as_deref().unwrap_or("not provided");
@@ -459,6 +488,7 @@ impl GroupShard {
                 }
                 Err(error) => error.error,
             };
+
             members.push(MemberResponse {
                 member_id: identity.member_id.clone(),
                 group_instance_id: identity.group_instance_id.clone(),
@@ -466,6 +496,7 @@ impl GroupShard {
                 ..MemberResponse::default()
             });
         }
+
         let leaving: Vec<String> = leaving.into_iter().collect();
         match self.fence_consumer_members(now, &request.group_id, &leaving) {
             Ok(effects) => (

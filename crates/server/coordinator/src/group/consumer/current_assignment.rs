@@ -86,6 +86,7 @@ impl Reconciliation<'_> {
         if next.assigned_partitions.len() == member.assigned_partitions.len() {
             return next;
         }
+
         let mut pending = member.partitions_pending_revocation.clone();
         for (topic, epochs) in member
             .assigned_partitions
@@ -94,11 +95,13 @@ impl Reconciliation<'_> {
         {
             pending.entry(*topic).or_default().extend(epochs);
         }
+
         next.set_epoch(member.member_epoch);
         if self.owns_any(&pending) {
             next.state = MemberState::UnrevokedPartitions;
             next.partitions_pending_revocation = pending;
         }
+
         next
     }
 
@@ -114,17 +117,20 @@ impl Reconciliation<'_> {
             .chain(member.assigned_partitions.keys())
             .copied()
             .collect_set();
+
         for topic in topics {
             let target = self
                 .target
                 .get(&topic)
                 .filter(|_| self.subscribed_topics.contains(&topic));
             let current = member.assigned_partitions.get(&topic);
+
             for (&partition, &epoch) in current.into_iter().flatten() {
                 let kept = target.is_some_and(|target| target.contains(&partition));
                 let side = if kept { &mut assigned } else { &mut to_revoke };
                 side.entry(topic).or_default().insert(partition, epoch);
             }
+
             for &partition in target.into_iter().flatten() {
                 if current.is_some_and(|current| current.contains_key(&partition)) {
                     continue;
@@ -140,6 +146,7 @@ impl Reconciliation<'_> {
                 }
             }
         }
+
         let mut next = member.clone();
         if !to_revoke.is_empty() && self.owns_any(&to_revoke) {
             next.state = MemberState::UnrevokedPartitions;
@@ -148,6 +155,7 @@ impl Reconciliation<'_> {
             next.partitions_pending_revocation = to_revoke;
             return next;
         }
+
         for (topic, partitions) in to_assign {
             assigned.entry(topic).or_default().extend(
                 partitions
@@ -155,6 +163,7 @@ impl Reconciliation<'_> {
                     .map(|partition| (partition, self.target_epoch)),
             );
         }
+
         next.state = if waits {
             MemberState::UnreleasedPartitions
         } else {

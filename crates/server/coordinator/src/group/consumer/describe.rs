@@ -59,6 +59,7 @@ fn describe_member(group: &ConsumerGroup, member: &ConsumerGroupMember, topics: 
     for (topic, pending) in without_epochs(&member.partitions_pending_revocation) {
         partitions.entry(topic).or_default().extend(pending);
     }
+
     Member {
         member_id: member.member_id.clone(),
         instance_id: member.instance_id.clone(),

@@ -52,12 +52,14 @@ pub fn validate_consumer_group_heartbeat(
     if is_blank(&request.group_id) {
         return invalid("GroupId can't be empty.");
     }
+
     if request.instance_id.as_deref().is_some_and(is_blank) {
         return invalid("InstanceId can't be empty.");
     }
     if request.rack_id.as_deref().is_some_and(is_blank) {
         return invalid("RackId can't be empty.");
     }
+
     match request.member_epoch {
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
@@ -85,6 +87,7 @@ pub fn validate_consumer_group_heartbeat(
         }
         _ => {}
     }
+
     if let Some(name) = &request.server_assignor
         && !config
             .consumer_assignors
@@ -97,6 +100,7 @@ pub fn validate_consumer_group_heartbeat(
         );
         return Err(GroupError::new(ErrorCode::UnsupportedAssignor, message));
     }
+
     Ok(())
 }
 
@@ -175,6 +179,7 @@ impl GroupShard {
     ) -> Result<ConsumerGroupHeartbeatResponse, GroupError> {
         let is_joining = request.member_epoch == 0;
         self.check_consumer_group_size(group, &request.member_id)?;
+
         let member_id = match request.member_id.is_empty() {
             true => Uuid::random(&mut self.random).to_string(),
             false => request.member_id,
@@ -204,12 +209,14 @@ impl GroupShard {
                 )?
             }
         };
+
         let mut updated = member.clone();
         updated.instance_id = request.instance_id.or(updated.instance_id);
         updated.rack_id = request.rack_id.or(updated.rack_id);
         if request.rebalance_timeout_ms != -1 {
             updated.rebalance_timeout_ms = request.rebalance_timeout_ms;
         }
+
         updated.server_assignor = request.server_assignor.or(updated.server_assignor);
         let is_full = request.rebalance_timeout_ms != -1
             && (request.subscribed_topic_names.is_some()
@@ -218,6 +225,7 @@ impl GroupShard {
         if let Some(names) = request.subscribed_topic_names {
             updated.subscribed_topic_names = names.into_iter().collect();
         }
+
         updated.subscribed_topic_regex = request
             .subscribed_topic_regex
             .or(updated.subscribed_topic_regex);
@@ -232,12 +240,14 @@ impl GroupShard {
             owned,
             is_classic: false,
         };
+
         let group_update = self.update_group(group, &update, effects)?;
         if group_update.is_refreshed {
             group
                 .common
                 .metadata_refreshed(now.wall_ms, group_update.group_epoch);
         }
+
         let (target_epoch, target) =
             self.update_target_assignment(group, &update, &group_update, effects)?;
         update.new = self.reconcile(
@@ -248,6 +258,7 @@ impl GroupShard {
             &target,
             effects,
         )?;
+
         let updated = update.new;
 
         self.schedule_session(
@@ -256,6 +267,7 @@ impl GroupShard {
             &updated.member_id,
             self.consumer_session_timeout_ms(&request.group_id),
         );
+
         let has_changed = member.assigned_partitions != updated.assigned_partitions;
         Ok(ConsumerGroupHeartbeatResponse {
             assignment: (is_joining || is_full || has_changed)
@@ -295,11 +307,13 @@ impl GroupShard {
         let old = update.old;
         let new = &update.new;
         let names_changed = old != new && old.subscribed_topic_names != new.subscribed_topic_names;
+
         if old != new {
             effects
                 .records
                 .push(records::member_metadata(group_id, new));
         }
+
         let regex = self.update_regexes(update.now, group, old, new, &mut effects.records)?;
         let regex_bumps = match regex {
             RegexUpdate::Unchanged => false,
@@ -316,6 +330,7 @@ impl GroupShard {
                 .as_ref()
                 .is_some_and(|instance| group.static_members.contains_key(instance));
         let members = group.common.members().len() + usize::from(!is_known);
+
         // Differs: Kafka ignores a member that joins without a subscription, or with one that is
         // not resolved yet, because it does not increase the epoch. If a new target assignment is
         // due at that moment, such a member would get partitions that it does not read.
@@ -333,10 +348,12 @@ impl GroupShard {
         if !bump && !group.common.has_metadata_expired(update.now.wall_ms) {
             return Ok(group_update);
         }
+
         let topics = group.subscribed_topics_after(old, new);
         let hash = self.topics.group_hash(topics.names());
         group_update.subscription_type = consumer_subscription_type(&regexes, &topics, members);
         bump |= hash != group.common.metadata_hash();
+
         if bump {
             group_update.group_epoch += 1;
             effects.records.push(records::group_epoch(
@@ -351,12 +368,14 @@ impl GroupShard {
                 "group epoch raised"
             );
         }
+
         group_update.is_refreshed = true;
         if group.has_subscription_metadata_record {
             effects
                 .records
                 .push(records::partition_metadata_tombstone(group_id));
         }
+
         Ok(group_update)
     }
 
@@ -394,11 +413,13 @@ impl GroupShard {
                 member_target_assignment(group, new),
             ));
         }
+
         let name = group.preferred_assignor_after(update.old, new);
         let name = name
             .as_deref()
             .or_else(|| self.config.consumer_assignors.first().map(String::as_str))
             .unwrap_or("uniform");
+
         let failed = |message: String| {
             let message = format!(
                 "Failed to compute a new target assignment for epoch {}: {message}",
@@ -407,12 +428,14 @@ impl GroupShard {
             tracing::error!(group = group_id, message);
             GroupError::new(ErrorCode::UnknownServerError, message)
         };
+
         let assignor = assignor::consumer_assignor(name)
             .ok_or_else(|| failed(format!("no assignor {name}")))?;
         let replaced = new
             .instance_id
             .as_deref()
             .and_then(|instance| group.static_members.get(instance));
+
         let computed = TargetAssignment {
             group: &group.common,
             assignor,
@@ -424,6 +447,7 @@ impl GroupShard {
                 .map(String::as_str),
             assignable: None,
         };
+
         let computed = computed
             .compute(|member| Cow::Owned(group.topics_of(member).into_owned()))
             .map_err(|error| failed(error.to_string()))?;
@@ -439,11 +463,13 @@ impl GroupShard {
                 .iter()
                 .map(|(id, partitions)| records::target_assignment(group_id, id, partitions)),
         );
+
         effects.records.push(records::target_assignment_metadata(
             group_id,
             group_update.group_epoch,
             update.now.wall_ms,
         ));
+
         let mut all = computed.all;
         Ok((
             group_update.group_epoch,
@@ -465,6 +491,7 @@ impl GroupShard {
         if !group_update.has_subscription_changed && member.is_reconciled_to(target_epoch) {
             return Ok(member.clone());
         }
+
         let next = Reconciliation {
             group,
             target_epoch,
@@ -474,10 +501,12 @@ impl GroupShard {
             owned: update.owned.as_ref(),
         }
         .next(member)?;
+
         if next != *member {
             effects
                 .records
                 .push(records::current_assignment(group.group_id(), &next));
+
             if !next.uses_classic_protocol() {
                 let key = TimerKey::Rebalance {
                     group_id: group.group_id().to_owned(),
@@ -498,6 +527,7 @@ impl GroupShard {
                 }
             }
         }
+
         Ok(next)
     }
 
@@ -523,6 +553,7 @@ impl GroupShard {
             epoch = request.member_epoch,
             "member left"
         );
+
         if request.instance_id.is_some() && request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH
         {
             // A static member keeps its partitions until it rejoins or its session expires.
@@ -534,6 +565,7 @@ impl GroupShard {
                 .values_mut()
                 .flat_map(|epochs| epochs.values_mut())
                 .for_each(|epoch| *epoch = 0);
+
             let records = vec![records::current_assignment(&request.group_id, &leaving)];
             return Ok((
                 response,
@@ -544,6 +576,7 @@ impl GroupShard {
                 },
             ));
         }
+
         let effects = self.fence_consumer_members(now, &request.group_id, &[member_id])?;
         Ok((response, effects))
     }
@@ -580,12 +613,14 @@ impl GroupShard {
         if members.is_empty() {
             return Ok(());
         }
+
         if self.may_downgrade_without(group, &members) {
             self.downgrade(now, group, &members, None, true, effects)?;
         } else {
             members.iter().for_each(|member| {
                 records::remove_member(group_id, &member.member_id, &mut effects.records)
             });
+
             let mut gone_regexes = BTreeSet::new();
             for regex in members.iter().filter_map(|member| member.regex()) {
                 let leaving = members
@@ -600,18 +635,21 @@ impl GroupShard {
                         .push(records::regular_expression_tombstone(group_id, regex));
                 }
             }
+
             let topics = group.subscribed_topics_without(&members, &gone_regexes);
             let hash = self.topics.group_hash(topics.names());
             let epoch = group.common.group_epoch() + 1;
             effects
                 .records
                 .push(records::group_epoch(group_id, epoch, hash));
+
             if members.len() == group.common.members().len() {
                 // Timestamp 0 lets the next member to join skip the assignment interval.
                 let target = records::target_assignment_metadata(group_id, epoch, 0);
                 effects.records.push(empty_since::add(target, now.wall_ms));
             }
         }
+
         // The members' timers stay scheduled. If the write fails, the members still exist;
         // otherwise the timers are no-ops.
         Ok(())
@@ -669,6 +707,7 @@ impl GroupShard {
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             return;
         };
+
         for member in group.members() {
             let key = TimerKey::Session {
                 group_id: group_id.to_owned(),
@@ -676,6 +715,7 @@ impl GroupShard {
             };
             self.timers
                 .schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
+
             if member.state == MemberState::UnrevokedPartitions {
                 let key = TimerKey::Rebalance {
                     group_id: group_id.to_owned(),
@@ -738,12 +778,14 @@ pub(super) fn resolve_static_member(
         check_epoch(member, epoch)?;
         return Ok(member.clone());
     }
+
     let Some(existing) = group.static_member(instance) else {
         return Ok(group
             .member(member_id)
             .cloned()
             .unwrap_or_else(|| ConsumerGroupMember::new(member_id)));
     };
+
     let has_left = existing.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH;
     if !uses_classic_protocol && !existing.uses_classic_protocol() && !has_left {
         let message = format!(
@@ -753,6 +795,7 @@ pub(super) fn resolve_static_member(
         );
         return Err(GroupError::new(ErrorCode::UnreleasedInstanceId, message));
     }
+
     let mut member = existing.clone();
     member.member_id = member_id.to_owned();
     member.member_epoch = 0;
@@ -773,6 +816,7 @@ pub(super) fn resolve_static_member(
         new = member_id,
         "static member rejoined"
     );
+
     Ok(member)
 }
 
@@ -815,6 +859,7 @@ fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result
             })
         })
     };
+
     let comparison = match epoch {
         0 => return Ok(()),
         _ if epoch == member.member_epoch => return Ok(()),
@@ -822,6 +867,7 @@ fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result
         _ if epoch == member.previous_member_epoch && owns_only_assigned() => return Ok(()),
         _ => "smaller",
     };
+
     let message = format!(
         "The consumer group member has a {comparison} member epoch ({epoch}) than the one known by \
          the group coordinator ({}). The member must abandon all its partitions and rejoin.",

@@ -86,6 +86,7 @@ impl GroupShard {
                 let Some(Group::Classic(group)) = self.groups.get(group_id) else {
                     return Ok(new(GroupOrigin::New));
                 };
+
                 let mut upgraded = to_consumer_group(group, &self.topics)?;
                 upgraded.common.metadata_hash = self
                     .topics
@@ -166,6 +167,7 @@ impl GroupShard {
                 "Cannot upgrade classic group {group_id} to consumer group because {why}."
             )))
         };
+
         if !self.config.consumer_migration_policy.allows_upgrade() {
             refused("online upgrade is disabled")
         } else if !group.uses_consumer_group_protocol() {
@@ -236,6 +238,7 @@ impl GroupShard {
         classic.state = ClassicGroupState::Stable;
         classic.generation_id = group.common.group_epoch();
         classic.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.to_owned());
+
         let is_gone = |member: &ConsumerGroupMember| {
             gone.iter()
                 .chain(&replaced)
@@ -248,6 +251,7 @@ impl GroupShard {
         {
             classic.add(to_classic_member(member));
         }
+
         classic.protocol_name = classic.select_protocol();
         let protocol = classic.protocol_name.clone().unwrap_or_default();
         let mut assignments = BTreeMap::new();
@@ -256,6 +260,7 @@ impl GroupShard {
                 Some((old, new)) if new == member.member_id => group.common.target_assignment(old),
                 _ => group.common.target_assignment(&member.member_id),
             };
+
             let version = member
                 .metadata(&protocol)
                 .and_then(subscription::version)
@@ -265,11 +270,13 @@ impl GroupShard {
                          protocol is malformed."
                     ))
                 })?;
+
             assignments.insert(
                 member.member_id.clone(),
                 subscription::encode_assignment(&self.protocol_assignment(&target), version),
             );
         }
+
         effects
             .records
             .push(group_metadata_record(&classic, |member| {
@@ -278,11 +285,13 @@ impl GroupShard {
                     .cloned()
                     .unwrap_or_default()
             }));
+
         tracing::info!(
             group = group_id,
             generation = classic.generation_id,
             "downgrading consumer group to a classic group"
         );
+
         let protocols = classic
             .members()
             .map(|member| (member.member_id.clone(), member.protocols.clone()))
@@ -313,9 +322,11 @@ impl GroupShard {
         if self.classic_group(&group_id).is_none() {
             return Effects::default();
         }
+
         for (member_id, _) in &protocols {
             self.cancel_member_timers(&group_id, member_id);
         }
+
         self.with_group(now, &group_id, |group, step| {
             for (member_id, protocols) in protocols {
                 let Some(member) = group
@@ -325,6 +336,7 @@ impl GroupShard {
                 else {
                     continue;
                 };
+
                 let rebalance_timeout_ms = member.rebalance_timeout_ms;
                 let session_timeout_ms = member.session_timeout_ms;
                 group.update_member(
@@ -335,9 +347,11 @@ impl GroupShard {
                     member.awaiting_join,
                 );
             }
+
             for member_id in group.member_ids() {
                 group.renew_session(&member_id, step);
             }
+
             if rebalance && group.is_in(ClassicGroupState::Stable) {
                 group.prepare_rebalance("downgrade from a consumer group", step);
             }
@@ -387,6 +401,7 @@ fn to_classic_member(member: &ConsumerGroupMember) -> ClassicGroupMember {
         name: protocol.name,
         metadata: protocol.metadata,
     };
+
     ClassicGroupMember {
         member_id: member.member_id.clone(),
         group_instance_id: member.instance_id.clone(),
@@ -424,6 +439,7 @@ fn to_consumer_group(
     let mut group = ConsumerGroup::new(group_id);
     group.common.group_epoch = generation_id;
     group.common.assignment_epoch = generation_id;
+
     for member in classic.members() {
         let mut assigned = TopicPartitions::new();
         if !member.assignment.is_empty() {
@@ -436,12 +452,14 @@ fn to_consumer_group(
                      switch to a default assignor before re-attempting the upgrade."
                 )));
             }
+
             for topic in assignment.assigned_partitions {
                 if let Some(known) = topics.topic(&topic.topic) {
                     assigned.insert(known.id, topic.partitions.into_iter().collect());
                 }
             }
         }
+
         let protocol = classic.protocol_name().unwrap_or("");
         let subscription = member
             .metadata(protocol)
@@ -457,6 +475,7 @@ fn to_consumer_group(
         new.client_id.clone_from(&member.client_id);
         new.client_host.clone_from(&member.client_host);
         new.subscribed_topic_names = subscription.topics.into_iter().collect();
+
         new.assigned_partitions = with_epoch(&assigned, generation_id);
         new.classic = Some(ClassicMemberMetadata {
             session_timeout_ms: member.session_timeout_ms,
@@ -468,6 +487,7 @@ fn to_consumer_group(
             .put_target_assignment(&member.member_id, assigned);
         group.put_member(new);
     }
+
     Ok(group)
 }
 

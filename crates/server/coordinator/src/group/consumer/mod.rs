@@ -186,6 +186,7 @@ impl ConsumerGroup {
             self.static_members
                 .insert(instance.clone(), member.member_id.clone());
         }
+
         member
             .server_assignor
             .iter()
@@ -194,6 +195,7 @@ impl ConsumerGroup {
             .regex()
             .into_iter()
             .for_each(|regex| increment(&mut self.subscribed_regexes, regex));
+
         for (&topic, partitions) in member
             .assigned_partitions
             .iter()
@@ -205,6 +207,7 @@ impl ConsumerGroup {
                 *epoch = member.member_epoch.max(*epoch);
             }
         }
+
         if let Some(classic) = &member.classic {
             self.classic_members += 1;
             classic
@@ -220,6 +223,7 @@ impl ConsumerGroup {
         {
             self.static_members.remove(instance);
         }
+
         member
             .server_assignor
             .iter()
@@ -228,6 +232,7 @@ impl ConsumerGroup {
             .regex()
             .into_iter()
             .for_each(|regex| decrement(&mut self.subscribed_regexes, regex));
+
         for (topic, partitions) in member
             .assigned_partitions
             .iter()
@@ -247,6 +252,7 @@ impl ConsumerGroup {
                 self.partition_epochs.remove(topic);
             }
         }
+
         if let Some(classic) = &member.classic {
             self.classic_members -= 1;
             classic

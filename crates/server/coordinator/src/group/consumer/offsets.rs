@@ -48,6 +48,7 @@ impl CommitPermission {
                 (since, member_epoch, ErrorCode::StaleMemberEpoch)
             }
         };
+
         if since.is_some_and(|since| *member_epoch >= since) {
             Ok(())
         } else {
@@ -79,6 +80,7 @@ impl ConsumerGroup {
         if member_epoch < 0 && self.is_empty() {
             return Ok(CommitPermission::Everything);
         }
+
         // Producers that send no group metadata are fenced by their producer epoch.
         if is_transactional
             && member_epoch == -1
@@ -87,10 +89,12 @@ impl ConsumerGroup {
         {
             return Ok(CommitPermission::Everything);
         }
+
         let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
         if !is_transactional && !member.uses_classic_protocol() && api_version < 9 {
             return Err(ErrorCode::UnsupportedVersion);
         }
+
         match member_epoch.cmp(&member.member_epoch) {
             std::cmp::Ordering::Equal => Ok(CommitPermission::Everything),
             std::cmp::Ordering::Greater => Err(stale_epoch_error(member)),

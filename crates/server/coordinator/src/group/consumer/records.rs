@@ -239,6 +239,7 @@ pub(in crate::group) fn group_tombstones(
             .iter()
             .map(|id| target_assignment_tombstone(group_id, id)),
     );
+
     records.push(target_assignment_metadata_tombstone(group_id));
     records.extend(
         members
@@ -276,6 +277,7 @@ pub(super) fn add_group_records(group: &ConsumerGroup, records: &mut Vec<GroupRe
             &common.target_assignment(&member.member_id),
         )
     }));
+
     records.push(target_assignment_metadata(
         group_id,
         common.assignment_epoch(),

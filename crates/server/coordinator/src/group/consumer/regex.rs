@@ -83,6 +83,7 @@ fn validate_regex(regex: &str) -> Result<(), GroupError> {
                     .to_owned(),
                 other => other.to_string(),
             };
+
             GroupError::new(
                 ErrorCode::InvalidRegularExpression,
                 format!(
@@ -109,6 +110,7 @@ pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, Resolve
                 BTreeSet::new()
             }
         };
+
         let resolved = ResolvedRegex {
             topics,
             version: resolution.image.provenance.offset,
@@ -116,6 +118,7 @@ pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, Resolve
         };
         (regex.clone(), resolved)
     };
+
     resolution.regexes.iter().map(resolved).collect_map()
 }
 
@@ -145,6 +148,7 @@ impl GroupShard {
             {
                 effects.push(records::regular_expression_tombstone(group_id, regex));
             }
+
             match new.regex() {
                 Some(regex) if group.regex_subscribers(regex) == 0 => {
                     validate_regex(regex)?;
@@ -158,14 +162,17 @@ impl GroupShard {
                 None => {}
             }
         }
+
         if (!due && group.subscribed_regexes.is_empty()) || self.resolving.contains(group_id) {
             return Ok(update);
         }
+
         // A group's regexes are resolved together, so all have the same time and version.
         let last = group.resolved_regexes.values().next();
         if last.is_some_and(|last| !now.is_past(last.timestamp_ms, MIN_REFRESH_INTERVAL_MS + 1)) {
             return Ok(update);
         }
+
         let regexes: BTreeSet<String> = group
             .subscribed_regexes_after(old, new)
             .into_keys()
@@ -176,6 +183,7 @@ impl GroupShard {
             || last.is_none_or(|last| {
                 now.is_past(last.timestamp_ms, refresh_interval_ms.saturating_add(1))
             });
+
         if due && !regexes.is_empty() {
             self.resolving.insert(group_id.to_owned());
             self.requested_resolutions.push(RegexResolution {
@@ -185,6 +193,7 @@ impl GroupShard {
                 now_ms: now.wall_ms,
             });
         }
+
         Ok(update)
     }
 
@@ -206,6 +215,7 @@ impl GroupShard {
         let Ok(mut held) = self.detach_group(group_id) else {
             return effects;
         };
+
         let group = &mut held.group;
         let mut topics: SubscribedTopics = group.common.subscribed_topics().clone();
         let mut changed = false;
@@ -223,6 +233,7 @@ impl GroupShard {
                 .records
                 .push(records::regular_expression(group_id, regex, resolved));
         }
+
         let old_hash = group.common.metadata_hash();
         let group_epoch = group.common.group_epoch() + 1;
         let hash = self.topics.group_hash(topics.names());
@@ -232,6 +243,7 @@ impl GroupShard {
                 .push(records::group_epoch(group_id, group_epoch, hash));
             group.common.metadata_refreshed(now.wall_ms, group_epoch);
         }
+
         self.release(now, held, true, &mut effects);
         effects
     }

@@ -42,18 +42,21 @@ impl GroupShard {
             }
             _ => return,
         };
+
         let new = |id: &str| Group::Consumer(Box::new(ConsumerGroup::new(id)));
         let Some(Group::Consumer(group)) =
             self.persisted_group(&group_id, GroupType::Consumer, creates, new)
         else {
             return;
         };
+
         if matches!(record, GroupRecord::ConsumerGroupMetadata(_, None)) {
             let old = topic_names(group);
             self.groups.remove(&group_id);
             self.subscriptions_changed(&group_id, &old, &BTreeSet::new());
             return;
         }
+
         let changes_topics = matches!(
             record,
             GroupRecord::ConsumerGroupMemberMetadata(..)
@@ -65,6 +68,7 @@ impl GroupShard {
             BTreeSet::new()
         };
         group.replay(record);
+
         if changes_topics {
             let new = topic_names(group);
             self.subscriptions_changed(&group_id, &old, &new);

@@ -47,6 +47,7 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
                     .collect()
             };
             let names = topics_of(member);
+
             let subscribed_topics = match resolved.get(names.as_ref()) {
                 Some(ids) => Arc::clone(ids),
                 None => {
@@ -55,6 +56,7 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
                     ids
                 }
             };
+
             MemberSpec {
                 instance_id: member.instance_id().map(str::to_owned),
                 rack_id: member.rack_id().map(str::to_owned),
@@ -62,6 +64,7 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
                 assignment,
             }
         };
+
         let mut members = BTreeMap::new();
         for (id, member) in self.group.members() {
             if self.replaced != Some(id)
@@ -70,11 +73,13 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
                 members.insert(id.clone(), spec(member, self.group.target_assignment(id)));
             }
         }
+
         if let Some(updated) = self.updated {
             let id = updated.member_id();
             let assignment = self.group.target_assignment(self.replaced.unwrap_or(id));
             members.insert(id.to_owned(), spec(updated, assignment));
         }
+
         let group = GroupSpec {
             members,
             subscription_type: self.subscription_type,
@@ -82,6 +87,7 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
             assignable: self.assignable,
             image: self.image,
         };
+
         let mut assigned = self.assignor.assign(&group)?;
         let mut computed = ComputedAssignment::default();
         for id in group.members.into_keys() {
@@ -92,6 +98,7 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
             }
             computed.all.insert(id, assignment);
         }
+
         Ok(computed)
     }
 }

@@ -138,6 +138,7 @@ impl Topics {
             };
             bytes.extend_from_slice(&hash.to_le_bytes());
         }
+
         if bytes.is_empty() {
             0
         } else {
@@ -240,6 +241,7 @@ mod tests {
         topics.subscriptions_changed("g", &names(&[]), &names(&["a", "b"]));
         topics.subscriptions_changed("h", &names(&[]), &names(&["b"]));
         topics.subscriptions_changed("g", &names(&["a", "b"]), &names(&["a"]));
+
         let changed = |names: BTreeSet<String>| TopicsDelta {
             changed: names,
             created: false,

@@ -51,6 +51,7 @@ fn describe_member(member: &ShareGroupMember, topics: &Topics) -> Member {
                 ..TopicPartitions::default()
             })
         });
+
     Member {
         member_id: member.member_id.clone(),
         rack_id: member.rack_id.clone(),

@@ -35,6 +35,7 @@ pub fn validate_share_group_heartbeat(
     if request.rack_id.as_deref().is_some_and(is_blank) {
         return invalid("RackId can't be empty.");
     }
+
     match request.member_epoch {
         0 if request
             .subscribed_topic_names
@@ -100,12 +101,14 @@ impl GroupShard {
                 )));
             }
         }
+
         // Temporarily remove the group from the shard so that both can be borrowed.
         let Some(Group::Share(mut group)) = self.groups.remove(&group_id) else {
             return Err(GroupError::not_found(format!(
                 "Share group {group_id} not found."
             )));
         };
+
         let result = self.apply_share_heartbeat(now, client, request, &mut group);
         self.groups.insert(group_id, Group::Share(group));
         result
@@ -245,6 +248,7 @@ impl GroupShard {
                 group.common.target_assignment(&updated.member_id),
             ));
         }
+
         let assignable = group
             .state_partitions()
             .map(super::StatePartitions::initialized_partitions)
@@ -258,6 +262,7 @@ impl GroupShard {
             replaced: None,
             assignable: Some(&assignable),
         };
+
         let computed = computed
             .compute(|member| Cow::Borrowed(member.subscribed_topic_names()))
             .map_err(|error| {
@@ -267,6 +272,7 @@ impl GroupShard {
                 tracing::error!(group = group_id, message);
                 GroupError::new(ErrorCode::UnknownServerError, message)
             })?;
+
         tracing::info!(
             group = group_id,
             epoch = group_epoch,
@@ -283,6 +289,7 @@ impl GroupShard {
             group_epoch,
             now.wall_ms,
         ));
+
         let mut all = computed.all;
         Ok((
             group_epoch,
@@ -374,16 +381,19 @@ impl GroupShard {
             ..Effects::default()
         };
         records::remove_member(group_id, member_id, &mut effects.records);
+
         let hash = self.topics.group_hash(topics.names());
         effects
             .records
             .push(records::group_epoch(group_id, epoch, hash));
+
         if is_last {
             // Timestamp 0 lets the next member to join skip the assignment interval.
             effects
                 .records
                 .push(records::target_assignment_metadata(group_id, epoch, 0));
         }
+
         effects
     }
 
@@ -436,6 +446,7 @@ fn check_epoch(member: &ShareGroupMember, received: i32) -> Result<(), GroupErro
     if received == 0 {
         return Ok(());
     }
+
     if received > known {
         return fenced(format!(
             "The share group member has a greater member epoch ({received}) than the one known by \
@@ -443,6 +454,7 @@ fn check_epoch(member: &ShareGroupMember, received: i32) -> Result<(), GroupErro
              rejoin."
         ));
     }
+
     if received < known && received != previous {
         return fenced(format!(
             "The share group member has a smaller member epoch ({received}) than the one known by \
@@ -450,6 +462,7 @@ fn check_epoch(member: &ShareGroupMember, received: i32) -> Result<(), GroupErro
              ({previous}). The member must abandon all its partitions and rejoin."
         ));
     }
+
     Ok(())
 }
 

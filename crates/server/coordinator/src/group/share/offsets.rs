@@ -64,12 +64,14 @@ impl GroupShard {
             }
             None => ShareGroup::new(group_id),
         };
+
         if !group.is_empty() {
             return Err(GroupError::new(
                 ErrorCode::NonEmptyGroup,
                 ErrorCode::NonEmptyGroup.message(),
             ));
         }
+
         let mut initializing: BTreeMap<Uuid, InitTopic> = BTreeMap::new();
         let mut offsets: BTreeMap<(Uuid, i32), i64> = BTreeMap::new();
         let mut responses = Vec::with_capacity(request.topics.len());
@@ -87,11 +89,13 @@ impl GroupShard {
                 responses.push(response);
                 continue;
             };
+
             response.topic_id = image.id;
             let known = initializing.entry(image.id).or_insert_with(|| InitTopic {
                 name: image.name.clone(),
                 partitions: BTreeSet::new(),
             });
+
             for partition in &topic.partitions {
                 let partition_index = partition.partition_index;
                 if image.partition(partition_index).is_none() {
@@ -100,6 +104,7 @@ impl GroupShard {
                         .push(unknown_partition_response(partition_index));
                     continue;
                 }
+
                 known.partitions.insert(partition_index);
                 offsets.insert((image.id, partition_index), partition.start_offset);
                 response
@@ -109,13 +114,16 @@ impl GroupShard {
                         ..Default::default()
                     });
             }
+
             responses.push(response);
         }
+
         let mut effects = Effects {
             replay: true,
             ..Effects::default()
         };
         self.add_initializing(now, &group, &initializing, &mut effects);
+
         let initialization = StateInitialization {
             group_id: group_id.clone(),
             state_epoch: group.common.group_epoch(),
@@ -139,6 +147,7 @@ impl GroupShard {
                 ErrorCode::NonEmptyGroup.message(),
             ));
         }
+
         let Some(state) = group.state_partitions.clone() else {
             return Ok((OffsetDeletion::default(), Effects::default()));
         };
@@ -149,6 +158,7 @@ impl GroupShard {
         } = state;
         let mut partitions = TopicPartitions::new();
         let mut errors = Vec::new();
+
         for topic in &request.topics {
             let mut failed = |message: &str| {
                 errors.push(DeleteShareGroupOffsetsResponseTopic {
@@ -162,6 +172,7 @@ impl GroupShard {
                 failed(ErrorCode::UnknownTopicOrPartition.message());
                 continue;
             };
+
             if let Some(known) = initialized.remove(&image.id) {
                 partitions.insert(image.id, known.partitions);
                 deleting.insert(image.id);
@@ -171,6 +182,7 @@ impl GroupShard {
                 failed("There is no offset information to delete.");
             }
         }
+
         let state = StatePartitions {
             initializing,
             initialized,

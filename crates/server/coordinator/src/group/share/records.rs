@@ -155,12 +155,14 @@ pub(super) fn state_partition_metadata(
     topic_name: impl Fn(Uuid) -> String,
 ) -> GroupRecord {
     use share_group_state_partition_metadata_value::{TopicInfo, TopicPartitionsInfo};
+
     let topic = |(&topic_id, topic): (&Uuid, &InitTopic)| TopicPartitionsInfo {
         topic_id,
         topic_name: topic.name.clone(),
         partitions: topic.partitions.iter().copied().collect(),
         ..Default::default()
     };
+
     let value = ShareGroupStatePartitionMetadataValue {
         initializing_topics: state.initializing.iter().map(topic).collect(),
         initialized_topics: state.initialized.iter().map(topic).collect(),
@@ -175,6 +177,7 @@ pub(super) fn state_partition_metadata(
             .collect(),
         ..Default::default()
     };
+
     GroupRecord::ShareGroupStatePartitionMetadata(
         state_partition_metadata_key(group_id),
         Some(value),

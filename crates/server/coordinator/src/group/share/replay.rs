@@ -34,12 +34,14 @@ impl GroupShard {
             }
             _ => return,
         };
+
         let new = |id: &str| Group::Share(Box::new(ShareGroup::new(id)));
         let Some(Group::Share(group)) =
             self.persisted_group(&group_id, GroupType::Share, creates, new)
         else {
             return;
         };
+
         if matches!(record, GroupRecord::ShareGroupMetadata(_, None)) {
             let old = topic_names(group);
             self.groups.remove(&group_id);
@@ -47,6 +49,7 @@ impl GroupShard {
             self.subscriptions_changed(&group_id, &old, &BTreeSet::new());
             return;
         }
+
         let changes_topics = matches!(record, GroupRecord::ShareGroupMemberMetadata(..));
         let old = if changes_topics {
             topic_names(group)
@@ -54,6 +57,7 @@ impl GroupShard {
             BTreeSet::new()
         };
         group.replay(record);
+
         if changes_topics {
             let new = topic_names(group);
             self.subscriptions_changed(&group_id, &old, &new);
@@ -137,6 +141,7 @@ impl ShareGroup {
                     };
                     topics.into_iter().map(topic).collect()
                 };
+
                 self.state_partitions = value.map(|value| StatePartitions {
                     initializing: topics(value.initializing_topics),
                     initialized: topics(value.initialized_topics),

@@ -177,10 +177,12 @@ impl GroupShard {
                 .is_some_and(|&since_ms| now.monotonic_ms.saturating_sub(since_ms) < retry_ms)
         };
         let mut added = PartitionsByTopic::new();
+
         for name in topics {
             let Some(topic) = self.topics.topic(name) else {
                 continue;
             };
+
             let state = group.state_partitions.as_ref();
             let initialized = state.and_then(|state| state.initialized.get(&topic.id));
             let initializing = state
@@ -198,6 +200,7 @@ impl GroupShard {
                 .copied()
                 .filter(|partition| !is_known(partition))
                 .collect_set();
+
             if !partitions.is_empty() {
                 added.insert(
                     topic.id,
@@ -208,9 +211,11 @@ impl GroupShard {
                 );
             }
         }
+
         if added.is_empty() {
             return None;
         }
+
         self.add_initializing(now, group, &added, effects);
         let partitions = added
             .iter()
@@ -221,6 +226,7 @@ impl GroupShard {
                     .map(move |&partition| (id, partition, group.first_start_offset(id, partition)))
             })
             .collect();
+
         Some(StateInitialization {
             group_id: group_id.to_owned(),
             state_epoch: group_epoch,
@@ -267,6 +273,7 @@ impl GroupShard {
         if partitions.is_empty() {
             return Effects::default();
         }
+
         let added: PartitionsByTopic = partitions
             .iter()
             .map(|(&id, partitions)| {
@@ -279,6 +286,7 @@ impl GroupShard {
                 )
             })
             .collect_map();
+
         let mut state = group.state_partitions.clone().unwrap_or_default();
         state.initialized = merge_partitions(state.initialized, &added);
         state.initializing = subtract_partitions(&state.initializing, partitions);
@@ -323,10 +331,12 @@ impl GroupShard {
         let Some(state) = &group.state_partitions else {
             return Ok((None, Effects::default()));
         };
+
         let mut partitions = TopicPartitions::new();
         for (&id, topic) in state.initialized.iter().chain(&state.initializing) {
             partitions.entry(id).or_default().extend(&topic.partitions);
         }
+
         // Resume interrupted deletions. The share coordinator cleans up deleted topics itself.
         for (&id, topic) in state
             .deleting
@@ -338,6 +348,7 @@ impl GroupShard {
                 .or_default()
                 .extend(topic.partitions.keys());
         }
+
         let state = StatePartitions {
             deleting: partitions.keys().copied().collect(),
             ..StatePartitions::default()

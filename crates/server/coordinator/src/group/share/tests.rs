@@ -39,6 +39,7 @@ fn image(topics: &[(&str, Uuid, i32)]) -> Arc<MetadataImage> {
                 .into(),
             )
             .expect("a topic");
+
         for partition_id in 0..partitions {
             delta
                 .replay(
@@ -52,6 +53,7 @@ fn image(topics: &[(&str, Uuid, i32)]) -> Arc<MetadataImage> {
                 .expect("a partition");
         }
     }
+
     Arc::new(delta.apply(Provenance::default()))
 }
 
@@ -379,6 +381,7 @@ fn offsets_can_be_altered_only_in_an_empty_group() {
         .alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5))
         .expect_err("a member");
     assert_eq!(refused.error, ErrorCode::NonEmptyGroup);
+
     it.send_heartbeat("a", -1, None);
     let ((responses, initialization), effects) = it
         .shard
@@ -388,6 +391,7 @@ fn offsets_can_be_altered_only_in_an_empty_group() {
     assert_eq!(responses[0].partitions[0].error_code, 0);
     assert_eq!(initialization.partitions, [(T, 0, 5)]);
     assert_eq!(initialization.state_epoch, it.group().common.group_epoch());
+
     let ((responses, initialization), _) = it
         .shard
         .alter_share_group_offsets(it.now(), &alter_offsets_request("t", 9, 5))
@@ -448,10 +452,12 @@ fn offsets_are_deleted_in_two_steps() {
             .collect::<Vec<_>>(),
         ["u", "gone"]
     );
+
     assert_eq!(
         it.group().state_partitions().expect("states").deleting,
         BTreeSet::from([T])
     );
+
     let effects = it
         .shard
         .complete_share_offset_deletion("g", &BTreeSet::from([T]));
@@ -470,6 +476,7 @@ fn a_group_is_deleted_with_its_states() {
         it.shard.begin_share_group_deletion("g").err(),
         Some(ErrorCode::NonEmptyGroup)
     );
+
     it.send_heartbeat("a", -1, None);
     let (deletion, effects) = it.shard.begin_share_group_deletion("g").expect("begun");
     it.apply(effects);
@@ -477,11 +484,13 @@ fn a_group_is_deleted_with_its_states() {
         deletion.expect("something to forget").partitions,
         partitions(T, &[0, 1])
     );
+
     let (results, effects) = it.shard.delete_groups(&["g".to_owned()]);
     it.apply(effects);
     assert_eq!(results[0].error_code, 0);
     assert!(it.shard.group("g").is_none());
     assert!(it.restarted().group("g").is_none());
+
     let (deletion, effects) = it
         .shard
         .begin_share_group_deletion("other")
@@ -516,11 +525,13 @@ fn added_partitions_are_initialized_and_assigned() {
             created: false,
         },
     );
+
     let (response, initialization) = it.send_heartbeat("a", epoch, None);
     assert_eq!(
         initialization.map(|it| it.partitions),
         Some(vec![(U, 1, 0), (U, 2, 0)])
     );
+
     let effects = it
         .shard
         .share_state_initialized("g", &partitions(U, &[1, 2]));

@@ -220,6 +220,7 @@ impl Assignor {
             .filter(|subtopology| subtopology.is_stateful())
             .map(count)
             .sum();
+
         let mut assignor = Assignor {
             members: Vec::with_capacity(specs.len()),
             processes: Vec::new(),
@@ -230,6 +231,7 @@ impl Assignor {
             copies: HashMap::new(),
             has_racks: hints.values().any(|hints| !hints.racks.is_empty()),
         };
+
         let mut process_of: BTreeMap<&str, usize> = BTreeMap::new();
         for (id, spec) in specs {
             let hints = hints.get(id.as_str());
@@ -249,15 +251,18 @@ impl Assignor {
                 active: TaskSets::new(),
                 standby: TaskSets::new(),
             });
+
             for task in ids(&spec.previous.active) {
                 assignor.previous_active.insert(task, place);
             }
+
             assignor.record_local_states(
                 place,
                 &spec.previous.standby,
                 hints.and_then(|hints| hints.offsets),
             );
         }
+
         assignor
             .copies
             .values_mut()
@@ -282,6 +287,7 @@ impl Assignor {
                 member,
             });
         }
+
         for (id, sums) in offsets.into_iter().flatten() {
             for (&partition, &offset) in sums
                 .iter()
@@ -311,6 +317,7 @@ impl Assignor {
         let (holders, free): (Vec<&Process>, Vec<&Process>) = compared
             .iter()
             .partition(|process| process.assigned.contains(task));
+
         let new_racks = move |process: &Process| {
             let racks = process.racks.iter().enumerate();
             racks
@@ -360,12 +367,14 @@ impl Assignor {
             standby,
             ..
         } = &mut self.members[member];
+
         let tasks = if active { active_tasks } else { standby };
         tasks
             .entry(task.subtopology_id.clone())
             .or_default()
             .insert(task.partition);
         *task_count += 1;
+
         let count = *task_count;
         let process = &mut self.processes[*process];
         process.task_count += 1;
@@ -383,6 +392,7 @@ impl Assignor {
     fn assign_active(&mut self, mut tasks: Vec<TaskId>) -> Option<()> {
         // Sort by partition so that each member keeps part of its previously assigned range.
         tasks.shared_sort_by_cached_key(partition_sort_key);
+
         tasks.retain(|task| {
             let previous = self
                 .previous_active
@@ -393,6 +403,7 @@ impl Assignor {
                 .inspect(|&member| self.assign_task(member, task, true))
                 .is_none()
         });
+
         tasks.retain(|task| {
             let previous = self
                 .least_loaded_with_state(task, &|_| true)
@@ -401,12 +412,14 @@ impl Assignor {
                 .inspect(|&member| self.assign_task(member, task, true))
                 .is_none()
         });
+
         tasks.shared_sort();
         let mut queue = self.queue();
         for task in tasks {
             let process = queue.processes.first()?.1;
             self.assign_to_least_loaded(&mut queue, process, &task, true);
         }
+
         Some(())
     }
 
@@ -414,6 +427,7 @@ impl Assignor {
     fn assign_standby(&mut self, mut tasks: Vec<TaskId>) -> usize {
         let mut rest: Vec<(TaskId, usize)> = Vec::new();
         tasks.shared_sort_by_cached_key(partition_sort_key);
+
         for task in tasks.into_iter().rev() {
             for record_task_count in 0..self.standby_replicas {
                 let Some(member) = self.sticky_standby(&task) else {
@@ -423,6 +437,7 @@ impl Assignor {
                 self.assign_task(member, &task, false);
             }
         }
+
         rest.shared_sort();
         let mut queue = self.queue();
         let mut unplaced = 0;
@@ -435,6 +450,7 @@ impl Assignor {
                 self.assign_to_least_loaded(&mut queue, process, &task, false);
             }
         }
+
         unplaced
     }
 
@@ -528,6 +544,7 @@ mod tests {
                 replication_factor: None,
                 configs: BTreeMap::new(),
             };
+
             let subtopology = ConfiguredSubtopology {
                 number_of_tasks,
                 source_topics: BTreeSet::new(),
@@ -540,6 +557,7 @@ mod tests {
             };
             (id.to_owned(), subtopology)
         };
+
         tasks.iter().map(configured).collect()
     }
 
@@ -717,12 +735,14 @@ mod tests {
             let replicas = random.below(3) as usize;
             let threads = 1 + random.below(3);
             let mut current: BTreeMap<String, AssignmentMember> = BTreeMap::new();
+
             for _ in 0..8 {
                 // A process starts or stops with all its threads.
                 let process = format!("p{}", random.below(5));
                 let ids: Vec<String> = (0..threads)
                     .map(|thread| format!("{process}-{thread}"))
                     .collect();
+
                 if current.contains_key(&ids[0]) && current.len() > ids.len() {
                     ids.iter().for_each(|id| drop(current.remove(id)));
                 } else {
@@ -734,11 +754,13 @@ mod tests {
                         current.entry(id).or_insert(joined);
                     }
                 }
+
                 let (assignment, unplaced) =
                     assign(&current, &topology, replicas).unwrap_or_else(|| panic!("seed {seed}"));
                 each_active_task_has_one_owner(&topology, &assignment);
                 no_process_has_a_task_twice(&current, &assignment);
                 active_tasks_are_shared(&assignment);
+
                 let processes = current
                     .values()
                     .map(|member| &member.process_id)
@@ -750,7 +772,9 @@ mod tests {
                     stateful * replicas.saturating_sub(processes - 1),
                     "seed {seed}"
                 );
+
                 current = with_previous_tasks(&current, &assignment);
+
                 // A reassignment may still move tasks within a process, but must be stable after
                 // that.
                 let settled = |current: &BTreeMap<String, AssignmentMember>| {
@@ -764,6 +788,7 @@ mod tests {
                         with_previous_tasks(current, &next),
                     )
                 };
+
                 let (first, once) = settled(&current);
                 let (second, twice) = settled(&once);
                 assert!(

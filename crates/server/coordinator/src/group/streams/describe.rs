@@ -47,12 +47,14 @@ pub(super) fn describe_by_id(
             };
         }
     };
+
     let latest = latest.streams_group(group_id).ok();
     for member in &mut described.members {
         if let Some(offsets) = latest.and_then(|group| group.task_offsets.get(&member.member_id)) {
             offsets.describe(member);
         }
     }
+
     if with_description {
         described.topology_description = latest.and_then(|group| group.description.stored.clone());
         described.topology_description_status = if described.topology_description.is_some() {
@@ -61,6 +63,7 @@ pub(super) fn describe_by_id(
             DESCRIPTION_NOT_STORED
         };
     }
+
     described
 }
 
@@ -90,6 +93,7 @@ fn describe(group: &StreamsGroup) -> Result<DescribedGroup, StreamsError> {
         .filter(|configured| configured.ready().is_some())
         .map(ConfiguredTopology::describe);
     let topology = configured.or_else(|| group.topology().map(StreamsTopology::describe));
+
     Ok(DescribedGroup {
         group_id: group.group_id.clone(),
         group_state: group.state().name().to_owned(),

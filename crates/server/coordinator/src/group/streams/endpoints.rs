@@ -54,6 +54,7 @@ fn topic_partitions(
     else {
         return Vec::new();
     };
+
     let mut listed = Vec::new();
     for (id, tasks) in tasks {
         let Some(subtopology) = subtopologies.get(id) else {
@@ -79,5 +80,6 @@ fn topic_partitions(
             });
         }
     }
+
     listed
 }

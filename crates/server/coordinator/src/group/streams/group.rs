@@ -297,6 +297,7 @@ impl StreamsGroup {
         if member_epoch < 0 && self.members.is_empty() {
             return Ok(CommitPermission::Everything);
         }
+
         if is_transactional
             && member_epoch == -1
             && member_id.is_empty()
@@ -304,6 +305,7 @@ impl StreamsGroup {
         {
             return Ok(CommitPermission::Everything);
         }
+
         let member = self
             .members
             .get(member_id)
@@ -311,6 +313,7 @@ impl StreamsGroup {
         if !is_transactional && api_version < 9 {
             return Err(ErrorCode::UnsupportedVersion);
         }
+
         match member_epoch.cmp(&member.member_epoch) {
             Ordering::Equal => Ok(CommitPermission::Everything),
             Ordering::Greater => Err(ErrorCode::StaleMemberEpoch),
@@ -428,6 +431,7 @@ impl TaskOwners {
                 self.active.remove(&task);
             }
         }
+
         for (owners, tasks) in [
             (&mut self.standby, &tasks.standby),
             (&mut self.warmup, &tasks.warmup),

@@ -81,6 +81,7 @@ pub fn validate_streams_group_heartbeat(
     {
         return invalid("Regular expressions for source topics are not supported yet.");
     }
+
     if is_blank(&request.member_id) {
         return invalid("MemberId can't be empty.");
     }
@@ -90,9 +91,11 @@ pub fn validate_streams_group_heartbeat(
     if request.instance_id.as_deref().is_some_and(is_blank) {
         return invalid("InstanceId can't be empty.");
     }
+
     if request.rack_id.as_deref().is_some_and(is_blank) {
         return invalid("RackId can't be empty.");
     }
+
     match request.member_epoch {
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
@@ -130,6 +133,7 @@ pub fn validate_streams_group_heartbeat(
         }
         _ => {}
     }
+
     let given = [
         &request.active_tasks,
         &request.standby_tasks,
@@ -141,9 +145,11 @@ pub fn validate_streams_group_heartbeat(
     if given != 0 && given != 3 {
         return invalid("If one task-type is non-null, all must be non-null.");
     }
+
     if request.member_epoch != 0 && request.topology.is_some() {
         return invalid("Topology can only be provided when (re-)joining.");
     }
+
     Ok(())
 }
 
@@ -209,6 +215,7 @@ impl GroupShard {
         };
         let not_found =
             |message: String| Err(StreamsError::new(ErrorCode::GroupIdNotFound, &message));
+
         match (self.groups.get(group_id), create) {
             (None, Some(_)) => Ok(new()),
             (None, None) => not_found(format!("Streams group {group_id} not found.")),
@@ -484,6 +491,7 @@ impl GroupShard {
                 tasks: Tasks::default(),
             });
         }
+
         let last = || MemberTargetAssignment {
             epoch: group.assignment_epoch,
             tasks: updated
@@ -494,6 +502,7 @@ impl GroupShard {
         if group.assignment_epoch >= group_epoch {
             return Ok(last());
         }
+
         let interval_ms = i64::from(self.streams_assignment_interval_ms(group_id));
         if group.assignment_timestamp_ms != 0
             && !now.is_past(group.assignment_timestamp_ms, interval_ms)
@@ -505,6 +514,7 @@ impl GroupShard {
             );
             return Ok(last());
         }
+
         self.warn_of_unused_streams_configs(group_id);
         let mut all =
             compute_target(group, updated, configured, assignment_configs).ok_or_else(|| {
@@ -516,6 +526,7 @@ impl GroupShard {
             members = all.len(),
             "computed a new target assignment for the streams group"
         );
+
         for (member_id, tasks) in &all {
             let old = match updated {
                 Some(updated) if updated.member_id == *member_id => group.target_of(updated),
@@ -525,11 +536,13 @@ impl GroupShard {
                 records.push(records::target_assignment(group_id, member_id, tasks));
             }
         }
+
         records.push(records::target_assignment_metadata(
             group_id,
             group_epoch,
             now.wall_ms,
         ));
+
         let tasks = updated
             .and_then(|member| all.remove(&member.member_id))
             .unwrap_or_default();
@@ -554,6 +567,7 @@ impl GroupShard {
         if group.is_empty() || group.group_epoch <= group.assignment_epoch {
             return Effects::default();
         }
+
         let mut records = Vec::new();
         let configs = &group.last_assignment_configs;
         match self.update_streams_target(
@@ -625,18 +639,21 @@ impl GroupShard {
         if request.shutdown_application {
             group.request_shutdown(&request.member_id);
         }
+
         let member = identity::existing_member(group, request)?;
         tracing::info!(
             group = request.group_id,
             member = request.member_id,
             "member left the streams group"
         );
+
         let response = StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
             member_epoch: request.member_epoch,
             status: Some(Vec::new()),
             ..Default::default()
         };
+
         let records = if request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
             vec![records::current_assignment(
                 &request.group_id,
@@ -645,6 +662,7 @@ impl GroupShard {
         } else {
             self.remove_streams_member(now, &request.group_id, &request.member_id)
         };
+
         Ok((
             StreamsHeartbeatAnswer {
                 response,
@@ -820,26 +838,31 @@ fn updated_member(
     if request.rebalance_timeout_ms != -1 {
         updated.rebalance_timeout_ms = request.rebalance_timeout_ms;
     }
+
     if let Some(topology) = &request.topology {
         updated.topology_epoch = topology.epoch;
     }
+
     updated.client_id.clone_from(&client.client_id);
     updated.client_host.clone_from(&client.client_host);
     if let Some(process_id) = &request.process_id {
         updated.process_id.clone_from(process_id);
     }
+
     if let Some(tags) = &request.client_tags {
         updated.client_tags = tags
             .iter()
             .map(|tag| (tag.key.clone(), tag.value.clone()))
             .collect_map();
     }
+
     if request.member_epoch == 0 || request.user_endpoint.is_some() {
         updated.user_endpoint = request.user_endpoint.as_ref().map(|endpoint| UserEndpoint {
             host: endpoint.host.clone(),
             port: endpoint.port,
         });
     }
+
     updated
 }
 
@@ -909,6 +932,7 @@ fn get_or_init_topology(
             ))
         })
         .transpose()?;
+
     match (group.topology(), brought) {
         (None, None) => Err(StreamsError::unknown(
             "neither the group nor the request has a topology",
@@ -942,6 +966,7 @@ fn check_tasks(
     let Some(subtopologies) = configured.ready() else {
         return Ok(());
     };
+
     let invalid = |message: String| Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
     for task in [
         &request.active_tasks,
@@ -956,6 +981,7 @@ fn check_tasks(
         let Some(subtopology) = subtopologies.get(id) else {
             return invalid(format!("Subtopology {id} does not exist in the topology."));
         };
+
         let tasks = subtopology.number_of_tasks;
         if let Some(partition) = task
             .partitions
@@ -968,6 +994,7 @@ fn check_tasks(
             ));
         }
     }
+
     Ok(())
 }
 
@@ -989,6 +1016,7 @@ fn compute_target(
                 previous: member.assigned.without_epochs(),
             },
         );
+
         let racks = rack_tags(assignment_configs)
             .map(|tag| member.client_tags.get(tag).cloned())
             .collect();
@@ -1000,6 +1028,7 @@ fn compute_target(
             },
         );
     }
+
     let Some(subtopologies) = configured.ready() else {
         return Some(
             members
@@ -1008,12 +1037,14 @@ fn compute_target(
                 .collect_map(),
         );
     };
+
     let standby_replicas = assignment_configs
         .get(NUM_STANDBY_REPLICAS)
         .and_then(|count| count.parse().ok())
         .unwrap_or(0);
     let (assignment, unplaced) =
         assignor::assign_with_hints(&members, &hints, subtopologies, standby_replicas)?;
+
     if unplaced > 0 {
         tracing::warn!(
             group = group.group_id,
@@ -1021,6 +1052,7 @@ fn compute_target(
             "too few application instances for all standby replicas"
         );
     }
+
     Some(assignment)
 }
 

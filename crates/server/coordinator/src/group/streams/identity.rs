@@ -20,6 +20,7 @@ pub(super) fn existing_member<'a>(
     let Some(instance) = &request.instance_id else {
         return group.member(member_id);
     };
+
     if let Some(member) = group
         .members()
         .get(member_id)
@@ -27,6 +28,7 @@ pub(super) fn existing_member<'a>(
     {
         return Ok(member);
     }
+
     Err(match group.static_member(instance) {
         None => StreamsError::new(
             ErrorCode::UnknownMemberId,
@@ -64,6 +66,7 @@ pub(super) fn joining_member(
         }
         return Ok(group.member_or_new(member_id));
     };
+
     if old.member_epoch != LEAVE_GROUP_STATIC_MEMBER_EPOCH {
         let message = format!(
             "Static member {member_id} with instance id {instance} cannot join the group because \
@@ -72,6 +75,7 @@ pub(super) fn joining_member(
         );
         return Err(StreamsError::new(ErrorCode::UnreleasedInstanceId, &message));
     }
+
     // Differs: Kafka overwrites the other member, whose tasks then have no owner.
     if old.member_id != *member_id && group.members().contains_key(member_id) {
         let message = format!(
@@ -79,12 +83,14 @@ pub(super) fn joining_member(
         );
         return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
     }
+
     let member = StreamsGroupMember {
         member_id: member_id.clone(),
         member_epoch: 0,
         previous_member_epoch: 0,
         ..old.clone()
     };
+
     // Keep the old member's timers in case this write fails.
     records.extend(records::remove_member(group_id, &old.member_id));
     records.push(records::member_metadata(group_id, &member));
@@ -101,6 +107,7 @@ pub(super) fn joining_member(
         new = member_id,
         "static member rejoined"
     );
+
     Ok(member)
 }
 

@@ -108,6 +108,7 @@ impl ConfiguredTopology {
                     .collect(),
                 ..Default::default()
             });
+
         describe_response::Topology {
             epoch: self.epoch,
             subtopologies: Some(subtopologies.collect()),
@@ -191,6 +192,7 @@ fn subtopologies_and_missing_topics(
         .map(String::as_str)
         .filter(|topic| partitions(topic).is_none())
         .collect_set();
+
     if !missing.is_empty() {
         let detail = format!(
             "Source topics {} are missing.",
@@ -200,16 +202,19 @@ fn subtopologies_and_missing_topics(
             StatusCode::MissingSourceTopics.with(detail),
         ));
     }
+
     let mut counts = PartitionCounts {
         existing: partitions,
         decided: repartition_counts(topology, partitions)?,
     };
     enforce_copartitioning(topology, copartition_groups, &mut counts)?;
     decide_changelog_counts(topology, &mut counts)?;
+
     let mut subtopologies = BTreeMap::new();
     for (id, subtopology) in &topology.subtopologies {
         subtopologies.insert(id.clone(), configured_subtopology(subtopology, &counts)?);
     }
+
     let topics_to_create = missing_topics(&subtopologies, partitions)?;
     Ok((subtopologies, topics_to_create))
 }
@@ -245,6 +250,7 @@ fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>,
                     .and_then(|place| subtopology.source_topics.get(place));
                 topics.insert(topic.ok_or_else(out_of_range)?.as_str());
             }
+
             for &place in &group.repartition_source_topics {
                 let topic = usize::try_from(place)
                     .ok()
@@ -254,6 +260,7 @@ fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>,
             groups.push(topics);
         }
     }
+
     Ok(groups)
 }
 
@@ -272,6 +279,7 @@ fn repartition_counts(
         .filter(|topic| topic.partitions != 0)
         .map(|topic| (topic.name.clone(), topic.partitions))
         .collect_map();
+
     loop {
         let mut progress = false;
         let mut open = false;
@@ -280,6 +288,7 @@ fn repartition_counts(
                 if counts.contains_key(sink) {
                     continue;
                 }
+
                 let repartitioned = subtopology
                     .repartition_source_topics
                     .iter()
@@ -288,6 +297,7 @@ fn repartition_counts(
                     .source_topics
                     .iter()
                     .filter_map(|topic| partitions(topic));
+
                 match repartitioned.chain(external).max() {
                     Some(count) => {
                         counts.insert(sink.clone(), count);
@@ -297,9 +307,11 @@ fn repartition_counts(
                 }
             }
         }
+
         if !open {
             break;
         }
+
         if !progress {
             return Err(StreamsError::invalid_topology(
                 "Failed to compute number of partitions for all repartition topics. There may be \
@@ -307,12 +319,14 @@ fn repartition_counts(
             ));
         }
     }
+
     if sources().any(|topic| !counts.contains_key(&topic.name)) {
         return Err(StreamsError::invalid_topology(
             "Failed to compute number of partitions for all repartition topics, because a \
              repartition source topic is never used as a sink topic.",
         ));
     }
+
     Ok(counts)
 }
 
@@ -334,6 +348,7 @@ fn enforce_copartitioning(
     };
     let fixed: BTreeSet<&str> = named(true).collect_set();
     let repartition: BTreeSet<&str> = fixed.iter().copied().chain(named(false)).collect_set();
+
     for group in groups.iter().filter(|group| !group.is_empty()) {
         let mut internal = BTreeMap::new();
         let mut external = BTreeMap::new();
@@ -345,6 +360,7 @@ fn enforce_copartitioning(
             };
             counted.insert(topic, counts.expect(topic)?);
         }
+
         let count = if let Some(&count) = external.values().next() {
             if external.values().any(|&other| other != count) {
                 return Err(incorrectly_partitioned(count_mismatch_message(&external)));
@@ -363,6 +379,7 @@ fn enforce_copartitioning(
         } else {
             internal.values().copied().max().unwrap_or(0)
         };
+
         for (topic, own) in internal {
             if fixed.contains(topic) && own != count {
                 return Err(incorrectly_partitioned(format!(
@@ -373,6 +390,7 @@ fn enforce_copartitioning(
             counts.decided.insert(topic.to_owned(), count);
         }
     }
+
     Ok(())
 }
 
@@ -439,6 +457,7 @@ fn configured_subtopology(
                 })
                 .try_collect_map()
         };
+
     let number_of_tasks = number_of_tasks(subtopology, counts)?.filter(|&tasks| tasks > 0);
     Ok(ConfiguredSubtopology {
         number_of_tasks: number_of_tasks
@@ -492,6 +511,7 @@ fn missing_topics(
         .map(|topic| (topic.name.as_str(), topic))
         .collect_map();
     let mut missing = Vec::new();
+
     for topic in internal.into_values() {
         match partitions(&topic.name) {
             None => missing.push(to_creatable_topic(topic)),
@@ -505,6 +525,7 @@ fn missing_topics(
             Some(_) => {}
         }
     }
+
     Ok(missing)
 }
 
@@ -652,6 +673,7 @@ mod tests {
                 SubBuilder::new("2", &["a", "b"]).sinks(&["r1"]),
             ]
         };
+
         let before = configured(subtopologies(), &[("a", 2), ("b", 5)]);
         assert_eq!(
             to_create(&before),
@@ -665,6 +687,7 @@ mod tests {
             )
         );
         assert!(before.ready().is_none());
+
         let after = configured(
             subtopologies(),
             &[
@@ -676,6 +699,7 @@ mod tests {
                 ("r2", 5),
             ],
         );
+
         let tasks: Vec<i32> = after
             .ready()
             .expect("ready")
@@ -749,6 +773,7 @@ mod tests {
                     .copartition(&[], &[0, 1]),
             ]
         };
+
         let topics = [("a", 2), ("b", 6)];
         assert_eq!(
             to_create(&configured(subtopologies(0, 0), &topics)),
@@ -758,6 +783,7 @@ mod tests {
             to_create(&configured(subtopologies(3, 0), &topics)),
             [("r1", 3), ("r2", 3)]
         );
+
         let text = "Following topics do not have the same number of partitions: [{r1=3, r2=4}]";
         assert_eq!(
             problem(&configured(subtopologies(3, 4), &topics)),

@@ -183,6 +183,7 @@ impl StreamsGroupMember {
             port: endpoint.port,
             ..Default::default()
         };
+
         StreamsGroupMemberMetadataValue {
             instance_id: self.instance_id.clone(),
             rack_id: self.rack_id.clone(),
@@ -254,6 +255,7 @@ impl StreamsGroupMember {
             port: endpoint.port,
             ..Default::default()
         };
+
         describe_response::Member {
             member_id: self.member_id.clone(),
             member_epoch: self.member_epoch,

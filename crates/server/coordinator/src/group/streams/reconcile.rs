@@ -217,6 +217,7 @@ fn difference(
             .difference(has)
             .partition::<BTreeSet<i32>, _>(|&&partition| is_taken(subtopology, partition));
         difference.unreleased |= !taken.is_empty();
+
         let put = |into: &mut TaskSets, partitions: BTreeSet<i32>| {
             if !partitions.is_empty() {
                 into.insert(subtopology.clone(), partitions);
@@ -232,6 +233,7 @@ fn difference(
         );
         put(&mut difference.given, given);
     }
+
     difference
 }
 
@@ -404,6 +406,7 @@ mod tests {
             shows(&waiting),
             (MemberState::UnreleasedTasks, 2, vec![(0, 2)], vec![])
         );
+
         let done = step(&waiting, 2, &active(&[0, 1]), None, &TestOwners::default());
         assert_eq!(
             shows(&done),
@@ -425,6 +428,7 @@ mod tests {
             &held,
         );
         assert_eq!(waiting.state, MemberState::UnreleasedTasks);
+
         let elsewhere = TestOwners {
             standby: BTreeSet::from([(0, "q")]),
             ..TestOwners::default()
@@ -433,6 +437,7 @@ mod tests {
             step(&waiting, 2, &active(&[0]), None, &elsewhere).state,
             MemberState::Stable
         );
+
         let copy = Tasks {
             standby: sets(&[0]),
             ..Tasks::default()
@@ -452,6 +457,7 @@ mod tests {
             .state,
             MemberState::UnreleasedTasks
         );
+
         let active_elsewhere = TestOwners {
             active: BTreeMap::from([(0, "q")]),
             ..TestOwners::default()
@@ -483,9 +489,11 @@ mod tests {
             (waiting.state, &waiting.assigned),
             (MemberState::UnreleasedTasks, &copy.assigned)
         );
+
         held.active.clear();
         let promoted = step(&waiting, 2, &active(&[0]), Some(&owned), &held);
         assert_eq!(promoted.assigned.without_epochs(), active(&[0]));
+
         // The member has missed its promotion, and loses the task.
         assert_eq!(
             step(
@@ -514,6 +522,7 @@ mod tests {
             .expect_err("fenced");
             assert_eq!(error.code, ErrorCode::FencedMemberEpoch);
         }
+
         assert_eq!(
             step(
                 &strange,

@@ -38,12 +38,14 @@ impl GroupShard {
             }
             _ => return,
         };
+
         let new = |id: &str| Group::Streams(Box::new(StreamsGroup::new(id)));
         let Some(Group::Streams(group)) =
             self.persisted_group(&group_id, GroupType::Streams, creates, new)
         else {
             return;
         };
+
         let is_group_tombstone = matches!(record, GroupRecord::StreamsGroupMetadata(_, None));
         let old = required_topics(group);
         let changes_topics =
@@ -52,6 +54,7 @@ impl GroupShard {
         if !changes_topics {
             return;
         }
+
         let new = if is_group_tombstone {
             BTreeSet::new()
         } else {

@@ -56,6 +56,7 @@ impl Sim {
             },
             ..GroupCoordinatorConfig::default()
         };
+
         let topics = BTreeMap::from([("in", TASKS)]);
         let mut sim = Sim {
             seed,
@@ -127,6 +128,7 @@ impl Sim {
                 }
             }
         }
+
         self.check();
     }
 
@@ -154,6 +156,7 @@ impl Sim {
 
     fn beat(&mut self, at: usize) -> ottla_wire::protocol::messages::StreamsGroupHeartbeatResponse {
         let mut request = self.clients[at].request();
+
         // Sometimes report leftover state for a task that no longer exists.
         let partition = self.random.below(TASKS as u64 + 1) as i32;
         let offset = self.random.below(100) as i64;
@@ -163,7 +166,9 @@ impl Sim {
             offset,
             ..Default::default()
         }]);
+
         let answer = send(&mut self.h, request);
+
         // The controller creates the requested topics.
         for topic in answer.topics_to_create {
             assert_eq!(
@@ -175,6 +180,7 @@ impl Sim {
             self.topics.insert(CHANGELOG, TASKS);
             self.publish_topics();
         }
+
         answer.response
     }
 
@@ -228,10 +234,12 @@ impl Sim {
             if client.epoch == 0 || client.epoch != member.member_epoch {
                 continue;
             }
+
             let has = member
                 .assigned
                 .clone()
                 .merged(member.pending_revocation.clone());
+
             // The member may not have heard yet that a standby was promoted.
             let mut owned = client.owned.clone();
             take(&mut owned.standby, &has.active_sets());
@@ -351,6 +359,7 @@ fn assert_converges(sim: &mut Sim) {
     if sim.clients.is_empty() {
         sim.start_thread();
     }
+
     for _ in 0..25 {
         // Advance time so that only the sessions of unresponsive members expire.
         sim.h.advance(3_000);
@@ -360,6 +369,7 @@ fn assert_converges(sim: &mut Sim) {
             sim.check();
         }
     }
+
     let group = group(&sim.h.shard);
     assert_eq!(group.state(), StreamsGroupState::Stable, "seed {seed}");
     let mut active: Vec<TaskId> = sim
@@ -368,6 +378,7 @@ fn assert_converges(sim: &mut Sim) {
         .flat_map(|client| ids(&client.owned.active))
         .collect();
     active.shared_sort();
+
     let all: Vec<TaskId> = (0..TASKS)
         .map(|partition| TaskId {
             subtopology_id: "0".to_owned(),
@@ -375,6 +386,7 @@ fn assert_converges(sim: &mut Sim) {
         })
         .collect();
     assert_eq!(active, all, "seed {seed}");
+
     let processes = sim
         .clients
         .iter()

@@ -87,6 +87,7 @@ fn to_offset_sums(
             return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
         }
     }
+
     sums.retain(|id, _| topology.subtopologies.contains_key(id));
     Ok(sums)
 }

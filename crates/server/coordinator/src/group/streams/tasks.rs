@@ -253,6 +253,7 @@ impl AssignedTasks {
                 .collect();
             (task.subtopology_id.clone(), partitions)
         };
+
         let sets = |tasks: &[current_value::TaskIds]| {
             task_sets(
                 tasks
@@ -260,6 +261,7 @@ impl AssignedTasks {
                     .map(|task| (&task.subtopology_id, &task.partitions)),
             )
         };
+
         AssignedTasks {
             active: active.iter().map(with_epochs).collect(),
             standby: sets(standby),

@@ -157,6 +157,7 @@ pub(super) fn topology_value(topology: &heartbeat_request::Topology) -> StreamsG
                 .collect(),
             ..Default::default()
         });
+
     StreamsGroupTopologyValue {
         epoch: topology.epoch,
         subtopologies: subtopologies.collect(),

@@ -55,6 +55,7 @@ impl Description {
                 "The topology description needs more than {MAX_BYTES} bytes."
             )));
         }
+
         let mut stored = TopologyDescription::default();
         for part in description.subtopologies {
             let nodes = part
@@ -68,6 +69,7 @@ impl Description {
                 ..Default::default()
             });
         }
+
         for store in description.global_stores {
             let source = normalize_node(store.source)?;
             let processor = normalize_node(store.processor)?;
@@ -82,6 +84,7 @@ impl Description {
                 ..Default::default()
             });
         }
+
         self.stored = Some(stored);
         Ok(())
     }
@@ -134,12 +137,14 @@ fn size_bytes(description: &sent::TopologyDescription) -> usize {
                 .map(|name| size_of::<String>() + name.len())
                 .sum::<usize>()
     };
+
     let parts = description.subtopologies.iter();
     let parts = parts.map(|part| {
         size_of_val(part)
             + part.subtopology_id.len()
             + part.nodes.iter().map(of_node).sum::<usize>()
     });
+
     parts
         .chain(
             description

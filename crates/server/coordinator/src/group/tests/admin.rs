@@ -10,12 +10,14 @@ fn groups_are_described_by_state() {
     let dead = h.shard.describe_group("g", 6);
     assert_eq!(dead.error_code, ErrorCode::GroupIdNotFound.code());
     assert_eq!(dead.error_message.as_deref(), Some("Group g not found."));
+
     let ids = h.stable_group(1);
     let stable = h.shard.describe_group("g", 6);
     assert_eq!(
         (stable.group_state.as_str(), stable.protocol_data.as_str()),
         ("Stable", "range")
     );
+
     let member = &stable.members[0];
     assert_eq!(
         (member.client_id.as_str(), member.client_host.as_str()),
@@ -28,6 +30,7 @@ fn groups_are_described_by_state() {
         ),
         (subscription(&["t"]), format!("of {}", ids[0]).into())
     );
+
     let pending = h.member_id();
     h.send_join(h.join_request(&pending));
     let rebalancing = h.shard.describe_group("g", 6);
@@ -55,6 +58,7 @@ fn groups_are_listed_by_state_and_type() {
         ..h.commit_request("", -1, "t", 0, 1)
     };
     h.commit(&request).expect("accepted");
+
     let list = |states: &[&str], types: &[&str]| -> Vec<String> {
         let owned = |list: &[&str]| list.iter().map(|&s| s.to_owned()).collect::<Vec<_>>();
         h.shard
@@ -104,6 +108,7 @@ fn a_stable_group_survives_a_restart() {
     assert!(restarted.group().is_leader(&ids[0]));
     assert!(restarted.group().is_subscribed_to_topic("t"));
     assert!(!restarted.group().is_subscribed_to_topic("u"));
+
     for id in &ids {
         assert_eq!(restarted.heartbeat(id, 1), Ok(()));
         let sync = restarted.send_sync(id, 1, &[]);
@@ -112,6 +117,7 @@ fn a_stable_group_survives_a_restart() {
             format!("of {id}").as_bytes()
         );
     }
+
     // The members' sessions expire unless they send heartbeats.
     restarted.advance(10_000);
     assert_eq!(restarted.state(), ClassicGroupState::Empty);

@@ -77,6 +77,7 @@ fn session_timeouts_outside_the_limits_are_rejected() {
     let config = h.shard.config();
     let request = h.join_request("");
     assert_eq!(validate_join_group(config, &request), Ok(()));
+
     let with = |ms| JoinGroupRequest {
         session_timeout_ms: ms,
         ..request.clone()
@@ -89,6 +90,7 @@ fn session_timeouts_outside_the_limits_are_rejected() {
         validate_join_group(config, &with(1_800_001)),
         Err(ErrorCode::InvalidSessionTimeout)
     );
+
     let nameless = JoinGroupRequest {
         group_id: String::new(),
         session_timeout_ms: 1,
@@ -231,11 +233,13 @@ fn the_initial_delay_never_exceeds_the_rebalance_timeout() {
         ..GroupCoordinatorConfig::default()
     });
     h.api_version = 3;
+
     let short = |h: &Harness| JoinGroupRequest {
         rebalance_timeout_ms: 7_000,
         ..h.join_request("")
     };
     let mut waiters = Vec::new();
+
     for _ in 0..20 {
         waiters.push(h.send_join(short(&h)));
         h.advance(500);
@@ -243,6 +247,7 @@ fn the_initial_delay_never_exceeds_the_rebalance_timeout() {
             break;
         }
     }
+
     assert!(
         !h.is_parked(waiters[0]),
         "newcomers kept the first member waiting for {} ms",
@@ -417,6 +422,7 @@ fn a_loaded_group_over_its_limit_rebalances_down_to_it() {
         ..GroupCoordinatorConfig::default()
     };
     h.shard = GroupShard::new(config, Arc::default(), Random::new(9));
+
     let mut h = h.restarted();
     assert_eq!(h.state(), ClassicGroupState::PreparingRebalance);
     let waiters: Vec<WaiterId> = ids
@@ -427,6 +433,7 @@ fn a_loaded_group_over_its_limit_rebalances_down_to_it() {
         h.joined(waiters[2]).error_code,
         ErrorCode::GroupMaxSizeReached.code()
     );
+
     // As in Kafka, a rejection does not end the join phase, so the others await its timeout.
     h.advance(30_000);
     assert_eq!(h.joined(waiters[0]).error_code, 0);
@@ -442,6 +449,7 @@ fn members_wait_for_the_leaders_assignment() {
         h.send_join(h.join_request(&ids[1])),
     ];
     h.advance(10_000);
+
     let _ = joins.map(|w| h.joined(w));
     let follower = h.send_sync(&ids[1], 1, &[]);
     assert!(h.is_parked(follower));
@@ -450,6 +458,7 @@ fn members_wait_for_the_leaders_assignment() {
         Ok(()),
         "a member may heartbeat while it waits"
     );
+
     let leader = h.send_sync(&ids[0], 1, &[(&ids[1], "all")]);
     assert_eq!(h.synced(follower).assignment, "all".as_bytes());
     let response = h.synced(leader);
@@ -528,6 +537,7 @@ fn sync_error_precedence_matches_kafka() {
         ErrorCode::UnknownMemberId.code(),
         "no such group"
     );
+
     let ids = h.stable_group(1);
     let sync =
         |member: &str, generation, protocol_type: &str, protocol_name: &str| SyncGroupRequest {
@@ -538,6 +548,7 @@ fn sync_error_precedence_matches_kafka() {
             protocol_name: Some(protocol_name.to_owned()),
             ..SyncGroupRequest::default()
         };
+
     for (request, error) in [
         (sync("x", 7, "y", "z"), ErrorCode::UnknownMemberId),
         (sync(&ids[0], 7, "y", "z"), ErrorCode::IllegalGeneration),

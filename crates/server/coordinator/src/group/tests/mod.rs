@@ -62,6 +62,7 @@ pub(super) fn image_with_topics(version: i64, topics: &[(&str, Uuid, i32)]) -> A
             topic_id,
             ..TopicRecord::default()
         }));
+
         for partition_id in 0..partitions {
             replay(MetadataRecord::Partition(PartitionRecord {
                 topic_id,
@@ -73,6 +74,7 @@ pub(super) fn image_with_topics(version: i64, topics: &[(&str, Uuid, i32)]) -> A
             }));
         }
     }
+
     Arc::new(delta.apply(Provenance {
         offset: version,
         ..Provenance::default()
@@ -160,6 +162,7 @@ impl Harness {
             let twice = self.answers.insert(completed.waiter, completed.response);
             assert!(twice.is_none(), "{:?} was answered twice", completed.waiter);
         }
+
         for record in effects.records {
             let (key, value) = record.encode().expect("a record that can be written");
             let mut read = GroupRecord::decode(key.clone(), value.clone())
@@ -174,10 +177,12 @@ impl Harness {
                 // The record version with an expiry time has no topic id.
                 read.topic_id = written.topic_id;
             }
+
             assert_eq!(read, record);
             if let Some(producer_id) = producer_id {
                 self.producers.insert(self.log.len(), producer_id);
             }
+
             self.log.push((key, value));
             let offset = self.log.len() as i64 - 1;
             match producer_id {
@@ -186,9 +191,11 @@ impl Harness {
                 None => {}
             }
         }
+
         if is_batch {
             self.batch_ends.push(self.log.len());
         }
+
         match (&mut self.held, effects.after_commit) {
             (Some(held), Some(after)) => held.push(after),
             (None, Some(after)) => {
@@ -237,6 +244,7 @@ impl Harness {
                 _ => break,
             }
         }
+
         let step = end - self.now.monotonic_ms;
         self.now = Now {
             wall_ms: self.now.wall_ms + step as i64,
@@ -359,6 +367,7 @@ impl Harness {
         let generation = responses[0].generation_id;
         let mut ids: Vec<String> = responses.iter().map(|r| r.member_id.clone()).collect();
         ids.shared_sort_by_key(|id| *id != leader);
+
         let assignments: Vec<(String, String)> = ids
             .iter()
             .map(|id| (id.clone(), format!("of {id}")))
@@ -374,11 +383,13 @@ impl Harness {
                 self.send_sync(id, generation, if *id == leader { &borrowed } else { &[] }),
             ));
         }
+
         for (id, waiter) in waiters {
             let response = self.synced(waiter);
             assert_eq!(response.error_code, 0);
             assert_eq!(response.assignment, format!("of {id}").as_bytes());
         }
+
         assert_eq!(self.state(), ClassicGroupState::Stable);
         ids
     }
@@ -504,6 +515,7 @@ impl Harness {
             Arc::clone(self.shard.topics().image()),
         );
         next.now = self.now;
+
         let mut ends = self.transaction_ends.iter().peekable();
         for at in 0..=self.log.len() {
             while let Some((_, producer_id, commit)) = ends.next_if(|(place, ..)| *place == at) {
@@ -512,6 +524,7 @@ impl Harness {
                     commit: *commit,
                 });
             }
+
             if let Some((key, value)) = self.log.get(at) {
                 let producer_id = self.producers.get(&at).copied();
                 next.shard.load(LogEntry::Record {
@@ -522,6 +535,7 @@ impl Harness {
                 });
             }
         }
+
         next.log.clone_from(&self.log);
         next.batch_ends.clone_from(&self.batch_ends);
         next.producers.clone_from(&self.producers);

@@ -32,21 +32,25 @@ fn commit_error_precedence_matches_kafka() {
     assert_eq!(h.commit(&request), Err(ErrorCode::GroupIdNotFound));
     h.api_version = 8;
     assert_eq!(h.commit(&request), Err(ErrorCode::IllegalGeneration));
+
     h.api_version = 9;
     let ids = h.stable_group(2);
     assert_eq!(h.commit(&request), Err(ErrorCode::UnknownMemberId));
     let request = h.commit_request(&ids[0], 3, "t", 0, 1);
     assert_eq!(h.commit(&request), Err(ErrorCode::IllegalGeneration));
+
     let request = h.commit_request("", -1, "t", 0, 1);
     assert_eq!(
         h.commit(&request),
         Err(ErrorCode::UnknownMemberId),
         "an outsider, while there are members"
     );
+
     // Members may still commit offsets during a rebalance.
     let join = h.send_join(h.join_request(&ids[0]));
     let request = h.commit_request(&ids[1], 1, "t", 0, 1);
     assert_eq!(h.commit(&request), Ok(0));
+
     let other = h.send_join(h.join_request(&ids[1]));
     h.joined(join);
     h.joined(other);
@@ -124,6 +128,7 @@ fn all_offsets_of_a_group_are_fetched_without_naming_topics() {
         let request = h.commit_request("", -1, topic, partition, 5);
         h.commit(&request).expect("accepted");
     }
+
     let all = OffsetFetchRequestGroup {
         group_id: "g".to_owned(),
         topics: None,
@@ -136,6 +141,7 @@ fn all_offsets_of_a_group_are_fetched_without_naming_topics() {
         .map(|t| (t.name.as_str(), t.partitions.len()))
         .collect();
     assert_eq!(found, [("a", 1), ("b", 2)]);
+
     let none = OffsetFetchRequestGroup {
         group_id: "other".to_owned(),
         ..all
@@ -157,6 +163,7 @@ fn offsets_of_an_open_transaction_are_unstable_until_it_ends() {
         };
         super::super::records::offset_commit_record("g", "t", 0, &offset)
     };
+
     let request = OffsetFetchRequestGroup {
         group_id: "g".to_owned(),
         topics: None,
@@ -174,16 +181,20 @@ fn offsets_of_an_open_transaction_are_unstable_until_it_ends() {
         fetched(&h, true),
         (ErrorCode::UnstableOffsetCommit.code(), -1)
     );
+
     h.shard.replay_end_transaction(7, true);
     assert_eq!(fetched(&h, true), (0, 2));
+
     // An aborted commit, and one that is followed by a later record.
     h.shard.replay_record(2, Some(7), commit(3));
     h.shard.replay_end_transaction(7, false);
     assert_eq!(fetched(&h, true), (0, 2));
+
     h.shard.replay_record(3, Some(8), commit(4));
     h.shard.replay_record(4, None, commit(5));
     h.shard.replay_end_transaction(8, true);
     assert_eq!(fetched(&h, true), (0, 5), "the later record wins");
+
     // A tombstone also removes pending commits.
     h.shard.replay_record(5, Some(9), commit(6));
     h.shard.replay_record(

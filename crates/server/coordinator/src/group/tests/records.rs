@@ -30,6 +30,7 @@ fn record_encoding_matches_kafka() {
         expire_timestamp_ms: None,
         topic_id: Uuid::ZERO,
     };
+
     let (key, value) = super::super::records::offset_commit_record("x", "test2", 1, &offset)
         .encode()
         .expect("writable");
@@ -38,6 +39,7 @@ fn record_encoding_matches_kafka() {
         hex(&value.expect("a value")),
         "00040000000000000000ffffffff01000001a205af4e9600"
     );
+
     let (key, value) =
         super::super::records::empty_group_metadata_record("x", Some(0x01a2_05af_3ac2))
             .encode()
@@ -60,6 +62,7 @@ fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
     let offset =
         "0004000000000000000bffffffff0278000001a2081891a3010010c8af7e93931d417a8882334ab1678169";
     let mut h = Harness::new();
+
     for (key, value) in [
         ("0002000167", group.as_str()),
         ("000100016700017400000000", offset),
@@ -77,11 +80,13 @@ fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
             value: Some(value),
         });
     }
+
     let group = h.group();
     assert_eq!(
         (group.state(), group.generation_id(), group.protocol_name()),
         (ClassicGroupState::Stable, 2, Some("range"))
     );
+
     let member = group.members().next().expect("a member");
     assert_eq!(member.member_id, "cl-24a35bb2-87d9-45c0-96b9-b3740a3c8103");
     assert_eq!(
@@ -93,6 +98,7 @@ fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
         (10_000, 10_000)
     );
     assert!(group.is_leader(&member.member_id) && group.is_subscribed_to_topic("t"));
+
     let rewritten = super::super::records::group_metadata_record(group, |m| m.assignment.clone())
         .encode()
         .expect("writable");
@@ -110,6 +116,7 @@ fn records_of_other_kinds_and_of_old_versions_are_read() {
         GroupRecord::decode(Bytes::from_static(b"\x03\xe7\x00\x01g"), None),
         Ok(None)
     );
+
     // Type 0 holds the offsets of Kafka 0.8.
     let key = Bytes::from_static(b"\x00\x00\x00\x01g\x00\x01t\x00\x00\x00\x02");
     let value = Bytes::from_static(
@@ -123,6 +130,7 @@ fn records_of_other_kinds_and_of_old_versions_are_read() {
         value: Some(value),
     });
     assert_eq!(h.fetch_by_id("t", Uuid::ZERO, 2), 9);
+
     // Invalid keys are skipped.
     for key in [&b""[..], b"\x00", b"\x00\x01", b"\x00\x02\xff\xff"] {
         h.shard.load(LogEntry::Record {

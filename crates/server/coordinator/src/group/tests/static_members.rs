@@ -30,11 +30,13 @@ fn a_static_member_that_returns_keeps_its_assignment_without_a_rebalance() {
     assert_eq!(response.leader, ids[0]);
     assert!(!response.skip_assignment);
     assert_eq!(h.state(), ClassicGroupState::Stable);
+
     let sync = h.send_sync(&response.member_id, 1, &[]);
     assert_eq!(
         h.synced(sync).assignment,
         format!("of {}", ids[1]).as_bytes()
     );
+
     // The new member id survives a coordinator restart.
     let mut restarted = h.restarted();
     assert_eq!(restarted.heartbeat(&response.member_id, 1), Ok(()));
@@ -80,11 +82,13 @@ fn the_old_id_of_a_static_member_is_fenced() {
         h.shard.heartbeat(h.now, &heartbeat),
         Err(ErrorCode::FencedInstanceId)
     );
+
     let waiter = h.send_join(with_instance_id(h.join_request(&ids[1]), "i2"));
     assert_eq!(
         h.joined(waiter).error_code,
         ErrorCode::FencedInstanceId.code()
     );
+
     let mut commit = h.commit_request(&ids[1], 1, "t", 0, 1);
     commit.group_instance_id = Some("i2".to_owned());
     assert_eq!(h.commit(&commit), Err(ErrorCode::FencedInstanceId));
@@ -196,13 +200,16 @@ fn a_static_member_is_not_removed_for_being_late_in_a_rebalance() {
         ..request
     };
     h.heartbeat(&ids[1], 1).expect("alive");
+
     let dynamic = h.member_id();
     let joins = h.send_join(long(h.join_request(&dynamic)));
+
     for _ in 0..6 {
         h.advance(5_000);
         let _ = h.heartbeat(&ids[0], 1);
         let _ = h.heartbeat(&ids[1], 1);
     }
+
     let response = h.joined(joins);
     assert_eq!(response.generation_id, 2);
     assert_eq!(

@@ -81,6 +81,7 @@ async fn reads_follow_the_high_watermark() {
         (Ok(Some(1)), Ok(None))
     );
     assert_eq!(fixture.listed().await.expect("listed"), ["g", "idle"]);
+
     fixture.log.committed.send_replace(3);
     assert_eq!(
         (
@@ -89,6 +90,7 @@ async fn reads_follow_the_high_watermark() {
         ),
         (Ok(Some(2)), Ok(None))
     );
+
     fixture.log.commit_everything();
     assert_eq!(
         fixture.listed().await.expect("listed"),

@@ -54,6 +54,7 @@ impl DeadLetter {
                 "Offset delivery count exceeded the threshold."
             }
         };
+
         let mut headers = vec![
             header("__dlq.errors.topic", source.topic.clone()),
             header("__dlq.errors.partition", source.partition.to_string()),
@@ -65,9 +66,11 @@ impl DeadLetter {
             ),
             header("__dlq.errors.message", message.to_owned()),
         ];
+
         if let CopiedContent::Uncopied(reason) = &self.content {
             headers.push(header("ottla.dlq.copy.error", reason.clone()));
         }
+
         headers
     }
 }
@@ -115,6 +118,7 @@ pub(super) fn copy_records(
         log.log_start_offset(),
         "the record was deleted from its topic",
     );
+
     let Some(first) = copier.wanted() else {
         return Ok(copier.letters);
     };
@@ -126,9 +130,11 @@ pub(super) fn copy_records(
         // The log was truncated by an unclean leader election.
         None => Bytes::new(),
     };
+
     if bytes.is_empty() {
         copier.skip_to(i64::MAX, NO_RECORD);
     }
+
     for batch in Batches::new(&bytes).map_while(Result::ok) {
         let (Some(wanted), header) = (copier.wanted(), batch.header()) else {
             break;
@@ -151,8 +157,10 @@ pub(super) fn copy_records(
                 copier.skip_to(end, &format!("the record cannot be read: {error}"));
             }
         }
+
         copier.skip_to(end, NO_RECORD);
     }
+
     Ok(copier.letters)
 }
 

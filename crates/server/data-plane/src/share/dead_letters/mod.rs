@@ -91,9 +91,11 @@ impl GroupDlqStates {
                 group.name
             ),
         };
+
         let is_group = |resource: &&ConfigResource| resource.type_ == ConfigResourceType::Group;
         let changed = delta.changed_configs();
         changed.iter().filter(is_group).for_each(check);
+
         if delta.features_changed() {
             image
                 .configs
@@ -111,6 +113,7 @@ impl GroupDlqStates {
         if groups.is_empty() {
             return;
         }
+
         let each = |counter: fn(&GroupDlqState) -> &AtomicU64| {
             groups.iter().map(move |(id, group)| {
                 (
@@ -119,30 +122,35 @@ impl GroupDlqStates {
                 )
             })
         };
+
         let help = "Records that were written to a share group's dead letter queue.";
         out.counter(
             "kafka_server_sharegroupmetrics_deadletterqueuerecordcount",
             help,
             each(|group| &group.records),
         );
+
         let help = "Batches that were sent to a share group's dead letter queue.";
         out.counter(
             "kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests",
             help,
             each(|group| &group.requests),
         );
+
         let help = "Batches that a share group's dead letter queue did not acknowledge.";
         out.counter(
             "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests",
             help,
             each(|group| &group.failed_requests),
         );
+
         let help = "Dead letters that lack the copy of their record.";
         out.counter(
             "ottla_share_dead_letters_uncopied",
             help,
             each(|group| &group.uncopied_records),
         );
+
         let waiting = groups.keys().map(|id| {
             (
                 Labels::one("group", id),

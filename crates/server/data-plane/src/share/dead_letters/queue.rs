@@ -54,12 +54,14 @@ impl<'a> Queue<'a> {
             .value(NAME_PREFIX_CONFIG)
             .as_str()
             .unwrap_or_default();
+
         if name.starts_with("__") || !name.starts_with(prefix) {
             return Err(format!(
                 "the name of queue {name} must begin with '{prefix}' ({NAME_PREFIX_CONFIG}), and \
                  not with '__'"
             ));
         }
+
         if broker.image().topics.topic(name).is_none()
             && config.value(AUTO_CREATE).as_bool() == Some(true)
         {
@@ -69,6 +71,7 @@ impl<'a> Queue<'a> {
             ];
             auto_topic_creation::create_with_configs(broker, None, &[name], &configs).await;
         }
+
         let image = broker.image();
         let topic = image.topics.topic(name).ok_or_else(|| {
             format!("topic {name} does not exist; create it with {DLQ_ENABLE_CONFIG}=true")
@@ -78,6 +81,7 @@ impl<'a> Queue<'a> {
                 "topic {name} is not a dead letter queue; set {DLQ_ENABLE_CONFIG}=true on it"
             ));
         }
+
         Ok(Queue {
             name,
             topic_id: topic.id,
@@ -112,11 +116,13 @@ impl<'a> Queue<'a> {
         if partition.topic_id() != self.topic_id {
             return Err(ErrorCode::UnknownTopicId.into());
         }
+
         if partition.is_stalled() {
             crate::disk_wait::DiskWait::default()
                 .wait(&partition)
                 .await?;
         }
+
         if let Some(validated) = broker.schema_validation.of(self.name) {
             let batch = &BatchView::parse(bytes).map_err(|_| ErrorCode::CorruptMessage)?;
             let waited = &Waited::default();
@@ -129,6 +135,7 @@ impl<'a> Queue<'a> {
                 partition: &partition,
                 batch,
             };
+
             validated
                 .check(produced)
                 .await
@@ -139,6 +146,7 @@ impl<'a> Queue<'a> {
                     Rejection::Batch(code, message) => ShareError { code, message },
                 })?;
         }
+
         let append = LeaderAppend {
             origin: AppendOrigin::Client,
             transaction: AppendTransaction::default(),
@@ -151,14 +159,17 @@ impl<'a> Queue<'a> {
             .topics
             .of(self.name)
             .produced(bytes.len(), usize::try_from(info.record_count).ok());
+
         let waiter = Waiter::new();
         let _registration = partition.register(&waiter);
+
         let deadline = tokio::time::Instant::now() + Duration::from_millis(TIMEOUT_MS.into());
         while !partition.is_replicated(info.last_offset, info.last_leader_epoch)? {
             tokio::time::timeout_at(deadline, waiter.woken())
                 .await
                 .map_err(|_| ErrorCode::RequestTimedOut)?;
         }
+
         Ok(())
     }
 
@@ -181,6 +192,7 @@ impl<'a> Queue<'a> {
             topic_data: vec![topic],
             ..Default::default()
         };
+
         let response = broker.inter_broker.call(leader, &request).await?;
         let result = response
             .responses
@@ -188,6 +200,7 @@ impl<'a> Queue<'a> {
             .flat_map(|topic| topic.partition_responses)
             .next()
             .ok_or(ErrorCode::UnknownServerError)?;
+
         match ErrorCode::from_code(result.error_code) {
             ErrorCode::None => Ok(()),
             code @ ErrorCode::TopicAuthorizationFailed => Err(ShareError {

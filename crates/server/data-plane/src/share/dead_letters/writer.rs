@@ -68,6 +68,7 @@ impl Writer {
         let mut failures = 0_u32;
         let mut told = None::<(String, u64)>;
         let mut progress_ms = self.broker.clock.monotonic_ms();
+
         while has_more_work(&loaded) {
             let Err(reason) = self.archive_next(&loaded, failures > 0).await else {
                 if told.take().is_some() {
@@ -80,12 +81,15 @@ impl Writer {
                 loaded.lock().dead_letter_failure = None;
                 continue;
             };
+
             if !has_more_work(&loaded) {
                 return;
             }
+
             let now_ms = self.broker.clock.monotonic_ms();
             loaded.lock().dead_letter_failure =
                 (now_ms >= progress_ms + REPORT_AFTER_MS).then(|| reason.clone());
+
             if failures >= MAX_UNLOGGED_FAILURES
                 && told.as_ref().is_none_or(|(last, at_ms)| {
                     *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS
@@ -97,6 +101,7 @@ impl Writer {
                 );
                 told = Some((reason, now_ms));
             }
+
             tokio::time::sleep(RETRY_BACKOFF.exact(failures)).await;
             failures = failures.saturating_add(1);
         }
@@ -156,8 +161,10 @@ impl Writer {
         if has_waited {
             self.check_not_reset(loaded).await?;
         }
+
         let broker = &self.broker;
         let group_id = loaded.key.group_id.as_str();
+
         // Use the replica manager's image, which triggered the archiving. The node's image may be
         // older.
         let image = broker.replicas.image();
@@ -172,6 +179,7 @@ impl Writer {
             );
             return self.archive(loaded, &records).await;
         };
+
         let group = broker.shares.dead_letter_groups.of(group_id);
         let queue = Queue::open(broker, name, loaded.key.partition).await?;
         let _turns = (group.permits.acquire().await, self.permits.acquire().await);
@@ -181,6 +189,7 @@ impl Writer {
             .leader_log(-1)
             .map_err(|code| format!("the records cannot be read: {}", code.name()))?;
         let remote = self.read_remote(loaded, &log, &mut records).await?;
+
         let mut letters = if is_config_true(
             &image,
             &resource,
@@ -201,6 +210,7 @@ impl Writer {
                 })
                 .collect()
         };
+
         // Find transaction markers: Apache Kafka and ottla 0.4 let members acquire them, so a
         // stored state may have them as undeliverable.
         let markers = broker.append_queue.run_heavy(|| {
@@ -218,8 +228,10 @@ impl Writer {
                 .filter(|it| is_marker(it.offset))
                 .collect::<Vec<_>>()
         });
+
         let markers = markers.await;
         drop(remote);
+
         if !markers.is_empty() {
             letters.retain(|it| {
                 markers
@@ -228,6 +240,7 @@ impl Writer {
             });
             self.archive(loaded, &markers).await?;
         }
+
         self.send(loaded, &group, &queue, &mut letters).await
     }
 
@@ -246,6 +259,7 @@ impl Writer {
         let (Some(reads), Some(first)) = (&self.broker.remote_reads, first) else {
             return Ok(None);
         };
+
         let read = reads
             .read_verified(&loaded.partition, first, letter::CHUNK_BYTES)
             .await;
@@ -282,12 +296,14 @@ impl Writer {
                 letter::build_batch(first, group_id, source, now_ms, queue.max_message_bytes)
                     .map_err(|error| error.to_string())?;
             group.requests.fetch_add(1, Ordering::Relaxed);
+
             let Err(error) = queue.append(&self.broker, batch).await else {
                 self.written(loaded, group, &letters[..count]).await?;
                 letters = &mut letters[count..];
                 at_once = at_once.saturating_mul(2);
                 continue;
             };
+
             group.failed_requests.fetch_add(1, Ordering::Relaxed);
             let is_refusal = matches!(
                 error.code,
@@ -295,6 +311,7 @@ impl Writer {
                     | ErrorCode::RecordListTooLarge
                     | ErrorCode::InvalidRecord
             );
+
             if !is_refusal
                 || (count == 1 && !matches!(letters[0].content, CopiedContent::Copied { .. }))
             {
@@ -304,6 +321,7 @@ impl Writer {
                     error.code.name()
                 ));
             }
+
             if count == 1 {
                 letters[0].content = CopiedContent::Uncopied(format!(
                     "the queue refused the copy with {}",
@@ -312,6 +330,7 @@ impl Writer {
             }
             at_once = count.div_ceil(2);
         }
+
         Ok(())
     }
 
@@ -325,10 +344,12 @@ impl Writer {
         group
             .records
             .fetch_add(letters.len() as u64, Ordering::Relaxed);
+
         for letter in letters {
             let CopiedContent::Uncopied(reason) = &letter.content else {
                 continue;
             };
+
             group.uncopied_records.fetch_add(1, Ordering::Relaxed);
             if self
                 .uncopied
@@ -344,6 +365,7 @@ impl Writer {
                 );
             }
         }
+
         let records: Vec<DeadRecord> = letters.iter().map(|letter| letter.record).collect();
         self.archive(loaded, &records).await
     }

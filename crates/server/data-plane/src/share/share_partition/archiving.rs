@@ -42,6 +42,7 @@ impl SharePartition {
                     cause,
                 })
             });
+
         records.take(limit).collect()
     }
 

@@ -184,6 +184,7 @@ fn accepted_records_advance_the_start_offset_once_persisted() {
         [state(0, 4, delivery_state::ACKNOWLEDGED, 1)]
     );
     assert_eq!((it.start_offset(), it.delivery_complete_count()), (0, 5));
+
     it.complete(0, &SETTINGS, change.transition, true);
     assert_eq!((it.start_offset(), it.delivery_complete_count()), (5, 0));
     accept(&mut it, 0, "a", 8, 14);
@@ -195,6 +196,7 @@ fn accepted_records_advance_the_start_offset_once_persisted() {
         ),
         (5, 14, 7)
     );
+
     accept(&mut it, 0, "a", 5, 7);
     assert_eq!(
         (it.start_offset(), it.end_offset(), it.next_fetch_offset()),
@@ -246,6 +248,7 @@ fn released_and_expired_records_are_redelivered() {
         .expect("released")
         .expect("a change");
     assert_eq!(it.next_fetch_offset(), 10, "not before it is persisted");
+
     it.complete(0, &SETTINGS, change.transition, true);
     assert_eq!(it.next_fetch_offset(), 2);
     assert_eq!(
@@ -253,6 +256,7 @@ fn released_and_expired_records_are_redelivered() {
         [(2, 3, 2)]
     );
     assert_eq!(it.next_lock_expiry(), Some(1000));
+
     let expired = it.expire_locks(1000, &SETTINGS);
     assert_eq!(
         expired,
@@ -272,6 +276,7 @@ fn released_and_expired_records_are_redelivered() {
 fn each_offset_may_have_its_own_acknowledge_type() {
     let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 4)]);
+
     let change = acknowledge(
         &mut it,
         10,
@@ -291,6 +296,7 @@ fn each_offset_may_have_its_own_acknowledge_type() {
             state(3, 3, delivery_state::ARCHIVED, 1)
         ]
     );
+
     it.complete(10, &SETTINGS, change.transition, true);
     assert_eq!((it.start_offset(), it.next_fetch_offset()), (1, 1));
     assert_eq!(it.next_lock_expiry(), Some(1010), "the renewed one");
@@ -337,6 +343,7 @@ fn acknowledging_unacquired_records_fails_atomically() {
         acknowledge(&mut it, 0, "b", 5, 6, &[9]),
         Err(ErrorCode::InvalidRequest)
     );
+
     let good = AcknowledgementBatch {
         first_offset: 0,
         last_offset: 1,
@@ -349,6 +356,7 @@ fn acknowledging_unacquired_records_fails_atomically() {
     };
     assert!(it.acknowledge(0, &SETTINGS, "a", &[good, bad]).is_err());
     assert_eq!(it.delivery_complete_count(), 0);
+
     accept(&mut it, 0, "a", 0, 4);
     assert_eq!(
         acknowledge(&mut it, 0, "a", 0, 3, &[ACCEPT]),
@@ -389,6 +397,7 @@ fn failing_records_are_throttled_then_delivered_singly_then_archived() {
         sizes.push((last - first + 1, count));
         it.expire_locks(now + 1000, &SETTINGS);
     }
+
     assert_eq!(&sizes[..3], [(8, 1), (8, 2), (8, 3)]);
     assert_eq!(sizes[3], (4, 4), "half of the batch");
     assert!(
@@ -415,6 +424,7 @@ fn in_flight_records_are_limited() {
     );
     assert!(!it.can_acquire(&SETTINGS));
     assert_eq!(fetch(&mut it, 0, "b", &LARGE_FETCH, &[(250, 260)]), []);
+
     let change = acknowledge(&mut it, 0, "a", 50, 59, &[RELEASE])
         .expect("released")
         .expect("a change");
@@ -461,6 +471,7 @@ fn loading_advances_the_start_offset_past_completed_records() {
         ],
     );
     assert_eq!((it.start_offset(), it.delivery_complete_count()), (5, 0));
+
     for broken in [
         state(5, 4, 0, 1),
         state(0, 9, 1, 1),
@@ -593,6 +604,7 @@ fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
     };
     let mut it = new_partition(0);
     fetch(&mut it, 0, "a", &LARGE_FETCH, &[(0, 3)]);
+
     let batch = AcknowledgementBatch {
         first_offset: 0,
         last_offset: 2,
@@ -607,11 +619,13 @@ fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
         [state(0, 0, 4, 1), state(1, 1, 3, 1), state(2, 2, 3, 1)]
     );
     assert_eq!(it.dead_record_count(), 0, "the write may still fail");
+
     it.complete(0, &settings, change.transition, true);
     assert_eq!(
         it.expire_locks(1000, &settings),
         [state(3, 3, delivery_state::ARCHIVING, 1)]
     );
+
     it.advance_log_start_offset(&settings, 10);
     assert_eq!((it.start_offset(), it.next_fetch_offset()), (1, 10));
     let dead = it.dead_records(&settings, 10);
@@ -627,6 +641,7 @@ fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
             (3, DeadLetterCause::DeliveryCountExceeded)
         ]
     );
+
     it.archive_dead(&dead);
     assert_eq!(it.start_offset(), 10);
 }

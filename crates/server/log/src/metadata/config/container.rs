@@ -91,6 +91,7 @@ impl Accounts {
             controller_user,
             controller_password,
         ] = ACCOUNT_ENV_VARS;
+
         let list = |name: &str| -> Result<Vec<String>, String> {
             let text = variables.get(name)?.unwrap_or_default();
             Ok(text
@@ -99,11 +100,13 @@ impl Accounts {
                 .map(str::to_owned)
                 .collect())
         };
+
         let mut names = list(users)?;
         let secrets = list(passwords)?;
         if names.is_empty() && secrets.len() == 1 {
             names.push("user".to_owned());
         }
+
         if names.len() != secrets.len() {
             return Err(format!(
                 "{users} has {} entries and {passwords} has {}; give each user a password",
@@ -111,6 +114,7 @@ impl Accounts {
                 secrets.len()
             ));
         }
+
         let single = |user: &str, password: &str, default: &str| match (
             variables.get(user)?,
             variables.get(password)?,
@@ -123,6 +127,7 @@ impl Accounts {
                 parse_account(user, name.unwrap_or_else(|| default.to_owned()), password).map(Some)
             }
         };
+
         Ok(Accounts {
             clients: names
                 .into_iter()

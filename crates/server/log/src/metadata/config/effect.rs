@@ -121,6 +121,7 @@ mod tests {
                  have the usual rules); remove the setting to go on without it"
             )
         );
+
         for name in [
             "alter.config.policy.class.name",
             "client.quota.callback.class",
@@ -128,6 +129,7 @@ mod tests {
             assert!(rejection_message(name, "com.example.X").is_some(), "{name}");
             assert_eq!(rejection_message(name, ""), None, "{name}");
         }
+
         for (name, value) in [
             (
                 "group.consumer.assignors",
@@ -168,6 +170,7 @@ mod tests {
         let level = broker().get("compression.lz4.level").expect("defined");
         assert_eq!(level.no_effect("9"), None);
         assert!(level.no_effect("3").is_some());
+
         for definition in [
             broker(),
             topic(),
@@ -249,6 +252,7 @@ mod tests {
             "../base/security/src",
             "coordinator/src",
         ];
+
         for module in other_crates.into_iter().chain([
             "control-plane",
             "controller",
@@ -259,15 +263,18 @@ mod tests {
         ]) {
             collect_source_files(&root.join(module), &mut files);
         }
+
         files.retain(|(path, _)| {
             !DEFINITION_FILES
                 .iter()
                 .any(|defining| path.ends_with(defining))
         });
+
         let code: String = files.iter().map(|(_, text)| text.as_str()).collect();
         let quoted: std::collections::HashSet<&str> = code.split('"').collect();
         let is_quoted = |text: &str| quoted.contains(text);
         let made_of_parts = composed_name_patterns(&code);
+
         let access = Regex::new(r"(?-u)(config|config\(\)|current)\s*\.").expect("a pattern");
         let fields: std::collections::HashSet<&str> = access
             .find_iter(&code)
@@ -277,6 +284,7 @@ mod tests {
                     .next()
             })
             .collect();
+
         let is_read = |name: &str| {
             let is_made = |parts: &Regex| {
                 parts.captures(name).is_some_and(|found| {
@@ -291,6 +299,7 @@ mod tests {
                 || made_of_parts.iter().any(is_made)
                 || fields.contains(name.replace('.', "_").as_str())
         };
+
         // Synonyms are read implicitly: a topic config's broker defaults and node.id's old name.
         let applied = topic()
             .iter()
@@ -300,6 +309,7 @@ mod tests {
             .map(|(name, _)| name)
             .collect();
         with_others.push("broker.id");
+
         let all = [
             broker(),
             topic(),
@@ -307,6 +317,7 @@ mod tests {
             client_metrics(),
             dynamic_broker(),
         ];
+
         let unread: Vec<&str> = all
             .iter()
             .flat_map(|def| def.iter())

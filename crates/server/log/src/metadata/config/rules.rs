@@ -27,14 +27,17 @@ pub fn validate_topic(
             "Unknown topic config name: {unknown}"
         )));
     }
+
     let mut combined = broker_defaults.clone();
     combined.extend(
         configs
             .iter()
             .map(|(name, value)| (name.clone(), value.clone())),
     );
+
     let values = topic().parse(&combined)?;
     compaction_lags(&values)?;
+
     let flag = |name: &str| {
         values
             .get(name)
@@ -62,6 +65,7 @@ pub fn validate_topic(
             ));
         }
     }
+
     Ok(values)
 }
 
@@ -117,6 +121,7 @@ fn validate_remote_storage(
                 .to_owned(),
         ));
     }
+
     let policies = values
         .get("cleanup.policy")
         .and_then(|value| value.as_list())
@@ -128,6 +133,7 @@ fn validate_remote_storage(
                 .to_owned(),
         ));
     }
+
     for (whole, local) in [
         ("retention.bytes", "local.retention.bytes"),
         ("retention.ms", "local.retention.ms"),
@@ -141,6 +147,7 @@ fn validate_remote_storage(
                 &format!("Value must not be -1 as {whole} value is set as {retention}."),
             ));
         }
+
         if retention > -1 && local_retention > retention {
             return Err(ConfigError::invalid_value(
                 local,
@@ -149,6 +156,7 @@ fn validate_remote_storage(
             ));
         }
     }
+
     for unit in ["bytes", "ms"] {
         validate_remote_copy_lag(
             "",
@@ -157,6 +165,7 @@ fn validate_remote_storage(
             &|name| get_long(values, name),
         )?;
     }
+
     for (whole, local) in [
         ("retention.bytes", "local.retention.bytes"),
         ("retention.ms", "local.retention.ms"),
@@ -172,6 +181,7 @@ fn validate_remote_storage(
             )));
         }
     }
+
     Ok(())
 }
 
@@ -259,6 +269,7 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
             "Unknown group config name: {unknown}"
         )));
     }
+
     let mut combined: Properties = group()
         .iter()
         .filter_map(|definition| {
@@ -268,11 +279,13 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
             ))
         })
         .collect();
+
     combined.extend(
         configs
             .iter()
             .map(|(name, value)| (name.clone(), value.clone())),
     );
+
     let values = group().parse(&combined)?;
     let refuse = |text: String| Err(ConfigError::InvalidConfiguration(text));
     for (name, min, max, only_if_set) in GROUP_BOUNDS {
@@ -286,6 +299,7 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
             return refuse(format!("{name} must be less than or equal to {max}"));
         }
     }
+
     if get_long(&values, "streams.num.standby.replicas")
         > get_long(broker, "group.streams.max.standby.replicas")
     {
@@ -295,6 +309,7 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
                 .to_owned(),
         );
     }
+
     validate_streams_group(configs, &values, broker).map_err(ConfigError::InvalidConfiguration)?;
     for kind in ["consumer", "share", "streams"] {
         let session = format!("{kind}.session.timeout.ms");
@@ -303,6 +318,7 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
             return refuse(format!("{session} must be greater than {heartbeat}"));
         }
     }
+
     if configs
         .get("errors.deadletterqueue.topic.name")
         .is_some_and(|name| name.trim().starts_with("__"))
@@ -311,6 +327,7 @@ pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(),
             "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'".to_owned(),
         );
     }
+
     Ok(())
 }
 
@@ -321,16 +338,19 @@ fn validate_streams_group(
 ) -> Result<(), String> {
     let min = get_long(broker, "group.streams.min.task.offset.interval.ms");
     let max = get_long(broker, "group.streams.max.warmup.replicas");
+
     if get_long(values, "streams.task.offset.interval.ms") < min {
         return Err(format!(
             "streams.task.offset.interval.ms must be greater than or equal to {min}"
         ));
     }
+
     if get_long(values, "streams.num.warmup.replicas") > max {
         return Err(format!(
             "streams.num.warmup.replicas must be less than or equal to {max}"
         ));
     }
+
     if let Some(name) = configs
         .get("streams.assignor.name")
         .map(|name| name.trim())
@@ -341,19 +361,23 @@ fn validate_streams_group(
              assignors are: [sticky]."
         ));
     }
+
     let tags = "streams.rack.aware.assignment.tags";
+
     // Parsing has removed the duplicates.
     let distinct = values
         .get(tags)
         .and_then(|value| value.as_list())
         .unwrap_or_default()
         .len();
+
     if configs
         .get(tags)
         .is_some_and(|text| text.split(',').count() > distinct.max(1))
     {
         return Err(format!("{tags} must not contain duplicate tag keys."));
     }
+
     Ok(())
 }
 
@@ -377,6 +401,7 @@ pub fn validate_client_metrics(
             "Subscription name can't be empty".to_owned(),
         ));
     }
+
     if let Some(unknown) = configs
         .keys()
         .find(|name| client_metrics().get(name).is_none())
@@ -385,6 +410,7 @@ pub fn validate_client_metrics(
             "Unknown client metrics configuration: {unknown}"
         )));
     }
+
     let values = client_metrics().parse(configs)?;
     let interval_ms = get_long(&values, "interval.ms");
     if configs.contains_key("interval.ms") && !(100..=3_600_000).contains(&interval_ms) {
@@ -393,6 +419,7 @@ pub fn validate_client_metrics(
              (1 hour)"
         )));
     }
+
     for pattern in values
         .get("match")
         .and_then(|value| value.as_list())
@@ -412,6 +439,7 @@ pub fn validate_client_metrics(
             )));
         }
     }
+
     Ok(())
 }
 
@@ -522,6 +550,7 @@ mod tests {
             "consumer.session.timeout.ms must be less than or equal to \
              group.consumer.max.session.timeout.ms"
         );
+
         assert_eq!(
             validate_group(&properties(&[("session.timeout.ms", "1")]), &node)
                 .expect_err("unknown")

@@ -45,12 +45,14 @@ pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
              broker {id}"
         )];
     }
+
     if READ_AT_STARTUP.contains(&name) {
         return vec![format!(
             "{name} has no effect as a dynamic config; set it in the node's properties, and \
              restart the node"
         )];
     }
+
     controller_warning(broker, name, text)
         .into_iter()
         .chain(kafka_compatibility_warning(name, text))

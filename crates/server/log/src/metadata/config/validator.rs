@@ -76,6 +76,7 @@ impl Validator {
                 .check(value.as_scalar())
                 .or_else(|reason| invalid(&reason))
         };
+
         match self {
             Validator::Any => Ok(()),
             Validator::AtLeast(min) => shared(Shared::AtLeast(min)),
@@ -121,6 +122,7 @@ impl Validator {
                 )))
             };
         };
+
         if !may_be_empty && values.is_empty() {
             let valid = if allowed.is_empty() {
                 "any non-empty value".to_owned()
@@ -131,6 +133,7 @@ impl Validator {
                 "Configuration '{name}' must not be empty. Valid values include: {valid}"
             )));
         }
+
         for value in values {
             if value.is_empty() {
                 return Err(ConfigError::Config(format!(
@@ -143,6 +146,7 @@ impl Validator {
                     .map_err(|reason| ConfigError::invalid_value(name, value, &reason))?;
             }
         }
+
         Ok(())
     }
 }
@@ -160,6 +164,7 @@ fn validate_throttled_replicas(name: &str, value: &ConfigValue) -> Result<(), Co
     if values.iter().all(|value| is_replica(value.trim())) || joined == "*" {
         return Ok(());
     }
+
     Err(ConfigError::invalid_value(
         name,
         value,
@@ -180,11 +185,13 @@ fn validate_quorum_voter(name: &str, voter: &str) -> Result<(), ConfigError> {
             "Invalid configuration value for {name}. {form}"
         )));
     };
+
     if id.parse::<i32>().is_err() {
         return Err(ConfigError::Config(format!(
             "Failed to parse voter ID as an integer from {id}"
         )));
     }
+
     match split_host_and_port(address) {
         Some((host, _)) if !is_host(host) => Err(ConfigError::Config(format!(
             "Failed to parse host name from entry {voter} for the configuration {name}. {form}"
@@ -247,6 +254,7 @@ fn is_iso_duration(text: &str) -> bool {
     let Some(rest) = upper.strip_prefix('P') else {
         return false;
     };
+
     let (days, time) = match rest.split_once('T') {
         Some((days, time)) => (days, Some(time)),
         None => (rest, None),
@@ -254,6 +262,7 @@ fn is_iso_duration(text: &str) -> bool {
     let is_count =
         |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     let days_fit = days.is_empty() || days.strip_suffix('D').is_some_and(is_count);
+
     let time_fits = time.is_none_or(|time| {
         let mut rest = time;
         for unit in ['H', 'M'] {
@@ -264,6 +273,7 @@ fn is_iso_duration(text: &str) -> bool {
                 rest = after;
             }
         }
+
         let is_seconds = |text: &str| match text.split_once('.') {
             Some((whole, fraction)) => {
                 is_count(whole) && fraction.bytes().all(|byte| byte.is_ascii_digit())
@@ -272,6 +282,7 @@ fn is_iso_duration(text: &str) -> bool {
         };
         !time.is_empty() && (rest.is_empty() || rest.strip_suffix('S').is_some_and(is_seconds))
     });
+
     days_fit && time_fits && !(days.is_empty() && time.is_none())
 }
 

@@ -134,6 +134,7 @@ mod tests {
             property_from_file("KAFKA_SSL_KEY_PASSWORD_FILE").as_deref(),
             Some("ssl.key.password")
         );
+
         let of_a_listener = "KAFKA_LISTENER_NAME_CLIENT_SSL_KEY_PASSWORD_FILE";
         assert_eq!(
             property_from_file(of_a_listener).as_deref(),
@@ -147,6 +148,7 @@ mod tests {
             property_from_file("KAFKA_METRICS_SSL_KEY_PASSWORD_FILE").as_deref(),
             Some("metrics.ssl.key.password")
         );
+
         for other in ["KAFKA_LOG_DIRS", "KAFKA_NO_SUCH_FILE"] {
             assert_eq!(property_from_file(other), None, "{other}");
         }

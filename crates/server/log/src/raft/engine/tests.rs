@@ -59,6 +59,7 @@ fn leader_of_three() -> (Engine, MemoryLog, u64) {
 fn elect(mut engine: Engine) -> (Engine, MemoryLog, u64) {
     let now = engine.next_deadline_ms().expect("an election timeout");
     engine.handle(Event::Tick, now);
+
     engine.handle(
         Event::VoteAnswered {
             from: 2,
@@ -68,6 +69,7 @@ fn elect(mut engine: Engine) -> (Engine, MemoryLog, u64) {
         },
         now,
     );
+
     let commands = engine.handle(
         Event::VoteAnswered {
             from: 2,
@@ -77,6 +79,7 @@ fn elect(mut engine: Engine) -> (Engine, MemoryLog, u64) {
         },
         now,
     );
+
     let mut log = MemoryLog::default();
     for command in commands {
         if let Command::AppendControl { epoch, records } = command {
@@ -87,6 +90,7 @@ fn elect(mut engine: Engine) -> (Engine, MemoryLog, u64) {
             .expect("appended");
         }
     }
+
     assert!(engine.is_leader());
     engine.handle(Event::Appended(log_end_of(&log)), now);
     engine.handle(
@@ -125,6 +129,7 @@ fn the_only_voter_elects_itself_at_once() {
         voted: None,
     };
     assert_eq!(commands[0], Command::Persist(persisted));
+
     let Command::AppendControl { epoch: 1, records } = &commands[1] else {
         panic!("{commands:?}")
     };
@@ -167,6 +172,7 @@ fn only_what_is_durable_is_committed() {
         engine.handle(Event::Flushed { end_offset: 5 }, 0),
         [Command::HighWatermark(5)]
     );
+
     engine.handle(
         Event::Appended(LogEnd {
             last_epoch: 1,
@@ -192,6 +198,7 @@ fn truncation_lowers_the_flushed_offset() {
             end_offset: 20,
         },
     );
+
     engine.handle(
         Event::Truncated(LogEnd {
             last_epoch: 1,
@@ -199,6 +206,7 @@ fn truncation_lowers_the_flushed_offset() {
         }),
         0,
     );
+
     engine.handle(Event::Tick, 0);
     engine.handle(
         Event::Appended(LogEnd {
@@ -225,6 +233,7 @@ fn a_former_leader_takes_a_new_epoch() {
         leader_id: Some(1),
         voted: None,
     });
+
     let mut engine = engine(
         1,
         &[1],
@@ -235,6 +244,7 @@ fn a_former_leader_takes_a_new_epoch() {
         },
     );
     assert_eq!(engine.state().name(), "Resigned");
+
     let commands = engine.handle(Event::Tick, 0);
     assert!(commands.contains(&Command::BecameLeader {
         epoch: 5,
@@ -269,6 +279,7 @@ fn a_pre_vote_precedes_the_election() {
             log_end: EMPTY_LOG_END
         }]
     );
+
     let commands = engine.handle(
         Event::VoteAnswered {
             from: 2,
@@ -294,6 +305,7 @@ fn a_pre_vote_precedes_the_election() {
             log_end: EMPTY_LOG_END
         }
     );
+
     let commands = engine.handle(
         Event::VoteAnswered {
             from: 3,
@@ -322,6 +334,7 @@ fn a_vote_is_given_once_an_epoch() {
         log_end: EMPTY_LOG_END,
         pre_vote: false,
     };
+
     let (answer, commands) = engine.vote(asked, 0);
     assert!(answer.granted);
     assert!(commands.contains(&Command::Persist(QuorumState {
@@ -345,11 +358,13 @@ fn a_vote_is_given_once_an_epoch() {
             .0
             .granted
     );
+
     let old = engine.vote(VoteAsked { epoch: 2, ..asked }, 0).0;
     assert_eq!(
         (old.error, old.granted),
         (ErrorCode::FencedLeaderEpoch, false)
     );
+
     let other_disk = engine
         .vote(
             VoteAsked {
@@ -380,6 +395,7 @@ fn a_shorter_log_gets_no_vote() {
             end_offset: 10,
         },
     );
+
     let shorter = LogEnd {
         last_epoch: 2,
         end_offset: 9,
@@ -392,6 +408,7 @@ fn a_shorter_log_gets_no_vote() {
         pre_vote: false,
     };
     assert!(!engine.vote(asked, 0).0.granted);
+
     let longer = VoteAsked {
         log_end: LogEnd {
             last_epoch: 3,
@@ -400,6 +417,7 @@ fn a_shorter_log_gets_no_vote() {
         ..asked
     };
     assert!(engine.vote(longer, 0).0.granted);
+
     let illegal = VoteAsked {
         epoch: 6,
         log_end: LogEnd {
@@ -434,6 +452,7 @@ fn the_high_watermark_needs_a_majority_with_matching_directory_ids() {
         ),
         []
     );
+
     let emptied = ReplicaKey {
         id: 2,
         directory_id: Uuid::from_u128(5),
@@ -446,12 +465,14 @@ fn the_high_watermark_needs_a_majority_with_matching_directory_ids() {
         [],
         "node 2 came back with an empty disk, so it is no voter"
     );
+
     let (answer, commands) = engine
         .answer_fetch(fetch(replica_key(3), 1, start, 1), &log, now)
         .expect("read");
     assert_eq!(commands, [Command::HighWatermark(start)]);
     assert_eq!(answer.high_watermark, Some(start));
     assert!(matches!(answer.content, FetchedContent::Records(records) if !records.is_empty()));
+
     let (_, commands) = engine
         .answer_fetch(fetch(replica_key(2), 1, start + 1, 1), &log, now)
         .expect("read");
@@ -474,6 +495,7 @@ fn a_follower_keeps_a_responsive_leader() {
         (follower.fetch_target(), follower.next_deadline_ms()),
         (Some(FetchTarget::Leader(1)), Some(2000))
     );
+
     let pre_vote = VoteAsked {
         epoch: 1,
         candidate: replica_key(2),
@@ -499,6 +521,7 @@ fn a_follower_keeps_a_responsive_leader() {
         (log_end_of(&leader_log), Some(2500))
     );
     assert!(!follower.vote(pre_vote, 500).0.granted);
+
     // The next fetch acknowledges the records, so its response has the new high watermark.
     let asked = follower.fetch(1000);
     let (answer, _) = leader.answer_fetch(asked, &leader_log, 600).expect("read");
@@ -538,12 +561,14 @@ fn a_follower_with_a_full_disk_keeps_its_leader() {
 fn a_follower_truncates_a_diverging_tail() {
     let (mut leader, leader_log, _) = leader_of_three();
     let mut log = MemoryLog::default();
+
     // Epoch 1 cannot have had another leader, so the diverging records use epoch 0.
     log.append_as_leader(
         &data_batch(0, 0, 0, vec![vec![1].into(); 9]).expect("a batch"),
         0,
     )
     .expect("appended");
+
     let mut follower = engine(3, &[1, 2, 3], None, log_end_of(&log));
     follower.handle(
         Event::LeaderAnnounced {
@@ -552,6 +577,7 @@ fn a_follower_truncates_a_diverging_tail() {
         },
         0,
     );
+
     for _ in 0..2 {
         let asked = follower.fetch(1000);
         let (answer, _) = leader.answer_fetch(asked, &leader_log, 0).expect("read");
@@ -559,6 +585,7 @@ fn a_follower_truncates_a_diverging_tail() {
             .take_fetched(&asked, answer, &mut log, 0)
             .expect("taken");
     }
+
     assert_eq!(log_end_of(&log), log_end_of(&leader_log));
 
     let mut committed = follower;
@@ -567,6 +594,7 @@ fn a_follower_truncates_a_diverging_tail() {
     committed
         .take_fetched(&asked, answer.clone(), &mut log, 0)
         .expect("taken");
+
     let cut = FetchedContent::Diverging(LogEnd {
         last_epoch: 0,
         end_offset: 0,
@@ -600,16 +628,19 @@ fn a_replica_follows_its_leader_again_after_a_lost_pre_vote() {
             },
             0,
         );
+
         engine.handle(Event::Tick, 2000);
         assert_eq!(
             (engine.state().name(), engine.leader_id()),
             ("Prospective", Some(2))
         );
+
         let now = if by_time {
             engine.next_deadline_ms().expect("a deadline")
         } else {
             2100
         };
+
         if by_time {
             engine.handle(Event::Tick, now);
         } else {
@@ -626,6 +657,7 @@ fn a_replica_follows_its_leader_again_after_a_lost_pre_vote() {
                 );
             }
         }
+
         assert_eq!(
             (
                 engine.state().name(),
@@ -645,6 +677,7 @@ fn an_observer_looks_for_the_leader_and_never_stands_for_election() {
         (Some(FetchTarget::AnyBootstrapServer), None)
     );
     assert_eq!(engine.handle(Event::Tick, 1_000_000), []);
+
     let asked = engine.fetch(1000);
     let mut log = MemoryLog::default();
     let content = FetchedContent::Records(Default::default());
@@ -656,6 +689,7 @@ fn an_observer_looks_for_the_leader_and_never_stands_for_election() {
         high_watermark: None,
         content,
     };
+
     engine
         .take_fetched(&asked, answer, &mut log, 0)
         .expect("nothing to append");
@@ -682,11 +716,13 @@ fn an_observer_grants_pre_votes_after_the_fetch_timeout() {
         },
         0,
     );
+
     let asked = observer.fetch(1000);
     let (answer, _) = leader.answer_fetch(asked, &leader_log, 500).expect("read");
     observer
         .take_fetched(&asked, answer, &mut log, 500)
         .expect("appended");
+
     let pre_vote = VoteAsked {
         epoch: 1,
         candidate: replica_key(2),
@@ -712,6 +748,7 @@ fn a_leader_reminds_the_voters_that_do_not_fetch_and_resigns_without_a_majority(
             to: vec![replica_key(2)]
         }]
     );
+
     for now in [now + 2000, now + 3000] {
         assert_eq!(
             engine.handle(Event::Tick, now),
@@ -721,11 +758,13 @@ fn a_leader_reminds_the_voters_that_do_not_fetch_and_resigns_without_a_majority(
             }]
         );
     }
+
     assert_eq!(
         engine.next_deadline_ms(),
         Some(now + 3900),
         "3 s after the last fetch of a majority"
     );
+
     let successors = vec![replica_key(3), replica_key(2)];
     let resigned = [
         Command::LostLeadership { epoch: 1 },
@@ -735,6 +774,7 @@ fn a_leader_reminds_the_voters_that_do_not_fetch_and_resigns_without_a_majority(
         },
     ];
     assert_eq!(engine.handle(Event::Tick, now + 3900), resigned);
+
     let deadline = engine.next_deadline_ms().expect("an election timeout");
     engine.handle(Event::Tick, deadline);
     assert_eq!(
@@ -755,6 +795,7 @@ fn the_preferred_successor_starts_the_election_first() {
             },
             0,
         );
+
         engine.handle(
             Event::LeaderResigned {
                 leader_id: 1,
@@ -763,8 +804,10 @@ fn the_preferred_successor_starts_the_election_first() {
             },
             100,
         );
+
         engine.next_deadline_ms()
     };
+
     assert_eq!(deadline(3, vec![replica_key(3), replica_key(2)]), Some(100));
     assert_eq!(deadline(2, vec![replica_key(3), replica_key(2)]), Some(600));
     assert_eq!(deadline(2, vec![replica_key(3)]), Some(1100));
@@ -775,6 +818,7 @@ fn unsupported_pre_vote_falls_back_to_a_real_vote() {
     let mut engine = engine(1, &[1, 2, 3], None, EMPTY_LOG_END);
     let now = engine.next_deadline_ms().expect("an election timeout");
     engine.handle(Event::Tick, now);
+
     let answer = VoteAnswer {
         error: ErrorCode::UnsupportedVersion,
         ..vote(-1, None, false)
@@ -810,6 +854,7 @@ fn a_replica_behind_the_log_start_fetches_a_snapshot() {
         latest: Some(id),
     });
     leader_log.delete_before(id.end_offset).expect("deleted");
+
     let mut follower = engine(3, &[1, 2, 3], None, EMPTY_LOG_END);
     let mut log = MemoryLog::default();
     follower.handle(
@@ -819,6 +864,7 @@ fn a_replica_behind_the_log_start_fetches_a_snapshot() {
         },
         0,
     );
+
     let asked = follower.fetch(1000);
     let (answer, _) = leader.answer_fetch(asked, &leader_log, now).expect("read");
     assert_eq!(
@@ -827,6 +873,7 @@ fn a_replica_behind_the_log_start_fetches_a_snapshot() {
             .expect("taken"),
         [Command::FetchSnapshot(id)]
     );
+
     let voters = (1, leader.voters().latest().cloned());
     let installed = follower
         .install_snapshot(id, voters.clone(), &mut log, 0)
@@ -838,11 +885,13 @@ fn a_replica_behind_the_log_start_fetches_a_snapshot() {
             .expect("known"),
         []
     );
+
     let asked = follower.fetch(1000);
     assert_eq!(
         (asked.fetch_offset, asked.last_fetched_epoch),
         (id.end_offset, 1)
     );
+
     let (answer, commands) = leader.answer_fetch(asked, &leader_log, now).expect("read");
     assert_eq!(
         (answer.content, commands),
@@ -863,8 +912,10 @@ fn a_static_voter_counts_toward_the_commit() {
         endpoints: Vec::new(),
         kraft_versions: (0, 1),
     };
+
     let mut voters = VoterHistory::default();
     voters.load_snapshot(0, 0, Some(VoterSet::new([voter])));
+
     let mut engine = Engine::new(
         RaftOptions::new(replica_key(1)),
         None,
@@ -881,6 +932,7 @@ fn a_static_voter_counts_toward_the_commit() {
         }),
         0,
     );
+
     assert_eq!(
         engine.handle(Event::Flushed { end_offset: 5 }, 0),
         [Command::HighWatermark(5)]
@@ -898,6 +950,7 @@ fn a_partial_batch_is_fetched_again() {
         )
         .expect("appended");
     leader.handle(Event::Appended(log_end_of(&leader_log)), now);
+
     let mut follower = engine(3, &[1, 2, 3], None, EMPTY_LOG_END);
     let mut log = MemoryLog::default();
     follower.handle(
@@ -907,11 +960,13 @@ fn a_partial_batch_is_fetched_again() {
         },
         0,
     );
+
     let asked = follower.fetch(1000);
     let (answer, _) = leader.answer_fetch(asked, &leader_log, now).expect("read");
     let FetchedContent::Records(records) = &answer.content else {
         panic!("{answer:?}")
     };
+
     let cut = FetchedContent::Records(records.slice(..records.len() - 1));
     follower
         .take_fetched(
@@ -970,12 +1025,14 @@ fn commit_with_node_2(engine: &mut Engine, log: &mut MemoryLog, commands: Vec<Co
         .expect("appended");
         engine.handle(Event::Appended(log_end_of(log)), now);
     }
+
     engine.handle(
         Event::Flushed {
             end_offset: log.end_offset(),
         },
         now,
     );
+
     engine
         .answer_fetch(
             fetch(
@@ -1065,8 +1122,10 @@ fn static_leader_of_three() -> (Engine, MemoryLog, u64) {
             &format!("kafka-{id}"),
         )
     });
+
     let mut voters = VoterHistory::default();
     voters.load_snapshot(0, 0, Some(VoterSet::new(configured)));
+
     let (mut engine, log, now) = elect(Engine::new(
         RaftOptions::new(replica_key(1)),
         None,
@@ -1075,6 +1134,7 @@ fn static_leader_of_three() -> (Engine, MemoryLog, u64) {
         Random::new(1),
         0,
     ));
+
     engine
         .note_reported_voter(voter_at(replica_key(2), "kafka-2"))
         .expect("a voter");
@@ -1089,6 +1149,7 @@ fn a_kraft_upgrade_writes_the_reported_voter_set() {
         .expect("a voter");
     let now = elected + 10_000;
     commit_with_node_2(&mut engine, &mut log, Vec::new(), now);
+
     let commands = engine.upgrade_kraft_version().expect("upgraded");
     let voters =
         VoterSet::new([1, 2, 3].map(|id| voter_at(replica_key(id), &format!("kafka-{id}"))));
@@ -1099,6 +1160,7 @@ fn a_kraft_upgrade_writes_the_reported_voter_set() {
             records: vec![RaftRecord::KRaftVersion(1), RaftRecord::Voters(voters)]
         }]
     );
+
     engine.handle(Event::Tick, now);
     assert!(engine.is_leader(), "the last fetch of node 2 still counts");
     assert!(engine.upgrade_kraft_version().is_err(), "once is enough");
@@ -1107,6 +1169,7 @@ fn a_kraft_upgrade_writes_the_reported_voter_set() {
         Err(VoterChangeRefusal::NotReady),
         "the upgrade is not final"
     );
+
     commit_with_node_2(&mut engine, &mut log, commands, now);
     engine
         .change_voters(VoterChange::Remove(replica_key(3)), now)
@@ -1120,6 +1183,7 @@ fn a_refused_upgrade_names_the_voter() {
         engine.note_reported_voter(voter_at(replica_key(4), "kafka-4")),
         Err(VoterChangeRefusal::NotFound)
     );
+
     let refusal = engine.upgrade_kraft_version().expect_err("refused");
     assert!(refusal.starts_with("Voter 3 has not reported"), "{refusal}");
     let lost_disk = ReplicaKey {
@@ -1129,6 +1193,7 @@ fn a_refused_upgrade_names_the_voter() {
     engine
         .answer_fetch(fetch(replica_key(3), 1, 0, 0), &log, now)
         .expect("read");
+
     for (report, reason) in [
         (
             Voter {
@@ -1151,6 +1216,7 @@ fn a_refused_upgrade_names_the_voter() {
         let refusal = engine.upgrade_kraft_version().expect_err("refused");
         assert!(refusal.starts_with(reason), "{refusal}");
     }
+
     assert_eq!(engine.voters().kraft_version(), 0);
 }
 
@@ -1187,6 +1253,7 @@ fn a_dead_leader_is_detected_before_the_fetch_timeout() {
             },
             0,
         );
+
         follower.handle(
             Event::LeaderEnded {
                 leader_id: 1,
@@ -1195,6 +1262,7 @@ fn a_dead_leader_is_detected_before_the_fetch_timeout() {
             100,
         );
         assert_eq!(follower.next_deadline_ms(), Some(2000), "another epoch");
+
         follower.handle(
             Event::LeaderEnded {
                 leader_id: 1,
@@ -1204,6 +1272,7 @@ fn a_dead_leader_is_detected_before_the_fetch_timeout() {
         );
         assert_eq!(follower.next_deadline_ms(), Some(deadline));
     }
+
     let [first, second] = &mut followers;
     let asked = VoteAsked {
         epoch: 1,
@@ -1228,6 +1297,7 @@ fn voters_that_know_no_leader_elect_one_at_once() {
             10,
         );
         assert_eq!(engine.next_deadline_ms(), usual, "it has no vote");
+
         engine.handle(
             Event::NoLeaderKnownTo {
                 voter_id: id % 3 + 1,
@@ -1266,6 +1336,7 @@ fn messages_from_another_quorum_are_ignored() {
         id: 1,
         directory_id: Uuid::from_u128(5),
     };
+
     let mut alone = engine(
         1,
         &[1],
@@ -1276,6 +1347,7 @@ fn messages_from_another_quorum_are_ignored() {
         },
     );
     alone.handle(Event::Tick, 0);
+
     for (epoch, voter) in [
         (2, other_disk),
         (9, other_disk),
@@ -1300,6 +1372,7 @@ fn messages_from_another_quorum_are_ignored() {
             (ErrorCode::InvalidVoterKey, None, vec![])
         );
     }
+
     let (mut leader, _, now) = leader_of_three();
     leader.handle(
         Event::AnnouncementAnswered {
@@ -1359,6 +1432,7 @@ fn committed_records_stay_after_a_restart() {
             end_offset,
         })
     };
+
     for content in [cut(7), snapshot(7, 9), snapshot(8, 9), snapshot(50, 3)] {
         let (mut follower, mut log) = restarted_follower(&[1, 2, 3], 8);
         let refused = deliver_fetch_response(&mut follower, &mut log, content.clone());
@@ -1374,6 +1448,7 @@ fn committed_records_stay_after_a_restart() {
         );
         assert_eq!(log.end_offset(), 10);
     }
+
     for content in [cut(8), snapshot(9, 5), snapshot(50, 4), snapshot(7, 4)] {
         let (mut follower, mut log) = restarted_follower(&[1, 2, 3], 8);
         deliver_fetch_response(&mut follower, &mut log, content)
@@ -1413,6 +1488,7 @@ fn a_refused_leader_is_not_followed_again() {
                 voted: None
             })]
         );
+
         follower.handle(
             Event::LeaderAnnounced {
                 leader_id: 1,
@@ -1424,6 +1500,7 @@ fn a_refused_leader_is_not_followed_again() {
             (follower.leader_id(), follower.next_deadline_ms().is_some()),
             (None, may_vote)
         );
+
         follower.handle(
             Event::LeaderAnnounced {
                 leader_id: 2,

@@ -35,6 +35,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
     let config = Arc::new(LogConfig::default());
     let bases = segment_base_offsets(&fs::list(&log.dir)?);
     let epochs = LeaderEpochs::load(&log.dir).unwrap_or_else(|_| LeaderEpochs::new(&log.dir));
+
     let mut segments = Vec::new();
     for (n, &base_offset) in bases.iter().enumerate() {
         let segment = Segment::open(&log.dir, base_offset, &config, 0, false, "")?;
@@ -45,10 +46,12 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
                 .unwrap_or(base_offset.saturating_add(i64::from(i32::MAX))),
         );
         segment.has_lost_records()?;
+
         if n + 1 == bases.len() && segment.has_bad_blocks() {
             // A bad block prevents recovery, so the log may still have a torn tail.
             segment.survey_unclosed_end()?;
         }
+
         let mut damage = segment.damage();
         let is_at_end =
             |damage: &mut Damage| n + 1 == bases.len() && damage.bytes.end == segment.size_bytes();
@@ -67,6 +70,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         }
         segments.push((segment, damage));
     }
+
     let markers = infer_lost_markers(&log.dir, &segments)?;
     let mut lost = Vec::new();
     for (segment, damage) in segments
@@ -78,9 +82,11 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         damage.iter().try_for_each(|damage| {
             damage::quarantine(segment.path(), damage.bytes.clone(), &aside)
         })?;
+
         let new = fs::with_suffix(segment.path(), CLEANED_SUFFIX);
         write_without_damage(&segment, &damage, &markers, &epochs, &new)
             .inspect_err(|_| drop(fs::remove_file(&new)))?;
+
         // Delete the indexes, whose positions are now stale. Startup rebuilds them.
         [INDEX_SUFFIX, TIME_INDEX_SUFFIX]
             .iter()
@@ -91,6 +97,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         fs::rename(&new, segment.path())?;
         lost.extend(damage);
     }
+
     if !lost.is_empty() {
         // Recover only the last segment, to preserve the earlier producer snapshots.
         let options = LogOptions::new(
@@ -110,6 +117,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         log.flush()?;
         log.close()?;
     }
+
     Ok(lost)
 }
 
@@ -133,6 +141,7 @@ fn write_without_damage(
             .base_offset(offset)
             .partition_leader_epoch(epochs.epoch_of(offset).unwrap_or(0))
     };
+
     for damage in damage.iter().map(Some).chain([None]) {
         let to = damage.map_or(segment.size_bytes(), |damage| damage.bytes.start);
         segment.visit_whole_batches(from, to, |batch, _| {
@@ -141,6 +150,7 @@ fn write_without_damage(
         let Some(Damage { offsets, bytes, .. }) = damage else {
             break;
         };
+
         let mut next = offsets.start;
         for (end, marker) in markers
             .range(offsets.clone())
@@ -157,6 +167,7 @@ fn write_without_damage(
         }
         from = bytes.end;
     }
+
     fs::sync(&file, path)
 }
 

@@ -39,6 +39,7 @@ impl IndexChecker {
         let Ok(index) = &mut self.index else {
             return Ok(());
         };
+
         let mut problems = Vec::new();
         while self.next < index.len() {
             let entry = match index.entry(self.next) {
@@ -48,10 +49,12 @@ impl IndexChecker {
                 }
                 entry => entry?,
             };
+
             let position = u64::try_from(entry.position).unwrap_or(u64::MAX);
             if position >= batch.position + batch.size_bytes {
                 break;
             }
+
             self.next += 1;
             if position != batch.position || entry.offset != batch.header.last_offset() {
                 let problem = format!(
@@ -65,6 +68,7 @@ impl IndexChecker {
                 problems.push((self.next - 1, problem));
             }
         }
+
         problems
             .into_iter()
             .for_each(|(entry, problem)| self.record_problem(entry, problem));
@@ -128,6 +132,7 @@ impl TimeIndexChecker {
             if entry.offset > batch.header.last_offset() {
                 break;
             }
+
             self.next += 1;
             let problem = if entry.timestamp <= self.last_timestamp {
                 format!(
@@ -149,9 +154,11 @@ impl TimeIndexChecker {
                 self.last_timestamp = entry.timestamp;
                 continue;
             };
+
             self.wrong_entries += 1;
             self.wrong.get_or_insert((self.next - 1, problem));
         }
+
         Ok(())
     }
 
@@ -219,7 +226,9 @@ pub(super) fn txn_index_problem(
         is_compacted,
         ..
     } = *walk;
+
     const ENTRY_SIZE: u64 = 34;
+
     if fs::exists(path) {
         let mut index = TxnIndexFile::open(path)?;
         if index.trailing_bytes() > 0 {
@@ -229,6 +238,7 @@ pub(super) fn txn_index_problem(
             );
             return Ok(Some((Some(index.len() * ENTRY_SIZE), problem)));
         }
+
         for n in 0..index.len() {
             let at = Some(n * ENTRY_SIZE);
             let entry = match index.entry(n) {
@@ -244,6 +254,7 @@ pub(super) fn txn_index_problem(
                 };
                 marker.producer_id == entry.producer_id && marker.first_offset.is_none_or(begins)
             });
+
             if entry.version < 0
                 || entry.last_offset < base
                 || entry.last_offset >= end
@@ -256,12 +267,14 @@ pub(super) fn txn_index_problem(
                 );
                 return Ok(Some((at, problem)));
             }
+
             // Entries that may depend on transactions from before the log start cannot be verified.
             let is_known = |marker: &AbortMarker| {
                 entry.last_stable_offset >= first_base
                     && !is_compacted
                     && marker.first_offset.is_some()
             };
+
             if let Some(marker) = marker.filter(is_known)
                 && marker.last_stable_offset != entry.last_stable_offset
             {
@@ -273,6 +286,7 @@ pub(super) fn txn_index_problem(
             }
         }
     }
+
     // A transaction that began before the log start does not need an index entry.
     let missing = markers.into_iter().find_map(|(offset, marker)| {
         Some((
@@ -283,6 +297,7 @@ pub(super) fn txn_index_problem(
                 .filter(|first_offset| *first_offset >= log_start_offset)?,
         ))
     });
+
     Ok(missing
         .filter(|_| !is_compacted)
         .map(|(offset, producer_id, first_offset)| {

@@ -40,6 +40,7 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
         }
         fs::remove_file(&epochs)?;
     }
+
     let options = LogOptions {
         log_start_offset: log.checkpointed_start,
         // Suppress gap warnings, which the check has already reported.

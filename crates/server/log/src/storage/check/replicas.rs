@@ -49,6 +49,7 @@ pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError
         rest: Vec::new(),
         differences: Vec::new(),
     };
+
     for replica in replicas {
         let compacted_to = if was_compacted {
             replica.log.compacted_to
@@ -59,11 +60,14 @@ pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError
             .rest
             .push(ReplicaBatches::open(*replica, compacted_to)?);
     }
+
     while comparison.rest.len() > 1 && comparison.step()? {}
+
     // Metadata log end offsets always differ, because the last nodes to stop keep appending.
     if !is_metadata {
         comparison.compare_ends();
     }
+
     Ok(comparison.differences)
 }
 
@@ -85,6 +89,7 @@ impl ReplicaComparison<'_> {
             self.rest.iter_mut().try_for_each(ReplicaBatches::advance)?;
             return Ok(first.is_some());
         }
+
         let headers = || self.rest.iter().filter_map(ReplicaBatches::header);
         let Some((offset, Reverse(last))) = headers()
             .map(|header| (header.base_offset, Reverse(header.last_offset())))
@@ -92,6 +97,7 @@ impl ReplicaComparison<'_> {
         else {
             return Ok(false);
         };
+
         let most = self
             .rest
             .iter()
@@ -103,6 +109,7 @@ impl ReplicaComparison<'_> {
             .filter(|replica| replica.may_have_compacted(offset))
             .map(|replica| replica.record_count(last))
             .min();
+
         if let Some(compacted) = least.zip(most).map(|(least, most)| least..most) {
             let copies = self
                 .rest
@@ -110,9 +117,12 @@ impl ReplicaComparison<'_> {
                 .filter(|replica| compacted.contains(&replica.record_count(last)));
             copies.for_each(|replica| replica.may_have_copied_compacted(last));
         }
+
         let mut groups = self.groups(last)?;
+
         // Prefer the newest epoch, then the majority: an outlier is more likely to be corrupt.
         groups.shared_sort_by_key(|group| Reverse((self.rest[group[0]].epoch(), group.len())));
+
         let winners = groups.remove(0);
         let mut differing = Vec::new();
         for group in groups {
@@ -122,6 +132,7 @@ impl ReplicaComparison<'_> {
             ));
             differing.extend(group);
         }
+
         for n in 0..self.rest.len() {
             let has_batch = winners.contains(&n) || differing.contains(&n);
             if !has_batch && self.rest[n].must_have_offsets(offset, last) {
@@ -133,9 +144,11 @@ impl ReplicaComparison<'_> {
                 differing.push(n);
             }
         }
+
         for n in winners {
             self.rest[n].advance()?;
         }
+
         differing.sort_unstable();
         differing
             .into_iter()
@@ -154,6 +167,7 @@ impl ReplicaComparison<'_> {
             {
                 continue;
             }
+
             let mut found = None;
             for (at, group) in groups.iter().enumerate() {
                 // Compare with every member, because matching is not transitive after compaction.
@@ -165,11 +179,13 @@ impl ReplicaComparison<'_> {
                     break;
                 }
             }
+
             match found {
                 Some(at) => groups[at].push(n),
                 None => groups.push(vec![n]),
             }
         }
+
         Ok(groups)
     }
 

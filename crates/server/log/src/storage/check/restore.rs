@@ -28,6 +28,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
         refusal("the directory contains no records truncated by a follower".to_owned())
     })?;
     let cut = TruncatedRecords::read(stray)?;
+
     // The topic name in the directory name may be truncated.
     let is_its = |log: &&CheckedLog| {
         log.topic_partition.partition == named.partition
@@ -40,6 +41,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
         ))
     };
     let checked = logs.iter().find(is_its).ok_or_else(missing)?;
+
     if checked.is_damaged {
         // Opening the log recovers all of it, which would destroy every record after the damage.
         let dir = checked.dir.display();
@@ -49,6 +51,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
              would lose"
         )));
     }
+
     for_each_batch(stray, &mut |_| Ok(()))?;
 
     let topic_partition = &checked.topic_partition;
@@ -65,6 +68,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
         ..options
     })?;
     let local_start = log.local_log_start_offset();
+
     if log.earliest_start() < first_offset.min(local_start)
         && log.epoch_of(local_start - 1).is_some()
     {
@@ -77,6 +81,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
         }
         log.set_tier_config(Some(TierConfig::default()))?;
     }
+
     let follows = first_offset <= log.log_start_offset()
         || cut.previous_epoch < 0
         || log.epoch_of(first_offset - 1) == Some(cut.previous_epoch);
@@ -90,6 +95,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     // No checkpoint may cover the offsets that are about to change.
     let log_dir = checked.dir.parent().unwrap_or(Path::new("."));
     log_dirs::remove_clean_shutdown(log_dir)?;
+
     let change = |name: &str, new: &dyn Fn(Option<i64>) -> Option<i64>| {
         let mut offsets = checkpoint::read_offsets(&log_dir.join(name))?;
         let offset = new(offsets.remove(topic_partition));
@@ -100,6 +106,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
                 .as_bytes(),
         )
     };
+
     for name in [
         RECOVERY_POINT_CHECKPOINT,
         LOG_START_OFFSET_CHECKPOINT,
@@ -107,6 +114,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     ] {
         change(name, &|known| known.map(|offset| offset.min(first_offset)))?;
     }
+
     log.update_high_watermark(log.log_end_offset());
     log.quarantine_and_truncate(first_offset)?;
     for_each_batch(stray, &mut |batch| {
@@ -148,6 +156,7 @@ fn for_each_batch(
             visit(&batches.bytes(&batch).map_err(|_| damaged())?)?;
         }
     }
+
     Ok(())
 }
 
@@ -231,6 +240,7 @@ mod tests {
         for offset in [4, 1] {
             log.quarantine_and_truncate(offset).expect("cut");
         }
+
         append(&log, 2, "VWXYZ");
         drop(log);
         let (logs, strays) = check(dir.path());
@@ -247,6 +257,7 @@ mod tests {
             [4, 10]
         );
         assert_eq!(read_record_values(dir.path()), "abcdefghij");
+
         // The replaced records are kept too.
         let (logs, all) = check(dir.path());
         restore(
@@ -267,6 +278,7 @@ mod tests {
         log.quarantine_and_truncate(5).expect("cut");
         let paths = log.segment_paths();
         drop(log);
+
         let mut first = fs::read(&paths[0]).expect("read");
         *first.last_mut().expect("a batch") ^= 1;
         fs::write(&paths[0], &first).expect("written");
@@ -308,15 +320,18 @@ mod tests {
             let cut = log.quarantine_and_truncate(1);
             fs::faults::clear();
             drop(log);
+
             let (logs, strays) = check(dir.path());
             if let Some(stray) = strays.first() {
                 restore(stray, &logs).expect("restored");
             }
+
             assert_eq!(
                 read_record_values(dir.path()),
                 "abcdef",
                 "after {operations} operations"
             );
+
             if cut.is_ok() {
                 return;
             }

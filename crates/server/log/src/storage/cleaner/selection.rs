@@ -39,6 +39,7 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
         None => (log_start_offset, &[][..]),
     };
     let checkpointed = log.cleaning().cleaned_to();
+
     // Ignore a checkpoint outside the log, which predates a truncation or deletion.
     let valid =
         checkpointed.filter(|offset| (log_start_offset..=log.log_end_offset()).contains(offset));
@@ -46,6 +47,7 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
 
     let mut uncleanable_from = active_base_offset.min(log.last_stable_offset());
     let mut oldest_dirty_ms = i64::MAX;
+
     for (n, segment) in inactive.iter().enumerate() {
         let next = inactive
             .get(n + 1)
@@ -53,9 +55,11 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
         if next <= first_dirty_offset {
             continue;
         }
+
         if let Some(first) = segment.first_batch_timestamp()?.filter(|first| *first > 0) {
             oldest_dirty_ms = oldest_dirty_ms.min(first);
         }
+
         if config.min_compaction_lag_ms > 0
             && segment.largest_timestamp()? > now_ms.saturating_sub(config.min_compaction_lag_ms)
         {
@@ -63,6 +67,7 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
             break;
         }
     }
+
     // Segments are compacted as a whole.
     let containing = segments
         .iter()
@@ -77,6 +82,7 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
             .map(|s| s.size_bytes())
             .sum::<u64>()
     };
+
     // As in Kafka, a segment that contains the first dirty offset counts as both clean and dirty.
     let clean_bytes = bytes(&|base| base < first_dirty_offset);
     let first_dirty_segment = segments
@@ -88,6 +94,7 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
     let dirty_bytes =
         bytes(&|base| base >= first_dirty_segment.min(end_offset) && base < end_offset);
     let clean_until_ms = now_ms.saturating_sub(config.max_compaction_lag_ms.max(0));
+
     Ok(Cleanable {
         first_dirty_offset,
         end_offset: end_offset.max(first_dirty_offset),

@@ -201,11 +201,13 @@ mod tests {
                 assert!(cleaning.is_aborted());
                 drop(running);
             });
+
             wait.recv().expect("started");
             let first = cleaning.abort_and_pause();
             let second = cleaning.abort_and_pause();
             drop(first);
             assert!(cleaning.begin().is_none());
+
             drop(second);
             let running = cleaning.begin().expect("no pause any more");
             assert!(!cleaning.is_aborted());

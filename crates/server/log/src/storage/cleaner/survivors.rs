@@ -77,6 +77,7 @@ impl CompactionFilter<'_> {
 
     fn filter_batch(&mut self, batch: &BatchView<'_>, out: &mut Vec<u8>) -> Result<(), BatchError> {
         let header = batch.header();
+
         // A rewritten batch gets a new checksum, which must not make damaged data look valid.
         batch.verify_crc()?;
         let is_useless = if header.is_control() {
@@ -84,11 +85,13 @@ impl CompactionFilter<'_> {
         } else {
             self.transactions.is_aborted(header)
         };
+
         if header.base_offset > self.map.latest_offset() {
             // The batch is beyond the range that this round compacts.
             self.retain_whole_batch(batch, out);
             return Ok(());
         }
+
         if header.is_control() {
             return self.filter_control(batch, is_useless, out);
         }
@@ -96,6 +99,7 @@ impl CompactionFilter<'_> {
             self.keep_header_if_needed(header, out);
             return Ok(());
         }
+
         let verdict = self.select_retained(batch)?;
         let needs_horizon = verdict.has_tombstones && header.delete_horizon_ms().is_none();
         if verdict.kept_count == 0 {
@@ -106,6 +110,7 @@ impl CompactionFilter<'_> {
             self.counts.records_kept += verdict.kept_count as u64;
             self.rebuild(batch, &verdict.kept, needs_horizon, out)?;
         }
+
         Ok(())
     }
 

@@ -101,6 +101,7 @@ impl DamageReport {
                 advice: text(it, "advice"),
             })
         };
+
         let count = |name| report.get(name)?.as_u64();
         Some(DamageReport {
             damaged: report

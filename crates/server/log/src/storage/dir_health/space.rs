@@ -53,6 +53,7 @@ impl SpaceBudget {
         if self.0.fetch_sub(bytes.cast_signed(), Ordering::Relaxed) > bytes.cast_signed() {
             return true;
         }
+
         // Some file systems report no size.
         let (total, free) = space()
             .filter(|&(total, _)| total > 0)
@@ -64,6 +65,7 @@ impl SpaceBudget {
         } else {
             reserved
         };
+
         // Other writers may share the disk, so only a part of its space is taken for granted.
         self.0.store(
             MAX_UNCHECKED_BYTES
@@ -71,6 +73,7 @@ impl SpaceBudget {
                 .cast_signed(),
             Ordering::Relaxed,
         );
+
         // Consumers need the internal topics to go on reading.
         left >= floor
             || (topic.starts_with("__") && left >= reserved / 2)

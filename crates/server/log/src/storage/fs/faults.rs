@@ -443,6 +443,7 @@ impl UnsyncedChanges {
         if !from.exists() {
             return;
         }
+
         let is_dirty = self.known.remove(from);
         if is_dirty {
             self.known.insert(to.to_owned());
@@ -451,10 +452,12 @@ impl UnsyncedChanges {
             self.known
                 .retain(|known| !known.starts_with(from) && known != to);
         }
+
         let replaced = to.is_file().then(|| self.next_stash_path());
         if let Some(aside) = &replaced {
             fs::hard_link(to, aside).expect("linked");
         }
+
         // Unsynced changes inside a directory move with it.
         let mut inside: Vec<DirChange> = self
             .changes
@@ -463,6 +466,7 @@ impl UnsyncedChanges {
         for name in inside.iter_mut().flat_map(DirChange::names_mut) {
             *name = to.join(name.strip_prefix(from).expect("inside"));
         }
+
         self.changes.push(DirChange::Renamed {
             from: from.to_owned(),
             to: to.to_owned(),
@@ -520,6 +524,7 @@ impl UnsyncedChanges {
                 undo(change);
             }
         }
+
         self.known.clear();
         for (_, file, synced) in self.files.drain(..) {
             simulate_torn_write(
@@ -533,6 +538,7 @@ impl UnsyncedChanges {
                 random,
             );
         }
+
         fs::remove_dir_all(&self.aside)
             .and_then(|()| fs::create_dir(&self.aside))
             .expect("emptied");

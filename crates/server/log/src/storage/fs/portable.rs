@@ -95,6 +95,7 @@ mod tests {
         create_dir(&folder).expect("created");
         symlink(&folder, &link).expect("linked");
         write(&file, b"").expect("written");
+
         let of_type = |wanted| list_with(dir.path(), |_, found| found == wanted).expect("listed");
         assert_eq!(
             [

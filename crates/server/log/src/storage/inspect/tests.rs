@@ -73,6 +73,7 @@ fn index_entries_are_found_and_checked() {
             position: 0
         }
     );
+
     assert_eq!(
         index.lookup(18).expect("read"),
         OffsetPosition {
@@ -80,6 +81,7 @@ fn index_entries_are_found_and_checked() {
             position: 100
         }
     );
+
     index.sanity_check().expect("sane");
     let (_dir, path) = write_temp_file("00000000000000000010.index", &content[..23]);
     let error = OffsetIndexFile::open(&path, 10)

@@ -36,15 +36,18 @@ impl RemoteEndState {
         };
         snapshot_producers(&self.producer_snapshot)
             .map_err(|problem| wrong("producer snapshot", &problem.to_string()))?;
+
         let mut epochs = parse_remote_epochs(&self.leader_epoch_checkpoint)
             .map_err(|problem| wrong("epoch file", &problem))?;
         epochs.retain(|&(_, start)| start < self.next_offset);
+
         if epochs
             .first()
             .is_none_or(|&(epoch, start)| epoch < 0 || start < 0)
         {
             return Err(wrong("epoch file", "leader epochs are missing or negative"));
         }
+
         epochs.reverse();
         epochs.dedup_by_key(|entry| entry.1);
         epochs.reverse();
@@ -133,9 +136,11 @@ impl Log {
         if start >= offset {
             return self.start_at(writer, start);
         }
+
         tracing::info!(topic_partition = %self.topic_partition, start, offset, "continuing the log after its remote segments");
         let checkpoints = &self.dir_health.checkpoints;
         let dir = self.dir();
+
         // Clear the epochs, so that readers do not use stale epochs for remote lookups.
         self.epochs().replace(&[]);
         let (segment, old) = self.reset_segments_in_memory(start, offset);
@@ -145,6 +150,7 @@ impl Log {
             start,
         )?;
         self.delete_files(writer, old.into_values().rev())?;
+
         // Without the marker, a start would take the remote segments for lost ones.
         tier_markers::write_tiered_marker(&dir, true)?;
         self.clear_epochs()?;
@@ -153,11 +159,13 @@ impl Log {
         writer.producers.store_snapshot(offset, snapshot)?;
         writer.producers.load_snapshot_bytes(offset, snapshot)?;
         self.update_first_unstable(writer)?;
+
         {
             let mut own = self.epochs();
             own.replace(epochs);
             own.truncate_from_start(start);
         }
+
         self.sync_topic_id_and_epochs()?;
         segment.create_files()?;
         self.list_txn_indexes()?;

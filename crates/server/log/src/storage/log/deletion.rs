@@ -58,6 +58,7 @@ impl Log {
     ) -> Result<Vec<PathBuf>, StorageError> {
         let base_offset = segment.base_offset();
         let mut paths = Vec::new();
+
         // This segment's files overwrite those of an earlier deleted one at the same offset.
         for earlier in writer
             .deleted
@@ -76,6 +77,7 @@ impl Log {
             ))?;
             paths.extend(earlier.paths);
         }
+
         paths.extend(segment.mark_records_deleted()?);
         Ok(paths)
     }
@@ -144,6 +146,7 @@ impl Log {
             fs::sync_path(&self.dir())
                 .inspect_err(|_| self.chores.schedule_file_deletion(now_ms))?;
         }
+
         loop {
             let mut writer = self.writer();
             let is_due = |deleted: &DeletedFiles| {
@@ -158,10 +161,12 @@ impl Log {
             {
                 self.chores.schedule_file_deletion(due_ms);
             }
+
             let Some(at) = writer.deleted.iter().position(is_due) else {
                 return Ok(());
             };
             let paths = writer.deleted.swap_remove(at).paths;
+
             // Unlink under the lock, so that no new segment can reuse the names. Holding the files
             // open defers the slow block deallocation until the lock is released.
             let open: Vec<_> = paths.iter().map(|path| fs::open(path)).collect();

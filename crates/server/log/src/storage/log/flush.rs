@@ -101,6 +101,7 @@ impl Log {
                 Ok(())
             };
         }
+
         let unflushed = self.segments_between(before.recovery_point, end);
         let mut indexes_are_complete = true;
         for segment in &unflushed {
@@ -114,6 +115,7 @@ impl Log {
                     segment.flush()
                 }
             };
+
             let flushed = self.dir_health.flushes.time(flush);
             match flushed {
                 // The records are durable, which is all that recovery needs. The recovery point
@@ -122,9 +124,11 @@ impl Log {
                 flushed => flushed?,
             }
         }
+
         if has_new_names {
             fs::sync_dir(&self.dir())?;
         }
+
         if let (0, Some(parent)) = (
             before.recovery_point,
             self.dir()
@@ -134,11 +138,13 @@ impl Log {
             // The log directory's own entry in its parent has not been synced yet.
             fs::sync_dir(parent)?;
         }
+
         match self.sync_topic_id_and_epochs() {
             // Recovery completes the epochs too.
             Err(error) if error.is_full() => indexes_are_complete = false,
             synced => synced?,
         }
+
         let now_ms = self.clock.monotonic_ms();
         {
             let mut offsets = self.offsets();
@@ -154,13 +160,16 @@ impl Log {
                 offsets.recovery_point = offsets.recovery_point.max(end);
             }
         }
+
         let mut tail = self.unsynced_tail();
         if self.closed.load(Ordering::Acquire) {
             return Ok(());
         }
+
         if has_new_names {
             self.list_txn_indexes()?;
         }
+
         // A segment that was rolled during this flush still has unsynced changes.
         self.floor_segment(
             self.recovery_point()

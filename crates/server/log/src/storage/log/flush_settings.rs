@@ -196,6 +196,7 @@ impl Log {
         let (known, segments, end_offset) = {
             // The writer lock excludes concurrent truncations and rolls.
             let _writer = self.lock_writer_if_open()?;
+
             let offsets = *self.offsets();
             let mut known = self.syncs.state().clone();
             if known.truncations != offsets.truncations {
@@ -203,6 +204,7 @@ impl Log {
                 known.end_offset = offsets.recovery_point;
                 known.named_to = None;
             }
+
             let segments = self.segments();
             let from = known.end_offset.max(offsets.recovery_point);
             let from = segments
@@ -219,7 +221,9 @@ impl Log {
                 offsets.log_end.offset,
             )
         };
+
         let named_to = self.note(self.sync_files(&segments, known.named_to))?;
+
         // Another thread may have hit a disk error in the meantime.
         self.dir_health.check()?;
         let mut state = self.syncs.state();

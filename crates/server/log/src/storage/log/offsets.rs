@@ -44,10 +44,12 @@ impl Log {
         if offset >= log_end.offset {
             return Ok(log_end);
         }
+
         let mut candidate = self.floor_segment(offset);
         if candidate.is_none() {
             candidate = self.segments().values().next().cloned();
         }
+
         while let Some(segment) = candidate {
             let segment_base_offset = segment.base_offset();
             if offset <= segment_base_offset && segment.size_bytes() > 0 {
@@ -57,6 +59,7 @@ impl Log {
                     position: 0,
                 });
             }
+
             if let Some(position) = segment.position_of(offset)? {
                 return Ok(OffsetMetadata {
                     offset,
@@ -66,6 +69,7 @@ impl Log {
             }
             candidate = self.higher_segment(segment_base_offset);
         }
+
         Ok(OffsetMetadata { offset, ..log_end })
     }
 

@@ -56,6 +56,7 @@ impl Log {
         if first_offset >= high_watermark {
             return Ok(());
         }
+
         let start = self.resolve(first_offset)?;
         let active = self.active().base_offset();
         let piece = |segment: Arc<Segment>| {
@@ -74,6 +75,7 @@ impl Log {
                 },
             )
         };
+
         let pieces: Vec<SegmentTail> = self.all_segments().into_iter().filter_map(piece).collect();
         let stray = self
             .dir()
@@ -82,12 +84,14 @@ impl Log {
             .iter()
             .filter(|piece| !piece.is_linked)
             .map(|piece| piece.segment.size_bytes() - piece.position);
+
         if copied.sum::<u64>() > fs::space(&self.dir())?.1 {
             return Err(StorageError::new(
                 stray,
                 std::io::ErrorKind::StorageFull.into(),
             ));
         }
+
         let previous_epoch = self.epoch_of(first_offset - 1).unwrap_or(-1);
         let cut = TruncatedRecords {
             topic_id: self.topic_id(),
@@ -105,6 +109,7 @@ impl Log {
             high_watermark - 1,
             stray.display()
         );
+
         self.dir_health.truncated_record_dirs().push(stray);
         Ok(())
     }
@@ -119,6 +124,7 @@ fn write_quarantine_dir(
     let dir = TruncatedRecords::segments_dir(stray);
     fs::create_dir(stray)?;
     fs::create_dir(&dir)?;
+
     for SegmentTail {
         segment,
         position,
@@ -137,6 +143,7 @@ fn write_quarantine_dir(
         }
         fs::sync_path(&path)?;
     }
+
     cut.write(stray)?;
     marker.map_or(Ok(()), |marker| marker.write_synced(stray))?;
     stray.ancestors().take(2).try_for_each(fs::sync_dir)

@@ -77,21 +77,25 @@ pub(in crate::storage) fn intact_batches(
             if is_in_order && !is_wanted(&header) {
                 return Ok(sound);
             }
+
             // A batch belongs to this log if its epoch matches, or if it is committed in the ISR.
             let is_ours = log.epoch_of(header.base_offset) == Some(header.partition_leader_epoch)
                 || (source.is_in_sync() && header.next_offset() <= log.high_watermark());
             if !is_in_order || !is_ours {
                 break;
             }
+
             next_offset = Some(header.next_offset());
             sound.push((header, bytes.slice_ref(batch.bytes())));
         }
+
         if sound.is_empty() {
             Err(format!("has no intact committed batch at offset {offset}"))
         } else {
             Ok(sound)
         }
     };
+
     let mut refusals = Vec::new();
     for source in sources {
         match from(*source) {
@@ -99,6 +103,7 @@ pub(in crate::storage) fn intact_batches(
             Err(refusal) => refusals.push(format!("{source} {refusal}")),
         }
     }
+
     Err(RepairError::NoSource(refusals.join(", and ")))
 }
 
@@ -181,6 +186,7 @@ impl Log {
         let end = segment.end().offset;
         let mut state = self.snapshot_state_below(&writer, &segments, base_offset + 1)?;
         drop(writer);
+
         let replayed = state.map_end_offset()..=base_offset;
         let mut aborted = loader::advance_producer_state(&mut state, &segments, 0, end, &[])?;
         aborted.retain(|txn| txn.last_offset >= base_offset);
@@ -192,6 +198,7 @@ impl Log {
         if !is_listed || self.truncations() != truncations {
             return Err(log_changed_error());
         }
+
         match self
             .damage()
             .into_iter()
@@ -247,6 +254,7 @@ impl Log {
         if !segment.damage().contains(damage) {
             return Ok(Vec::new());
         }
+
         let repaired = if segment.has_bad_blocks() {
             let path = fs::with_suffix(segment.path(), NEW_FILE_SUFFIX);
             self.repair_in_new_file(&segment, sources, &path)
@@ -262,6 +270,7 @@ impl Log {
             self.note(segment.flush_records())?;
             vec![damage.clone()]
         };
+
         self.cleaning.mark_cleanable();
         Ok(repaired)
     }
@@ -281,10 +290,12 @@ impl Log {
                 .collect::<Result<Vec<_>, _>>(),
             _ => Err(RepairError::NeedsRebuild),
         };
+
         // The whole segment is read only once the repair is likely to succeed.
         let truncations = self.truncations();
         let known = segment.damage();
         let mut batches = replacements(&known)?;
+
         let size = segment.size_bytes();
         let available = fs::space(&self.dir())?.1;
         if size + size / 4 > available {
@@ -293,12 +304,14 @@ impl Log {
                 size + size / 4
             )));
         }
+
         segment.visit_headers(0, |_, _| Ok(true))?;
         let damage = segment.damage();
         let size = segment.size_bytes();
         if damage != known {
             batches = replacements(&damage)?;
         }
+
         fs::remove_file(path)?;
         let file = fs::open_or_create(path)?;
         let mut copied = 0;
@@ -307,6 +320,7 @@ impl Log {
             fs::write_at(&file, path, batches, damage.bytes.start)?;
             copied = damage.bytes.end;
         }
+
         segment.copy_to(copied..size, &file, path)?;
         fs::sync(&file, path)?;
         damage
@@ -321,10 +335,12 @@ impl Log {
         if !is_listed || self.truncations() != truncations || segment.damage() != damage {
             return Err(log_changed_error());
         }
+
         if segment.size_bytes() > size {
             segment.copy_to(size..segment.size_bytes(), &file, path)?;
             fs::sync(&file, path)?;
         }
+
         self.note_unless_full(segment.replace_file(path))?;
         self.note(fs::sync_dir(&self.dir()))?;
         Ok(damage)
@@ -352,6 +368,7 @@ impl Log {
         {
             return Err(RepairError::NeedsRebuild);
         }
+
         let mut batches = Vec::new();
         let mut next_offset = offsets.start;
         while next_offset < offsets.end && batches.len() as u64 <= damage.len() {
@@ -369,9 +386,11 @@ impl Log {
                 batches.extend_from_slice(&bytes);
             }
         }
+
         if batches.len() as u64 != damage.len() {
             return Err(RepairError::NeedsRebuild);
         }
+
         Ok(batches)
     }
 }

@@ -24,11 +24,13 @@ impl Log {
         if self.is_frozen() {
             return Ok(0);
         }
+
         let config = self.config();
         let log_start_offset = self.log_start_offset();
         let before_start =
             |_: &Segment, next: Option<i64>| Ok(next.is_some_and(|next| next <= log_start_offset));
         let mut deleted = self.delete_while(&config, "log start offset", before_start)?;
+
         if let Some(tier) = self.tier_config() {
             deleted += self.delete_uploaded(&tier)?;
             // With uploads disabled, `retention.*` applies locally once all remote data has
@@ -37,9 +39,11 @@ impl Log {
                 return Ok(deleted);
             }
         }
+
         if !config.cleanup_policy.delete {
             return Ok(deleted);
         }
+
         if let Ok(limit) = u64::try_from(config.retention_bytes) {
             let mut surplus = self.size_bytes().saturating_sub(limit);
             deleted += self.delete_while(&config, "retention.bytes", |segment, _| {
@@ -51,6 +55,7 @@ impl Log {
                 Ok(breached)
             })?;
         }
+
         if config.retention_ms >= 0 {
             let now_ms = self.clock.now_ms();
             let is_old = |segment: &Segment| {
@@ -64,6 +69,7 @@ impl Log {
             };
             deleted += self.delete_while(&config, "retention.ms", expired)?;
         }
+
         Ok(deleted)
     }
 

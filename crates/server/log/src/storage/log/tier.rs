@@ -157,6 +157,7 @@ impl Log {
         if config.is_none() {
             self.set_lost_end(false)?;
         }
+
         let known = self.tier.get();
         if known.config == config
             && known.earlier_start.is_none()
@@ -164,11 +165,13 @@ impl Log {
         {
             return Ok(());
         }
+
         let (_files, mut writer) = self.lock_exclusively()?;
         if config.is_some() {
             if !known.signs.was_tiered {
                 self.note(tier_markers::write_tiered_marker(&self.dir(), true))?;
             }
+
             self.cleaning.abort();
             let (mut offsets, mut tier) = (self.offsets(), self.tier.lock());
             offsets.log_start_offset = tier
@@ -178,6 +181,7 @@ impl Log {
             tier.config = config;
             tier.signs.was_tiered = true;
             drop((offsets, tier));
+
             // An open transaction may begin in the remote records.
             self.note(self.update_first_unstable(&writer))?;
         } else {
@@ -190,6 +194,7 @@ impl Log {
                 );
                 self.chores.mark_log_start_advanced(&self.topic_partition);
             }
+
             // Older epochs would make the next load assume that remote records exist.
             self.epochs().truncate_from_start(start);
             self.note(ignore_disk_full(self.sync_topic_id_and_epochs()))?;
@@ -198,6 +203,7 @@ impl Log {
             }
             *self.tier.lock() = TierState::default();
         }
+
         self.dir_health.checkpoints.mark_starts_due();
         Ok(())
     }

@@ -130,6 +130,7 @@ impl Log {
             self.truncate_epochs(log_end_offset)?;
             return Ok(false);
         }
+
         let first = self.segments().keys().next().copied().unwrap_or(0);
         if first > offset {
             // The producer state is unknown within remote records, so a tiered log resets to its
@@ -137,16 +138,20 @@ impl Log {
             self.start_at(writer, offset.min(self.log_start_offset()))?;
             return Ok(true);
         }
+
         let offset = self.damage_start_offset(offset)?;
+
         // Fail before any change, so that the caller can retry once the index is rebuilt.
         self.floor_segment(offset)
             .map(|segment| segment.verify_txn_index_readable())
             .transpose()?;
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log");
         self.cleaning.on_truncated(offset);
+
         let active = self
             .floor_segment(offset)
             .expect("the first segment does not begin after the offset");
+
         // Lower the high watermark first, so that readers stay out of the truncated range.
         let log_end = {
             let end = active.position_of(offset)?.unwrap_or(active.size_bytes());
@@ -156,6 +161,7 @@ impl Log {
                 position: end,
             }
         };
+
         {
             let mut offsets = self.offsets();
             offsets.truncations += 1;
@@ -167,6 +173,7 @@ impl Log {
                 self.chores.note_high_watermark();
             }
         }
+
         let later = self.segments_mut().split_off(&(offset + 1));
         self.dir_health.checkpoints.lower_offsets(
             &dir_checkpoints::CHECKPOINT_FILES,
@@ -175,10 +182,12 @@ impl Log {
         )?;
         self.delete_files(writer, later.into_values().rev())?;
         active.truncate_to(offset, self.clock.now_ms())?;
+
         // Sync now: a later flush may be a no-op, and a crash could undo the truncation.
         active.flush()?;
         self.list_txn_indexes()?;
         self.truncate_epochs(offset)?;
+
         let segments = self.segments().clone();
         loader::rebuild_producer_state(
             &mut writer.producers,
@@ -188,8 +197,10 @@ impl Log {
             self.clock.now_ms(),
             false,
         )?;
+
         // A stale producer snapshot must not survive a crash, or recovery would apply it.
         fs::sync_dir(&self.dir())?;
+
         // Reapply the high watermark, so that replayed markers below it count as replicated.
         writer
             .producers
@@ -260,6 +271,7 @@ impl Log {
         self.delete_files(writer, old.into_values().rev())?;
         self.clear_epochs()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
+
         if self.is_tiered() {
             // The old checkpoint entry would imply remote records before the new segment.
             self.dir_health.checkpoints.set(
@@ -268,6 +280,7 @@ impl Log {
                 offset,
             )?;
         }
+
         self.dir_health.checkpoints.mark_starts_due();
         segment.create_files()?;
         fs::sync_dir(&self.dir())
@@ -282,6 +295,7 @@ impl Log {
     ) -> (Arc<Segment>, loader::Segments) {
         self.tier.forget_earlier_start();
         self.cleaning.on_truncated(offset);
+
         let segment = Arc::new(Segment::new_empty(
             &self.dir(),
             offset,
@@ -306,6 +320,7 @@ impl Log {
             offsets.recovery_point = offsets.recovery_point.min(offset);
             std::mem::replace(&mut *segments, [(offset, segment.clone())].into())
         };
+
         self.chores.note_high_watermark();
         (segment, old)
     }

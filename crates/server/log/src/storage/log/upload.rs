@@ -87,6 +87,7 @@ impl Log {
             let Some((segment, next_offset)) = segment.zip(next) else {
                 return Ok(None);
             };
+
             (
                 segment,
                 next_offset,
@@ -95,10 +96,12 @@ impl Log {
             )
         };
         self.flush_below(next_offset)?;
+
         let upload = self.read_for_upload(&segment, next_offset, snapshot);
         if self.truncations() != truncations || self.local_log_start_offset() >= next_offset {
             return Ok(None);
         }
+
         self.note(upload.map_err(StorageError::into_damage_if_unreadable))
             .map(Some)
     }
@@ -114,6 +117,7 @@ impl Log {
         if size_bytes > 0 {
             segment.verify(segment.start(), size_bytes)?;
         }
+
         if segment.is_damaged() {
             // Corruption in deleted records is not repaired, so scan past it for more.
             segment.survey(base_offset, u64::MAX)?;
@@ -125,8 +129,10 @@ impl Log {
                 return Err(damage.into());
             }
         }
+
         segment.scrub_indexes()?;
         segment.verify_max_timestamp()?;
+
         let history = self.epochs().before(next_offset);
         let first = history
             .partition_point(|&(_, start)| start <= base_offset)
@@ -162,10 +168,12 @@ impl Log {
         if let Some(snapshot) = writer.producers.read_snapshot(offset)? {
             return Ok(snapshot);
         }
+
         tracing::warn!(topic_partition = %self.topic_partition, offset, "rebuilding a missing or damaged producer snapshot");
         let segments = self.segments().clone();
         let mut state = self.snapshot_state_below(writer, &segments, offset)?;
         loader::advance_producer_state(&mut state, &segments, 0, offset, &[])?;
+
         // Without an earlier snapshot, replay misses transactions that began in remote storage.
         let aborted = self
             .aborted_between(offset, offset)?
@@ -181,6 +189,7 @@ impl Log {
                 .chain(open)
                 .filter(|(_, first_offset)| (0..offset).contains(first_offset)),
         );
+
         // Uploading is needed to free space.
         ignore_disk_full(block_for_sync(|| {
             writer.producers.store_snapshot(offset, &snapshot)

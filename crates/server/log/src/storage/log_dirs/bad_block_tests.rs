@@ -37,6 +37,7 @@ fn filled_replica() -> Replica {
         .log()
         .truncate_fully_and_start_at(0)
         .expect("begun with that config");
+
     for n in 0..BATCH_COUNT {
         if n > 0 && n % 50 == 0 {
             replica.log().roll().expect("rolled");
@@ -47,6 +48,7 @@ fn filled_replica() -> Replica {
             &"\0".repeat(if n % 50 == 25 { 9000 } else { 800 }),
         );
     }
+
     replica
 }
 
@@ -121,6 +123,7 @@ fn run_check(dir: &Path) -> (check::CheckedLog, Vec<Finding>) {
 fn bad_blocks_cost_only_their_batches_and_another_replica_repairs_them() {
     let sound = filled_replica();
     let last = last_block(&sound, 1);
+
     // Block 6 lies within one value. Segment 2 is the active one.
     let places: [(usize, &[u64]); 7] = [
         (0, &[0]),
@@ -131,16 +134,19 @@ fn bad_blocks_cost_only_their_batches_and_another_replica_repairs_them() {
         (2, &[3, 9]),
         (2, &[last - 1, last]),
     ];
+
     for (segment, blocks) in places {
         for finder in ["the scrub", "a consumer", "a start"] {
             let case = format!("{finder} and blocks {blocks:?} of segment {segment}");
             let mut replica = filled_replica().restart(|_| {});
             let _bad = inject_bad_blocks(&replica.segment(segment), blocks);
+
             match finder {
                 "the scrub" => replica.scrub(),
                 "a start" => replica = replica.restart(|_| {}),
                 _ => {}
             }
+
             let expected = offsets_in_blocks(&sound, segment, blocks);
             assert!(
                 finder != "the scrub" || damaged_offsets(&replica) == expected,
@@ -162,6 +168,7 @@ fn bad_blocks_cost_only_their_batches_and_another_replica_repairs_them() {
                 failing_offsets(&replica, &sound).is_empty() && !replica.set_aside().is_empty(),
                 "{case}"
             );
+
             append(&replica, BATCH_COUNT, "later");
             assert_eq!(
                 replica
@@ -226,6 +233,7 @@ fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
         let path = replica.segment(segment);
         let before = sound.content();
         let bad = [&replica, &twin].map(|it| BadSector::new(&it.segment(segment), 3 * BLOCK_BYTES));
+
         for is_clean in [true, false] {
             replica.scrub();
             replica.log().retry_bad_blocks();
@@ -233,12 +241,14 @@ fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
                 replica.repair_from(&twin),
                 Err(RepairError::NoSource(_))
             ));
+
             append(&replica, BATCH_COUNT, "later");
             assert_ne!(
                 replica.log().segment_paths().last(),
                 Some(&path),
                 "appends leave a file with a bad block"
             );
+
             replica.log().flush().expect("flushed");
             replica.dirs.checkpoint_offsets();
             replica = if is_clean {
@@ -251,6 +261,7 @@ fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
                 offsets_in_blocks(&sound, segment, &[3])
             );
         }
+
         drop(bad);
         assert!(is_online(&replica) && replica.content().starts_with(&before));
     }
@@ -303,6 +314,7 @@ fn a_transient_error_leaves_no_damage() {
             if is_scrub {
                 replica.scrub();
             }
+
             assert!(
                 failing_offsets(&replica, &sound).is_subset(&offsets_in_blocks(&sound, 1, &[3]))
             );
@@ -310,12 +322,14 @@ fn a_transient_error_leaves_no_damage() {
                 reads > 1 || !replica.log().has_damage(),
                 "a single error is retried at once"
             );
+
             drop(bad);
             if is_scrub {
                 replica.scrub()
             } else {
                 replica.log().retry_bad_blocks()
             }
+
             assert!(
                 is_online(&replica)
                     && !replica.log().has_damage()
@@ -341,6 +355,7 @@ fn a_block_that_is_readable_again_but_corrupt_stays_damaged() {
 #[test]
 fn a_disk_that_fails_writes_too_goes_offline() {
     type DamageDetector = fn(&Replica);
+
     let finders: [DamageDetector; 3] = [
         Replica::scrub,
         |replica| replica.log().retry_bad_blocks(),
@@ -352,6 +367,7 @@ fn a_disk_that_fails_writes_too_goes_offline() {
             ))
         },
     ];
+
     for find in finders {
         let replica = filled_replica();
         let _bad = BadSector::new(&replica.segment(0), 0);
@@ -372,11 +388,13 @@ fn a_repair_that_fails_at_any_step_loses_nothing() {
         replica.scrub();
         replica.log().flush().expect("flushed");
         replica.dirs.checkpoint_offsets();
+
         let source = MemorySource(sound.log().read_verified(50, 1 << 20).expect("read"));
         faults::fail_with(operations, ErrorKind::Other);
         let repaired = replica.log().repair(&replica.log().damage()[0], &[&source]);
         faults::clear();
         drop(bad);
+
         let replica = kill(replica);
         assert!(replica.content() == sound.content(), "{operations}");
         assert!(
@@ -385,6 +403,7 @@ fn a_repair_that_fails_at_any_step_loses_nothing() {
                 .iter()
                 .any(|path| path.to_string_lossy().contains(".repair"))
         );
+
         if repaired.is_ok() {
             break;
         }
@@ -423,6 +442,7 @@ impl Source for MemorySource {
 #[ignore = "slow"]
 fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
     const RECORDS: i64 = 1400;
+
     for (suffix, block) in [
         ("index", 0),
         ("index", 1),
@@ -442,12 +462,14 @@ fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
             .expect("begun with that config");
         (0..RECORDS).for_each(|n| append(&replica, n, "value"));
         replica.log().roll().expect("rolled");
+
         let path = replica.segment(0).with_extension(suffix);
         let mut replica = replica.restart(|_| {});
         let _bad = BadSector::new(&path, block * BLOCK_BYTES);
         assert!(
             fs::read(&path).is_err() && fs::size(&path).expect("read") > Some(block * BLOCK_BYTES)
         );
+
         let lookups = |replica: &Replica| {
             for n in (0..RECORDS).step_by(97).chain([RECORDS - 1]) {
                 let batch = replica.log().read_verified(n, 1).expect("read");
@@ -463,6 +485,7 @@ fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
             }
         };
         lookups(&replica);
+
         replica = replica.restart(|dir| {
             let found = run_check(dir).1;
             assert!(matches!(&found[..], [Finding { path: of, repair: Repair::Lossless(_), .. }] if *of == path), "{found:?}");
@@ -473,6 +496,7 @@ fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
             is_online(&replica) && !replica.log().has_damage() && fs::read(&path).is_ok(),
             "{suffix} {block}"
         );
+
         lookups(&replica);
         replica.restart(|dir| assert_eq!(run_check(dir).1, []));
     }
@@ -522,6 +546,7 @@ fn check_reports_a_bad_block_and_accept_loss_removes_it() {
         let replica = filled_replica();
         let path = replica.segment(segment);
         let _bad = BadSector::new(&path, block * BLOCK_BYTES);
+
         let replica = replica.restart(|dir| {
             let (log, found) = run_check(dir);
             let named: Vec<_> = found
@@ -534,6 +559,7 @@ fn check_reports_a_bad_block_and_accept_loss_removes_it() {
             );
             accept_loss_of_ranges(dir, 1);
         });
+
         let lost = offsets_in_blocks(&sound, segment, &[block]);
         let records = records_from(&replica.log(), 0, 9999, FetchIsolation::LogEnd);
         assert!(
@@ -562,6 +588,7 @@ fn recovery_and_accept_loss_keep_the_batches_after_a_bad_block() {
         let dir = replica.log().dir();
         let Replica { dirs, node } = replica;
         drop(dirs);
+
         let file = fs::open_for_writing(&path).expect("opened");
         let written = if is_torn { size - 850 } else { size };
         file.set_len(written).expect("cut");
@@ -571,11 +598,13 @@ fn recovery_and_accept_loss_keep_the_batches_after_a_bad_block() {
             written
         })
         .expect("padded");
+
         let _bad = BadSector::new(&path, 3 * BLOCK_BYTES);
         let advice = format!(
             "wait until it is the leader, then delete {} and start",
             dir.display()
         );
+
         if is_recovered {
             let options = || LogOptions::new(&dir, tp(0), sound.log().config(), node.clock.clone());
             assert!(
@@ -597,6 +626,7 @@ fn recovery_and_accept_loss_keep_the_batches_after_a_bad_block() {
                 "{case}"
             );
         }
+
         assert!(
             run_check(&dir)
                 .1
@@ -611,6 +641,7 @@ fn recovery_and_accept_loss_keep_the_batches_after_a_bad_block() {
             1 + usize::from(is_torn && !is_recovered),
             "{case}"
         );
+
         let dirs = node.start();
         let (log, lost) = (
             dirs.log(&tp(0)).expect("online"),
@@ -639,6 +670,7 @@ fn recovery_leaves_a_bad_block_to_the_repair_and_fails_only_at_the_log_end() {
         let replica = filled_replica();
         let hit = offsets_in_blocks(&sound, segment, &[block]);
         let _bad = BadSector::new(&replica.segment(segment), block * BLOCK_BYTES);
+
         if (segment, block) == (2, last) {
             let path = replica.segment(2);
             let dir = replica.log().dir();
@@ -657,6 +689,7 @@ fn recovery_leaves_a_bad_block_to_the_repair_and_fails_only_at_the_log_end() {
             assert_eq!(fs::size(&path).expect("a size"), size);
             continue;
         }
+
         let replica = kill(replica);
         replica.log().update_high_watermark(BATCH_COUNT);
         assert_eq!(
@@ -688,6 +721,7 @@ fn aborted_records_stay_hidden_after_recovery_has_skipped_a_bad_block() {
         sound.log().aborted_transactions(0, 80).expect("read")
     );
     assert!(replica.repair_from(&sound).expect("repaired"));
+
     let (all, kept) = (
         committed(&sound.log(), 1000),
         committed(
@@ -713,11 +747,13 @@ fn an_unreadable_transaction_index_is_rebuilt_while_the_log_is_open() {
             replica.segment(segment).with_extension("txnindex"),
         );
         let (before, _bad) = (fs::read(&path).expect("read"), BadSector::new(&path, 0));
+
         match segment {
             0 => assert!(log.truncate_to(2).is_err()),
             1 => assert!(log.aborted_transactions(0, 80).is_err()),
             _ => replica.scrub(),
         }
+
         assert_eq!(
             (
                 log.rebuild_txn_indexes().expect("rebuilt"),

@@ -143,6 +143,7 @@ impl LogDirs {
                     .collect(),
             };
         }
+
         let found = known
             .partitions
             .iter()
@@ -156,6 +157,7 @@ impl LogDirs {
     fn filthiest(&self) -> Option<(HostedLog, Cleanable)> {
         let now_ms = self.options.clock.now_ms();
         let mut compacted = self.compacted();
+
         // Skip tiered logs, which can inherit compaction from a changed default but have remote
         // data.
         compacted.retain(|hosted| {
@@ -163,6 +165,7 @@ impl LogDirs {
                 && !hosted.log.is_tiered()
                 && !hosted.log.is_uncleanable()
         });
+
         let mut filthiest = None::<(f64, HostedLog, Cleanable)>;
         let mut max_ratio = 0.0f64;
         let mut max_overdue_ms = 0;
@@ -175,10 +178,12 @@ impl LogDirs {
                 tracing::warn!(topic_partition = %hosted.log.topic_partition(), start, "the cleaner's checkpoint lies outside the log");
                 hosted.log.cleaning().set_cleaned_to(Some(start));
             }
+
             let ratio = found.dirty_ratio();
             max_ratio = max_ratio.max(ratio);
             max_overdue_ms = max_overdue_ms.max(found.overdue_ms);
             let is_wanted = found.is_wanted(hosted.log.config().min_cleanable_dirty_ratio);
+
             // Retries come last, so that many logs without space cannot starve the others.
             let rank = ratio - f64::from(hosted.log.cleaning().space_wait().is_some());
             if !is_wanted {
@@ -189,6 +194,7 @@ impl LogDirs {
                 filthiest = Some((rank, hosted, found));
             }
         }
+
         self.metrics(|metrics| {
             metrics.max_dirty_percent = 100.0 * max_ratio;
             metrics.max_compaction_delay_ms = max_overdue_ms;
@@ -227,12 +233,14 @@ impl LogDirs {
             clock: &**clock,
             stopping: &self.cleaners.stopping,
         };
+
         // Measure first, because a file system may free a removed segment's space only later.
         let (total, free) = usable_space(&log.dir()).unwrap_or_default();
         match cleaner.clean(log, cleanable) {
             Ok(round) => {
                 log.cleaning().on_cleaned(round.end_offset);
                 log.cleaning().set_space_wait(None);
+
                 let counts = round.counts;
                 let clean_time_ms = clock.monotonic_ms() - began_ms;
                 tracing::info!(
@@ -247,9 +255,11 @@ impl LogDirs {
                     ms = clean_time_ms,
                     "compacted the log"
                 );
+
                 if counts.without_key > 0 {
                     tracing::info!(%topic_partition, count = counts.without_key, "records without a key were removed");
                 }
+
                 self.metrics(|metrics| {
                     metrics.recopy_percent =
                         100.0 * counts.bytes_kept as f64 / counts.bytes_read.max(1) as f64;
@@ -439,6 +449,7 @@ mod tests {
             },
             ..LogConfig::default()
         });
+
         let compacted = || {
             dirs.compacted()
                 .iter()
@@ -447,11 +458,13 @@ mod tests {
         };
         let first = node.create(&dirs, 0);
         assert!(compacted().is_empty());
+
         dirs.create(&tp(1), Uuid::from_u128(5), None, Arc::clone(&compact))
             .expect("created");
         assert_eq!(compacted(), [1]);
         first.update_config(compact);
         assert_eq!(compacted(), [0, 1]);
+
         first.update_config(Arc::default());
         dirs.delete(&tp(1)).expect("deleted");
         assert!(compacted().is_empty());

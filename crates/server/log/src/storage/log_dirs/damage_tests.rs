@@ -179,12 +179,14 @@ pub(super) fn find_unreadable_offsets(
     };
     let end = sound.log_end_offset();
     let first = random.below(1000) as i64;
+
     let fails = |offset: &i64| {
         let max_bytes = [1, 250, 5000][(*offset % 3) as usize];
         let read = log.read(*offset, max_bytes, true, FetchIsolation::HighWatermark);
         if is_damage(&read) {
             return true;
         }
+
         let got = batches(bytes_of(&read.expect("read").records));
         let right = batches(bytes_of(
             &sound
@@ -192,14 +194,17 @@ pub(super) fn find_unreadable_offsets(
                 .expect("read")
                 .records,
         ));
+
         // Compare only the common prefix, because a rebuilt log has different segment boundaries.
         assert!(
             !got.is_empty() && got.iter().zip(&right).all(|(got, right)| got == right),
             "offset {offset}: {:?}",
             log.damage()
         );
+
         false
     };
+
     (0..end)
         .map(|n| (first + n * 7) % end)
         .filter(fails)
@@ -218,6 +223,7 @@ fn random_histories_with_a_corrupt_old_segment() {
         let content = fs::read(&path).expect("read");
         let batch_bytes = replica.log().size_bytes() as usize / BATCH_COUNT as usize;
         let batch = random.below((content.len() / batch_bytes) as u64) as usize * batch_bytes;
+
         let (position, bytes) = match seed % 4 {
             0 => {
                 let position = batch
@@ -241,6 +247,7 @@ fn random_histories_with_a_corrupt_old_segment() {
                 all[random.below(1000) as usize..][..512].to_vec(),
             ),
         };
+
         let spoil = |_: &Path| {
             overwrite(
                 &path,
@@ -248,6 +255,7 @@ fn random_histories_with_a_corrupt_old_segment() {
                 &bytes[..bytes.len().min(content.len() - position)],
             )
         };
+
         match random.below(3) {
             0 => spoil(&path),
             1 => replica = replica.restart(spoil),
@@ -258,17 +266,20 @@ fn random_histories_with_a_corrupt_old_segment() {
                 });
             }
         }
+
         let (log, spoiled) = (replica.log(), fs::read(&path).expect("read"));
         assert_eq!(spoiled.len(), content.len(), "nothing is cut");
         if random.one_in(2) {
             replica.scrub();
         }
+
         let failed = find_unreadable_offsets(&log, &sound.log(), &mut random);
         let named: BTreeSet<i64> = log
             .damage()
             .into_iter()
             .flat_map(|damage| damage.offsets)
             .collect();
+
         // Allow one extra failure: the first read may fail at an offset from a corrupt header.
         assert!(
             failed.difference(&named).count() <= 1 && named.len() <= 24,
@@ -279,6 +290,7 @@ fn random_histories_with_a_corrupt_old_segment() {
             find_unreadable_offsets(&log, &sound.log(), &mut random),
             named
         );
+
         replica.repair_from(&sound).expect("repaired");
         assert!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut random).is_empty());
         assert_eq!(replica.set_aside().is_empty(), named.is_empty());
@@ -350,6 +362,7 @@ fn checkpointed_damage_is_found_again_after_a_restart() {
 #[test]
 fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
     type Reader = fn(&Replica, i64) -> bool;
+
     let readers: [(&str, Reader); 7] = [
         ("a consumer", |it, offset| {
             is_damage(
@@ -395,6 +408,7 @@ fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
             true
         }),
     ];
+
     for (name, stops) in readers {
         let (replica, offset) = replica_with_zeroed_segment();
         let before = replica.content();
@@ -411,6 +425,7 @@ fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
             "{name}"
         );
         assert!(replica.content() == before, "{name}");
+
         produce(
             &replica.log(),
             &batch(-1, -1, false, &[("key", Some("value"))]),
@@ -429,6 +444,7 @@ fn the_active_segment_is_verified_for_a_copy_and_once_it_has_aged() {
             log.read(offset, 100, true, FetchIsolation::HighWatermark)
                 .is_ok()
         );
+
         (0..2).filter(|_| is_aged).for_each(|_| log.age());
         assert!(is_damage(&log.read(
             offset,
@@ -463,6 +479,7 @@ fn a_segment_with_a_lost_tail_is_reported_as_corrupt() {
         )
         .expect("cut")
     });
+
     let lost = replica.log().all_segments()[1].base_offset() + 4
         ..replica.log().all_segments()[2].base_offset();
     assert_eq!(
@@ -485,6 +502,7 @@ fn the_time_index_shows_that_a_segment_has_lost_its_last_batch() {
             .expect("read")
             .expect("there");
         replica.log().flush().expect("flushed");
+
         let Replica { dirs, node } = replica;
         is_clean.then(|| dirs.shutdown(1));
         drop(dirs);
@@ -494,6 +512,7 @@ fn the_time_index_shows_that_a_segment_has_lost_its_last_batch() {
             position,
         )
         .expect("cut");
+
         // The offset index has no entry for the last batch.
         fs::write(&path.with_extension("index"), &[]).expect("emptied");
         let replica = Replica {
@@ -501,10 +520,12 @@ fn the_time_index_shows_that_a_segment_has_lost_its_last_batch() {
             node,
         };
         replica.log().update_high_watermark(BATCH_COUNT * 2);
+
         if scrubs {
             replica.scrub();
             assert!(replica.log().has_damage());
         }
+
         assert_eq!(
             find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)),
             (next - 2..next).collect(),
@@ -521,6 +542,7 @@ fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
     let ((replica, offset), (twin, _)) =
         (replica_with_zeroed_segment(), replica_with_zeroed_segment());
     replica.scrub();
+
     let with_hole = Replica::empty(false);
     for batch in Batches::new(&Replica::with_records().content())
         .flatten()
@@ -531,6 +553,7 @@ fn a_source_with_the_same_damage_or_a_hole_repairs_nothing() {
             .append_as_follower(batch.bytes())
             .expect("appended");
     }
+
     let before = replica.content();
     for source in [twin, with_hole] {
         assert!(matches!(
@@ -562,6 +585,7 @@ fn a_differently_compacted_log_is_rebuilt_entirely() {
             .iter()
             .any(|path| fs::exists(&path.join(format!("{:020}.log", 0))))
     );
+
     let replica = replica.restart(|_| {});
     assert_eq!(
         committed(&replica.log(), 1000),
@@ -586,17 +610,20 @@ fn recovery_keeps_the_segments_after_a_damaged_end_and_the_synced_bytes_that_it_
     log.flush().expect("flushed");
     replica.dirs.checkpoint_offsets();
     produce(&log, &plain_batch(START_MS, &["unsynced"]));
+
     let [before, active] = [count - 2, count - 1].map(|n| log.all_segments().swap_remove(n));
     overwrite(before.path(), before.size_bytes() as usize - 200, &[0; 200]);
     overwrite(active.path(), 100, &[0; 10]);
     let size = active.size_bytes();
     let Replica { dirs, node } = replica;
     drop((dirs, log));
+
     let replica = Replica {
         dirs: Arc::new(node.start()),
         node,
     };
     assert_eq!(replica.log().log_end_offset(), active.base_offset() + 2);
+
     let kept: Vec<_> = replica
         .set_aside()
         .iter()
@@ -697,17 +724,20 @@ fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
                 &batch(7, sequence, true, &[("key", Some("value"))]),
             )
         };
+
         for sequence in 0..5 {
             if sequence == 3 {
                 replica.log().roll().expect("rolled");
             }
             append(&replica, sequence);
         }
+
         end_transaction(&replica.log(), 7, true);
         append(&replica, 5);
         if !next_is_open {
             end_transaction(&replica.log(), 7, false);
         }
+
         let place = |&offset: &i64| {
             let segment = replica
                 .log()
@@ -718,6 +748,7 @@ fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
                 segment.position_of(offset).expect("read").expect("there") as usize + 30,
             )
         };
+
         let places: Vec<_> = damaged.iter().map(place).collect();
         let replica = replica.restart(|dir| {
             places
@@ -728,6 +759,7 @@ fn an_accepted_loss_keeps_a_commit_wherever_its_transaction_is_damaged() {
         if next_is_open {
             end_transaction(&replica.log(), 7, false);
         }
+
         let sound = 5 - damaged.iter().filter(|&&offset| offset < 5).count();
         assert_eq!(
             committed(&replica.log(), 1000).len(),
@@ -747,6 +779,7 @@ fn an_accepted_loss_keeps_a_commit_before_an_abort_without_records() {
     [true, false]
         .into_iter()
         .for_each(|commits| end_transaction(&replica.log(), 7, commits));
+
     let (before, segment) = (
         committed(&replica.log(), 1000),
         replica.log().all_segments().remove(0),
@@ -779,6 +812,7 @@ fn a_damaged_abort_marker_does_not_cut_the_active_segment() {
         }
         replica
     };
+
     let sound = filled();
     let replica = filled();
     let segment = replica.log().all_segments().remove(0);
@@ -788,6 +822,7 @@ fn a_damaged_abort_marker_does_not_cut_the_active_segment() {
         (replica.log().log_end_offset(), replica.log().has_damage()),
         (12, true)
     );
+
     replica.repair_from(&sound).expect("repaired");
     assert_eq!(
         committed(&replica.log(), 1000),
@@ -802,6 +837,7 @@ fn a_base_offset_that_is_too_low_is_found_by_a_read_that_begins_there() {
         .position_of(34)
         .expect("read")
         .expect("there");
+
     for (position, offset) in [(position, 34), (position - 162, 30)] {
         overwrite(
             &replica.segment(0),
@@ -875,11 +911,13 @@ fn a_replica_truncated_in_an_offset_gap_refetches_the_gap() {
             .begin_move(&tp(0), replica.node.dirs[1].path())
             .expect("begun")
     );
+
     copy();
     replica.log().truncate_to(5).expect("cut");
     copy();
     replica.log().truncate_to(0).expect("cut");
     (0..7).for_each(|offset| append(offset, 2));
+
     let content = replica.content();
     copy();
     assert!(
@@ -920,10 +958,12 @@ fn a_lost_or_short_segment_is_detected_before_the_next_checkpoint() {
         let path = replica.segment(n);
         let segments = sound.log().all_segments();
         replica.log().flush().expect("flushed");
+
         // Two kills in a row.
         for is_first in [true, false] {
             let Replica { dirs, node } = replica;
             drop(dirs);
+
             if is_first {
                 let shorten = |batches: usize| {
                     fs::write(
@@ -935,11 +975,13 @@ fn a_lost_or_short_segment_is_detected_before_the_next_checkpoint() {
                     .map_or_else(|| fs::remove_file(&path), shorten)
                     .expect("lost");
             }
+
             replica = Replica {
                 dirs: Arc::new(node.start()),
                 node,
             };
             replica.log().update_high_watermark(BATCH_COUNT * 2);
+
             let lost = segments[n].base_offset() + 2 * batches_left.unwrap_or(0) as i64
                 ..segments[n + 1].base_offset();
             assert_eq!(
@@ -981,6 +1023,7 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
                 remove_clean_shutdown(dir.parent().expect("a log directory")).expect("removed");
             }
         });
+
         if is_clean {
             assert!(
                 replica.log().has_damage()
@@ -992,13 +1035,16 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
                 replica.log().gap_before_last_batch().map(|gap| gap.start),
                 Some(BATCH_COUNT * 2 - 2)
             );
+
             replica.log().update_config(config(true));
             assert_eq!(
                 replica.log().gap_before_last_batch(),
                 None,
                 "compaction can have left it"
             );
+
             replica.log().update_config(config(false));
+
             // Truncate to the leader's log end offset.
             replica
                 .log()
@@ -1101,9 +1147,11 @@ fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
             .concat();
             replica.log().append_as_follower(&batch).expect("appended");
         }
+
         replica.log().update_high_watermark(i64::MAX);
         replica
     };
+
     let all = &[0, 1, 2, 3, 4, 5, 6][..];
     for (case, own, start, source, is_hole) in [
         ("lost", all, 0, replica(all, 0), true),
@@ -1142,6 +1190,7 @@ fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
                 .all(|it| it.is_hole() && it.offsets == (3..6)),
             "{case}"
         );
+
         own.log().forget_holes();
         assert!(!is_damage(&own.log().read_verified(5, 1)), "{case}");
         own.log().find_holes(&source).expect("compared");

@@ -84,10 +84,12 @@ impl LogDirs {
                 });
             }
         });
+
         self.end_loading();
         for (topic_partition, offset) in recovery_points.into_inner().into_iter().flatten() {
             self.check_recovery_point(&topic_partition, offset);
         }
+
         let loaded = self.options.progress.now();
         if loaded.segments_recovered > 0 {
             tracing::info!(
@@ -114,6 +116,7 @@ impl LogDirs {
         progress
             .logs_found
             .fetch_add((count + futures.len()) as u64, Ordering::AcqRel);
+
         if count > 0 {
             match dir.had_clean_shutdown {
                 true => tracing::info!(
@@ -125,6 +128,7 @@ impl LogDirs {
                 ),
             }
         }
+
         let next = AtomicUsize::new(0);
         let loaded = AtomicUsize::new(0);
         let said_ms = Mutex::new(began_ms);
@@ -147,13 +151,16 @@ impl LogDirs {
                     progress,
                 );
             }
+
             Ok(())
         };
+
         let work = &work;
         let threads = self
             .options
             .recovery_threads_per_data_dir
             .clamp(1, count.max(1));
+
         std::thread::scope(|scope| {
             let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
             let results: Vec<_> = workers
@@ -162,6 +169,7 @@ impl LogDirs {
                 .collect();
             results.into_iter().collect::<Result<(), _>>()
         })?;
+
         for (path, topic_partition) in futures {
             let options =
                 self.log_options(dir, path, &topic_partition, config(&topic_partition.topic));
@@ -172,6 +180,7 @@ impl LogDirs {
                 },
                 false,
             )?;
+
             self.futures().insert(
                 topic_partition,
                 HostedLog {
@@ -181,12 +190,14 @@ impl LogDirs {
             );
             progress.logs_loaded.fetch_add(1, Ordering::AcqRel);
         }
+
         if count > 0 {
             tracing::info!(
                 "loaded {count} logs from {path} in {} ms",
                 self.options.clock.monotonic_ms().saturating_sub(began_ms)
             );
         }
+
         Ok(checkpoints)
     }
 
@@ -203,6 +214,7 @@ impl LogDirs {
             if name == CLUSTER_METADATA_DIR || name == REMOTE_LOG_INDEX_CACHE {
                 continue;
             }
+
             if name.ends_with(DELETE_DIR_SUFFIX) {
                 self.deleted()
                     .push((self.due_ms(LogConfig::default().file_delete_delay_ms), path));
@@ -223,6 +235,7 @@ impl LogDirs {
                 tracing::warn!(path = %path.display(), "not the directory of a partition");
             }
         }
+
         Ok((found, futures))
     }
 
@@ -255,6 +268,7 @@ impl LogDirs {
                 config(&topic_partition.topic),
             )
         };
+
         let log = Log::load(
             options,
             checkpoints.log_start_offsets.contains_key(topic_partition),
@@ -266,6 +280,7 @@ impl LogDirs {
                 .copied()
                 .unwrap_or(0),
         );
+
         log.cleaning().set_cleaned_to(
             checkpoints
                 .cleaned_to
@@ -279,6 +294,7 @@ impl LogDirs {
                 log: Arc::new(log),
             },
         );
+
         Ok(())
     }
 

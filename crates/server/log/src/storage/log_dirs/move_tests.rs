@@ -112,6 +112,7 @@ fn an_orphaned_future_replica_is_promoted_or_marked_stray() {
         let (node, dirs) = node_with_future_replica();
         drop(dirs);
         fs::remove_dir_all(&node.dirs[0].path().join("t-0")).expect("removed");
+
         let dirs = node.start();
         let log = dirs
             .create(
@@ -121,6 +122,7 @@ fn an_orphaned_future_replica_is_promoted_or_marked_stray() {
                 Arc::default(),
             )
             .expect("created");
+
         dirs.copy_to_future(&tp(0), 1000).expect("nothing to copy");
         assert_eq!(
             (
@@ -161,11 +163,13 @@ fn the_new_directory_is_reported_only_while_the_move_can_complete() {
             ),
             (new, new)
         );
+
         match end {
             0 | 1 => fail_directory(&dirs, node.dirs[end].path()),
             2 => dirs.cancel_move(&tp(0)).expect("cancelled"),
             _ => drop(complete_move(&dirs, 0)),
         }
+
         assert_eq!(
             dirs.announced_directory_of(&tp(0)),
             if end < 3 { old } else { new }

@@ -136,13 +136,16 @@ impl LogDirs {
         path: &Path,
     ) -> Result<bool, MoveError> {
         const MAX_UNIQUE_SUFFIX_LEN: usize = 1 + 32;
+
         // Bound the map, because these replicas may never be assigned to this broker.
         const MAX_PREFERRED_DIR_ENTRIES: usize = 100_000;
+
         let name_len =
             topic_partition.to_string().len() + MAX_UNIQUE_SUFFIX_LEN + FUTURE_DIR_SUFFIX.len();
         if name_len > 255 {
             return Err(MoveError::NameTooLong);
         }
+
         let same = |known: &Path| {
             known == path || std::path::absolute(known).is_ok_and(|known| known == path)
         };
@@ -152,9 +155,11 @@ impl LogDirs {
         if !self.dirs[wanted].health.is_online() {
             return Err(MoveError::Offline);
         }
+
         if self.dirs[wanted].cordoned.load(Ordering::Relaxed) {
             return Err(MoveError::Cordoned);
         }
+
         let _turn = self.moves.turn();
         let current = {
             let logs = self.hosted();
@@ -170,6 +175,7 @@ impl LogDirs {
         if !self.is_online(&current) || current.log.is_frozen() {
             return Err(MoveError::Offline);
         }
+
         if self
             .futures()
             .get(topic_partition)
@@ -177,16 +183,20 @@ impl LogDirs {
         {
             return Ok(true);
         }
+
         if let Some(future) = self.end_move(topic_partition) {
             self.discard(topic_partition, &future)?;
         }
+
         if current.dir == wanted {
             return Ok(false);
         }
+
         // An offline directory may hold another future log, which could reappear later.
         if self.dirs.iter().any(|dir| !dir.health.is_online()) {
             return Err(MoveError::Offline);
         }
+
         let dir = &self.dirs[wanted];
         let _name = dir.reserve_name(topic_partition)?;
         let future_path = dir
@@ -310,6 +320,7 @@ impl LogDirs {
         let Some(future) = self.future(topic_partition) else {
             return Ok(None);
         };
+
         let Some(current) = self
             .hosted()
             .get(topic_partition)
@@ -318,18 +329,22 @@ impl LogDirs {
         else {
             return Ok(None);
         };
+
         if current.log.is_frozen() {
             return Ok(None);
         }
+
         if !self.is_online(&future) {
             tracing::warn!(%topic_partition, "cancelling the replica move: the destination log \
                                               directory is offline");
             self.end_move(topic_partition);
             return Ok(None);
         }
+
         if future.dir == current.dir || future.log.topic_id() != current.log.topic_id() {
             return self.mark_future_stray(topic_partition).map(|()| None);
         }
+
         Ok(Some((current, future)))
     }
 
@@ -363,6 +378,7 @@ impl LogDirs {
         else {
             return Ok(0);
         };
+
         let truncations = current.truncations();
         future.set_tier_config(current.tier_config())?;
         let start = current.log_start_offset();
@@ -372,11 +388,13 @@ impl LogDirs {
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
         }
+
         // A copy truncated into a gap has no epoch that could reveal divergence.
         let is_empty = future.size_bytes() == 0 && future.log_end_offset() > local_start;
         if future.log_end_offset() < local_start || future.log_start_offset() > start || is_empty {
             future.begin_as_copy_of(&current)?;
         }
+
         let max_bytes = max_bytes.min(future.config().segment_bytes.max(0) as usize);
         let bytes = match current.read_verified(future.log_end_offset(), max_bytes) {
             Ok(bytes) => bytes,
@@ -387,6 +405,7 @@ impl LogDirs {
             // Appending after stale records would hide the divergence from the next step.
             return Ok(1);
         }
+
         if !bytes.is_empty() {
             match future.append_as_follower(&bytes) {
                 Ok(_) => future.write_back(i64::MAX)?,
@@ -394,6 +413,7 @@ impl LogDirs {
                 Err(error) => return Err(MoveError::Copy(error.to_string())),
             }
         }
+
         future.maybe_increment_high_watermark(current.high_watermark());
         future.maybe_increment_log_start_offset(start)?;
         Ok(bytes.len())
@@ -489,6 +509,7 @@ impl LogDirs {
         let dir = &self.dirs[future.dir];
         let high_watermark = source.high_watermark();
         future.log.flush()?;
+
         for (name, offset) in [
             (LOG_START_OFFSET_CHECKPOINT, log_start_offset),
             (HIGH_WATERMARK_CHECKPOINT, high_watermark),
@@ -499,8 +520,10 @@ impl LogDirs {
                 offset,
             ))?;
         }
+
         let continue_producers =
             |log: &Log| current.map_or(Ok(()), |current| log.copy_producer_state_from(current));
+
         // Copy the producer state now for the snapshot, and again below for the in-memory part.
         continue_producers(&future.log)?;
         future.log.close()?;
@@ -513,6 +536,7 @@ impl LogDirs {
             ..self.log_options(dir, path.clone(), topic_partition, source.config())
         };
         dir.health.note(fs::rename_unsynced(&from, &path))?;
+
         let opened = fs::sync_dir(&dir.path)
             .and_then(|()| Log::load(options, source.is_tiered()))
             .and_then(|log| {
@@ -520,6 +544,7 @@ impl LogDirs {
                 log.update_high_watermark(high_watermark);
                 continue_producers(&log).map(|()| log)
             });
+
         // On failure, undo the rename so that the copy does not conflict with the current log.
         let log = Arc::new(
             dir.health
@@ -535,7 +560,9 @@ impl LogDirs {
                 log: log.clone(),
             },
         );
+
         log.wake_tier();
+
         // Adding the partition to `gone` triggers an early rewrite of the checkpoints.
         dir.gone().insert(topic_partition.clone());
         Ok(log)
@@ -555,6 +582,7 @@ fn truncate_diverged(current: &Log, future: &Log) -> Result<(), StorageError> {
         if common == epoch && future.log_end_offset() <= end {
             return Ok(());
         }
+
         let own_end = match future.end_offset_for_epoch(common) {
             Some((found, own_end)) if found == common => own_end.min(end),
             Some((_, own_end)) => own_end,
@@ -564,5 +592,6 @@ fn truncate_diverged(current: &Log, future: &Log) -> Result<(), StorageError> {
             return Ok(());
         }
     }
+
     Ok(())
 }

@@ -96,6 +96,7 @@ impl LogDirs {
         // Do not hold the `logs` lock during I/O, or a hung disk would block all readers.
         let claim = CreationGuard::new(self, topic_partition);
         self.recover_future(topic_partition, topic_id, directory)?;
+
         let known = self.hosted().get(topic_partition).cloned();
         if let Some(hosted) = known {
             self.dirs[hosted.dir].health.check()?;
@@ -116,12 +117,14 @@ impl LogDirs {
                 }
             };
         }
+
         let online = || (0..self.dirs.len()).filter(|&index| self.dirs[index].health.is_online());
         let preferred = self
             .preferred()
             .remove(topic_partition)
             .filter(|&index| self.dirs[index].health.is_online());
         let wanted = || directory.and_then(|id| online().find(|&index| self.dirs[index].id == id));
+
         let emptiest = || {
             let logs = self.hosted();
             let futures = self.futures();
@@ -133,17 +136,21 @@ impl LogDirs {
                 )
             })
         };
+
         let index = preferred
             .or_else(wanted)
             .or_else(emptiest)
             .ok_or(LogDirsError::AllOffline)?;
         let dir = &self.dirs[index];
         claim.set_dir_index(index);
+
         let _name = dir.reserve_name(topic_partition)?;
         if dir.gone().contains(topic_partition) {
             self.checkpoint_dir(index)?;
         }
+
         let path = dir.path.join(topic_partition.to_string());
+
         // If the directory exists already, its content is unknown, so the log is opened as after an
         // unclean stop.
         let options = LogOptions {
@@ -151,6 +158,7 @@ impl LogDirs {
             ..self.log_options(dir, path, topic_partition, config)
         };
         let log = Arc::new(Log::open(options)?);
+
         {
             let mut logs = self.hosted_logs_mut();
             // If the disk has hung meanwhile, the partition may have a log in another directory.
@@ -163,6 +171,7 @@ impl LogDirs {
                 },
             );
         }
+
         dir.health.checkpoints.mark_small_files_due();
         Ok(log)
     }
@@ -259,11 +268,13 @@ impl LogDirs {
                 }
             }
         }
+
         let due: Vec<PathBuf> = self
             .deleted()
             .extract_if(.., |(due_ms, _)| *due_ms <= now_ms)
             .map(|(_, path)| path)
             .collect();
+
         for path in due {
             let Err(error) = fs::remove_dir_all(&path) else {
                 continue;
@@ -276,6 +287,7 @@ impl LogDirs {
                 tracing::warn!(%error, "cannot remove a deleted partition");
             }
         }
+
         self.prune_truncated_record_dirs();
         for (index, dir) in self.dirs.iter().enumerate() {
             let checkpoints = &dir.health.checkpoints;

@@ -73,10 +73,12 @@ impl LogDirs {
                 QuarantineEntry::TRUNCATED,
             ),
         ];
+
         let kind = kinds
             .iter()
             .find(|(dir, _)| fs::is_dir(dir))
             .map_or(QuarantineEntry::STRAY, |(_, kind)| *kind);
+
         // A stray can have thousands of files, and does not grow.
         let bytes = known
             .as_ref()
@@ -88,6 +90,7 @@ impl LogDirs {
         let since_monotonic_ms = known.map_or(clock.monotonic_ms().cast_signed() - age_ms, |it| {
             it.since_monotonic_ms
         });
+
         Some(QuarantineEntry {
             path: path.to_owned(),
             name,
@@ -119,21 +122,25 @@ impl LogDirs {
         // Wait for a rebuild or truncation that writes to the entry, or it would fail the
         // directory.
         let _turn = (entry.kind == QuarantineEntry::DAMAGED).then(|| self.moves.turn());
+
         if let Some(log) = self
             .log(&entry.name)
             .filter(|log| log.dir().parent() == entry.path.parent())
         {
             log.wait_for_quarantine();
         }
+
         if !fs::exists(&entry.path) {
             return Ok(());
         }
+
         if Marker::read(&entry.path) != entry.marker {
             return Err(StorageError::new(
                 &entry.path,
                 std::io::Error::other("the entry has just changed"),
             ));
         }
+
         let deleted = entry
             .path
             .with_file_name(unique_dir_name(&entry.name, DELETE_DIR_SUFFIX));
@@ -142,6 +149,7 @@ impl LogDirs {
             Err(error) if error.is_full() => fs::remove_dir_all(&entry.path)?,
             renamed => renamed?,
         }
+
         self.deleted().push((0, deleted));
         tracing::info!(
             "deleted {} from the quarantine, because {reason}",

@@ -132,6 +132,7 @@ impl LogDirs {
         let truncations = log.truncations();
 
         let dir = &self.dirs[current.dir].path;
+
         // Require 25% headroom, so that the copy does not fill the disk.
         let needed = log.size_bytes() + log.size_bytes() / 4;
         let available = fs::space(dir)?.1;
@@ -141,6 +142,7 @@ impl LogDirs {
                 dir.display()
             )));
         }
+
         // The copy must not use the directory's checkpoints, which belong to the current log.
         let path = dir.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
         let options = LogOptions::new(
@@ -159,6 +161,7 @@ impl LogDirs {
             dir: current.dir,
             log: Arc::new(copy.inspect_err(|_| drop(fs::remove_dir_all(&path)))?),
         };
+
         Ok(LogRebuild {
             dirs: self,
             sources,
@@ -269,6 +272,7 @@ impl LogRebuild<'_> {
     fn switch_to_local_log(&self) -> Result<bool, RepairError> {
         let current = &self.current.log;
         let copy = &self.copy.log;
+
         // This log may have dropped the marker of a transaction that is open in the copy.
         let first_open = || {
             copy.active_producers()
@@ -277,11 +281,13 @@ impl LogRebuild<'_> {
                 .filter(|offset| *offset >= 0)
                 .min()
         };
+
         while let Some(offset) = first_open() {
             if !copy.truncate_to(offset)? {
                 return Ok(false);
             }
         }
+
         let offset = copy.log_end_offset();
         if current
             .damage()
@@ -290,6 +296,7 @@ impl LogRebuild<'_> {
         {
             return Ok(false);
         }
+
         tracing::warn!(
             "{}: the other replica is damaged too; copying from the local log from offset {offset}",
             current.topic_partition()
@@ -372,6 +379,7 @@ impl LogRebuild<'_> {
         let dirs = self.dirs;
         let current = &self.current.log;
         let topic_partition = current.topic_partition();
+
         // Appends are blocked now, so stop fetching from other replicas.
         self.sources = &[];
         while self.step()? {}
@@ -386,6 +394,7 @@ impl LogRebuild<'_> {
         if !is_current || !is_complete || current.truncations() != self.truncations {
             return Err(repair_error("the log changed during the rebuild"));
         }
+
         self.flush()?;
         let _paused = current.cleaning().abort_and_pause();
         let damage = current.damage();
@@ -393,11 +402,13 @@ impl LogRebuild<'_> {
         let aside = is_repair
             .then(|| damage::create_quarantine_dir(&current.dir(), topic_partition))
             .transpose()?;
+
         if let (Some(aside), None) = (&aside, self.own_from.get()) {
             damage.iter().try_for_each(|damage| {
                 damage::quarantine(&damage.path, damage.bytes.clone(), aside)
             })?;
         }
+
         let dir = &dirs.dirs[self.current.dir];
         let has_made_room = Cell::new(false);
         let make_room = |copy: &Path| {
@@ -413,6 +424,7 @@ impl LogRebuild<'_> {
             }
             Ok(future)
         };
+
         let is_tainted = damage
             .iter()
             .any(|damage| damage.taints != TaintedState::Nothing);
@@ -423,6 +435,7 @@ impl LogRebuild<'_> {
             Some(copied) => copied.start,
             None => current.earliest_start(),
         };
+
         let installed = dirs.promote_copy(
             topic_partition,
             &self.copy,
@@ -431,10 +444,12 @@ impl LogRebuild<'_> {
             knows_producers.then_some(current),
             make_room,
         );
+
         if let (Err(error), true) = (&installed, has_made_room.get()) {
             // The log may be closed now, so only a restart can recover.
             dir.health.fail(&error.to_fatal());
         }
+
         let log = installed?;
         if self.own_from.get().is_some() || self.recopy.is_some() {
             log.cleaning().set_cleaned_to(
@@ -444,6 +459,7 @@ impl LogRebuild<'_> {
                     .filter(|_| !log.config().cleanup_policy.compact),
             );
         }
+
         if let Some(future) = dirs.future(topic_partition) {
             log.cleaning().pause();
             // Ignore the error, which takes that directory offline and aborts the move.
@@ -451,6 +467,7 @@ impl LogRebuild<'_> {
                 .log
                 .truncate_fully_and_start_at(log.log_start_offset());
         }
+
         Ok(log)
     }
 }

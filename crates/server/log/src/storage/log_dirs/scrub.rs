@@ -88,11 +88,13 @@ impl Scrub {
             offset: 0,
             within: None,
         };
+
         let Ok(Some(content)) = fs::read_if_exists(&scrub.path()) else {
             scrub.began_ms =
                 fs::modified_ms(&scrub.path().with_file_name(META_PROPERTIES)).unwrap_or(0);
             return scrub;
         };
+
         let content = String::from_utf8_lossy(&content);
         let (began_ms, place) = match content.split_whitespace().collect::<Vec<_>>()[..] {
             [began_ms] => (began_ms.parse().ok(), None),
@@ -106,10 +108,12 @@ impl Scrub {
             }
             _ => (None, None),
         };
+
         // Ignore a timestamp in the future, which would delay the next scrub.
         scrub.began_ms = began_ms
             .filter(|&began_ms| began_ms <= scrub.now_ms())
             .unwrap_or(0);
+
         if let Some((first, offset)) = place {
             scrub.left = scrub.partitions().split_off(&first);
             scrub.offset = if scrub.left.contains(&first) {
@@ -118,6 +122,7 @@ impl Scrub {
                 0
             };
         }
+
         scrub
     }
 
@@ -157,17 +162,20 @@ impl Scrub {
         let Some(log) = self.left.first().map(|first| self.dirs.log(first)) else {
             return 0;
         };
+
         // Compaction may have merged the next segment into an earlier segment.
         let segments = log.iter().flat_map(|log| log.all_segments());
         let segment = segments
             .into_iter()
             .find(|segment| segment.end().offset > self.offset && segment.size_bytes() > 0);
+
         let Some(segment) = segment else {
             self.left.pop_first();
             self.offset = 0;
             self.within = None;
             return 0;
         };
+
         let within = self
             .within
             .take()
@@ -181,12 +189,14 @@ impl Scrub {
                     .iter()
                     .any(|it| Arc::ptr_eq(it, &segment))
         };
+
         // Missing files are expected if the log was moved or deleted concurrently. Waiting for the
         // writer lock lets a running segment swap update the segment list first.
         let in_use = || {
             log.as_ref()
                 .filter(|log| log.is_open_after_pending_write() && is_listed(log))
         };
+
         if from.position == 0 {
             if !fs::exists(segment.path()) && in_use().is_some() && !fs::exists(segment.path()) {
                 damage::report_damage(
@@ -199,6 +209,7 @@ impl Scrub {
             }
             log.iter().for_each(|log| log.retry_bad_blocks_of(&segment));
         }
+
         let scrubbed = segment
             .scrub(from, end.position.min(from.position + bytes))
             .and_then(|next| {
@@ -207,6 +218,7 @@ impl Scrub {
                 }
                 Ok(next)
             });
+
         let next = scrubbed.unwrap_or_else(|error| {
             // A scrub read error takes the directory offline only if a test write fails too.
             if let Some(log) = in_use().filter(|_| !error.is_damage()) {
@@ -215,6 +227,7 @@ impl Scrub {
                 } else {
                     0
                 };
+
                 damage::report_damage(
                     &error.path,
                     position,
@@ -225,8 +238,10 @@ impl Scrub {
                 );
                 log.test_write();
             }
+
             end
         });
+
         if (from.position + 1..end.position).contains(&next.position) {
             self.within = Some((Arc::downgrade(&segment), next));
         } else {
@@ -240,6 +255,7 @@ impl Scrub {
                 self.offset = i64::MAX;
             }
         }
+
         next.position.saturating_sub(from.position)
     }
 

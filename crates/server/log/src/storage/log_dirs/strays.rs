@@ -31,18 +31,21 @@ impl LogDirs {
     #[doc(hidden)]
     pub fn settle(&self, expected: &dyn Fn(&TopicPartition) -> Option<Uuid>) {
         self.forget_clean_shutdown();
+
         // A log without a topic id is matched by topic name.
         let is_expected = |log: &Log| {
             expected(log.topic_partition())
                 .is_some_and(|expected| log.topic_id().is_none_or(|id| id == expected))
         };
         self.resolve_duplicates(&is_expected);
+
         let strays: Vec<HostedLog> = self
             .hosted()
             .values()
             .filter(|hosted| !is_expected(&hosted.log))
             .cloned()
             .collect();
+
         for stray in strays {
             self.hosted_logs_mut().remove(stray.log.topic_partition());
             self.rename_as_stray(
@@ -66,6 +69,7 @@ impl LogDirs {
                 end_offset,
             )
         };
+
         let duplicates = std::mem::take(&mut *self.duplicates());
         for duplicate in duplicates {
             let topic_partition = duplicate.log.topic_partition().clone();
@@ -77,6 +81,7 @@ impl LogDirs {
                 }
                 _ => duplicate,
             };
+
             drop(logs);
             self.rename_as_stray(
                 &worse,

@@ -118,6 +118,7 @@ fn malformed_checkpoints_are_reset() {
         if is_clean {
             dirs.shutdown(1);
         }
+
         drop(dirs);
         let names = [
             RECOVERY_POINT_CHECKPOINT,
@@ -125,6 +126,7 @@ fn malformed_checkpoints_are_reset() {
             HIGH_WATERMARK_CHECKPOINT,
             CLEANER_OFFSET_CHECKPOINT,
         ];
+
         for (name, content) in
             names
                 .into_iter()
@@ -132,6 +134,7 @@ fn malformed_checkpoints_are_reset() {
         {
             fs::write(&node.dirs[0].path().join(name), content.as_bytes()).expect("written");
         }
+
         let dirs = node.start();
         let log = dirs.log(&tp(0)).expect("loaded");
         assert_eq!(
@@ -142,6 +145,7 @@ fn malformed_checkpoints_are_reset() {
             ),
             (0, 2, true)
         );
+
         dirs.shutdown(2);
         for name in names {
             assert!(
@@ -194,8 +198,10 @@ fn many_logs_are_closed_with_one_sync() {
             &plain_batch(START_MS, &["a", "b"]),
         );
     }
+
     dirs.shutdown(1);
     drop(dirs);
+
     let dirs = node.start();
     for partition in 0..count {
         let log = dirs.log(&tp(partition)).expect("loaded");
@@ -208,6 +214,7 @@ fn many_logs_are_closed_with_one_sync() {
             (2, 2, 2)
         );
     }
+
     // Also run crash recovery on many logs, twice.
     for partition in 0..count {
         produce(
@@ -215,6 +222,7 @@ fn many_logs_are_closed_with_one_sync() {
             &plain_batch(START_MS, &["c"]),
         );
     }
+
     drop(dirs);
     drop(node.start());
     let dirs = node.start();
@@ -251,11 +259,13 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
     let node = Node::new(1);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
+
     // The topic id is written immediately, so it survives a process crash.
     let dir = node.dirs[0].path().join("t-0");
     let found = || fs::list(&dir).expect("listed");
     assert_eq!(found(), [dir.join("partition.metadata")]);
     assert!(log.has_unsynced_id());
+
     dirs.remove_deleted();
     assert!(!log.has_unsynced_id());
     drop((dirs, log));
@@ -267,6 +277,7 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
     );
     assert_eq!(log.delete_old_segments().expect("nothing to delete"), 0);
     assert_eq!(log.offset_for_timestamp(0).expect("looked for"), None);
+
     dirs.shutdown(1);
     assert_eq!(found(), [dir.join("partition.metadata")]);
     drop((dirs, log));
@@ -276,6 +287,7 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
         &plain_batch(START_MS, &["a"]),
     );
     dirs.remove_deleted();
+
     let names: Vec<_> = found()
         .iter()
         .filter_map(|path| Some(path.extension()?.to_str()?.to_owned()))
@@ -316,15 +328,18 @@ fn a_replica_is_created_in_its_preferred_directory() {
         dirs.begin_move(&tp(0), node.dirs[1].path()),
         Err(MoveError::NoReplica)
     ));
+
     let config = || Arc::new(LogConfig::default());
     dirs.create(&tp(0), Uuid::from_u128(5), Some(first), config())
         .expect("created");
     assert_eq!(dirs.directory_of(&tp(0)), Some(second));
+
     // The preferred directory is used only once.
     dirs.delete(&tp(0)).expect("deleted");
     dirs.create(&tp(0), Uuid::from_u128(6), Some(first), config())
         .expect("created");
     assert_eq!(dirs.directory_of(&tp(0)), Some(first));
+
     // The emptiest directory has the fewest replicas, including those that are moving there.
     assert!(dirs.begin_move(&tp(0), node.dirs[1].path()).expect("begun"));
     node.create(&dirs, 1);
@@ -371,6 +386,7 @@ fn a_deleted_partition_can_be_recreated_immediately() {
         .is_err()
     );
     assert_eq!(node.create(&dirs, 0).log_end_offset(), 0);
+
     let set_aside = || {
         let paths = fs::list(node.dirs[0].path()).expect("listed");
         paths
@@ -381,11 +397,13 @@ fn a_deleted_partition_can_be_recreated_immediately() {
             })
             .count()
     };
+
     dirs.remove_deleted();
     assert_eq!(set_aside(), 1);
     drop(dirs);
     let dirs = node.start();
     assert_eq!(dirs.logs().len(), 1);
+
     node.clock.advance(60_000);
     dirs.remove_deleted();
     assert_eq!(set_aside(), 0);
@@ -422,6 +440,7 @@ fn a_backward_clock_jump_delays_no_flush_or_deletion() {
     node.create(&dirs, 1);
     dirs.delete(&tp(1)).expect("deleted");
     produce(&log, &plain_batch(START_MS, &["a"]));
+
     for jump_ms in [86_400_000, -2 * 86_400_000] {
         node.clock.jump(jump_ms);
         dirs.flush_dirty_logs();
@@ -436,6 +455,7 @@ fn a_backward_clock_jump_delays_no_flush_or_deletion() {
             2
         );
     }
+
     node.clock.advance(60_000);
     dirs.flush_dirty_logs();
     dirs.remove_deleted();
@@ -457,6 +477,7 @@ fn an_io_error_takes_one_directory_offline() {
     (0..4).for_each(|partition| drop(node.create(&dirs, partition)));
     let log = dirs.log(&tp(0)).expect("known");
     fs::faults::fail_with(0, std::io::ErrorKind::Other);
+
     let failed = log.append_as_leader(
         &plain_batch(START_MS, &["a"]),
         0,
@@ -473,6 +494,7 @@ fn an_io_error_takes_one_directory_offline() {
     );
     assert_eq!(dirs.logs().len(), 2);
     assert!(dirs.log(&tp(0)).is_none() && dirs.log(&tp(1)).is_some());
+
     dirs.shutdown(1);
     assert!(!fs::exists(&node.dirs[0].path().join(CLEAN_SHUTDOWN_FILE)));
     assert!(fs::exists(&node.dirs[1].path().join(CLEAN_SHUTDOWN_FILE)));
@@ -508,6 +530,7 @@ fn a_replica_moves_to_another_directory_with_everything_it_has() {
     for n in 0..20 {
         produce(&log, &plain_batch(START_MS + n, &["a value"]));
     }
+
     log.delete_records_before(3).expect("deleted");
     let from = node.dirs[0].path();
     let to = node.dirs[1].path();
@@ -517,9 +540,11 @@ fn a_replica_moves_to_another_directory_with_everything_it_has() {
         75,
         "one whole batch"
     );
+
     let future = dirs.future_replicas().remove(0);
     assert!(future.offset_lag > 0 && future.log.dir().to_string_lossy().ends_with("-future"));
     assert!(dirs.promote_future(&tp(0)).expect("looked at").is_none());
+
     // New records are copied too, and readers of the old log are not disturbed.
     produce(&log, &plain_batch(START_MS, &["the last"]));
     let moved = complete_move(&dirs, 0);
@@ -535,6 +560,7 @@ fn a_replica_moves_to_another_directory_with_everything_it_has() {
         (moved.dir(), moved.topic_id()),
         (to.join("t-0"), Some(Uuid::from_u128(5)))
     );
+
     let read = |log: &Log| {
         crate::storage::log::tests::records_from(
             log,
@@ -547,6 +573,7 @@ fn a_replica_moves_to_another_directory_with_everything_it_has() {
     assert_eq!((read(&log), read(&moved)), (18, 18));
     assert!(!fs::exists(&from.join("t-0")) && dirs.future_replicas().is_empty());
     assert!(dirs.directories().iter().all(|dir| dir.online));
+
     produce(&moved, &plain_batch(START_MS, &["after"]));
     dirs.shutdown(1);
     let dirs = node.start();
@@ -575,6 +602,7 @@ fn a_move_leaves_out_what_was_truncated_meanwhile() {
     (0..3).for_each(|_| append(1, "both"));
     (0..3).for_each(|_| append(2, "lost"));
     assert!(dirs.begin_move(&tp(0), node.dirs[1].path()).expect("begun"));
+
     while dirs.copy_to_future(&tp(0), 300).expect("copied") > 0 {}
     log.truncate_to(3).expect("truncated");
     (0..5).for_each(|_| append(4, "new"));
@@ -600,6 +628,7 @@ fn a_move_resumes_after_a_restart_and_can_be_cancelled() {
     for n in 0..20 {
         produce(&log, &plain_batch(START_MS + n, &["a value"]));
     }
+
     assert!(dirs.begin_move(&tp(0), node.dirs[1].path()).expect("begun"));
     dirs.copy_to_future(&tp(0), 300).expect("copied");
     let copied = dirs.future_replicas()[0].log.log_end_offset();
@@ -608,6 +637,7 @@ fn a_move_resumes_after_a_restart_and_can_be_cancelled() {
     dirs.log(&tp(0)).expect("there").update_high_watermark(20);
     assert_eq!(dirs.future_replicas()[0].log.log_end_offset(), copied);
     assert_eq!(complete_move(&dirs, 0).log_end_offset(), 20);
+
     // Begin to move it back, then cancel.
     assert!(dirs.begin_move(&tp(0), node.dirs[0].path()).expect("begun"));
     assert!(
@@ -618,6 +648,7 @@ fn a_move_resumes_after_a_restart_and_can_be_cancelled() {
     assert!(
         dirs.future_replicas().is_empty() && dirs.log(&tp(0)).expect("there").cleaning().is_idle()
     );
+
     let unknown = dirs.begin_move(&tp(0), Path::new("/nowhere"));
     assert!(matches!(unknown, Err(MoveError::UnknownDirectory(_))));
     assert!(matches!(
@@ -673,12 +704,15 @@ fn an_aborted_startup_keeps_the_clean_shutdown_marker() {
             dirs.had_clean_shutdown(node.dirs[0].path()),
         )
     };
+
     drop(begin());
     assert_eq!(seen(begin()), (42, true));
+
     // After a repair the logs must be recovered, but they still have all their records.
     fs::remove_file(&node.dirs[0].path().join(format!("t-0/{:020}.index", 0))).expect("removed");
     drop(begin());
     assert_eq!(seen(begin()), (42, false));
+
     begin().settle(&|_| Some(Uuid::from_u128(5)));
     assert_eq!(seen(begin()), (-1, false));
 }

@@ -54,6 +54,7 @@ impl LogDirs {
                 Arc::clone(&dir.health.write_test).lock_owned().await,
                 path.to_owned(),
             );
+
             // A quota does not show in the free space, and may leave enough for a small file.
             let content = vec![1; if dir.health.is_full() { 1 << 20 } else { 4096 }];
             let write = move || {
@@ -66,6 +67,7 @@ impl LogDirs {
             };
             tokio::task::spawn_blocking(write).await.ok()
         };
+
         tokio::time::timeout(WRITE_TEST_TIMEOUT, test).await == Ok(Some(true))
     }
 

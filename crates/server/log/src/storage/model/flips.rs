@@ -63,12 +63,14 @@ impl Model {
         for _ in 0..12 {
             self.step().expect("done");
         }
+
         self.flush().expect("flushed");
         let log = self.log.take().expect("open");
         log.close().expect("closed");
         self.expected.checkpointed_start = self.expected.log_start_offset;
         self.reloaded_to = self.expected.log_end_offset;
         drop(log);
+
         let flippable = |path: &PathBuf| {
             let is_kind = path.extension().is_some_and(|it| {
                 ["log", "index", "timeindex", "txnindex", "snapshot"]
@@ -77,19 +79,23 @@ impl Model {
             });
             is_kind || path.ends_with(checkpoint::LEADER_EPOCH_CHECKPOINT)
         };
+
         let mut paths: Vec<PathBuf> = fs::list(&self.dir())
             .expect("listed")
             .into_iter()
             .filter(flippable)
             .collect();
         paths.retain(|path| fs::size(path).expect("read").is_some_and(|size| size > 0));
+
         // Half of the flips hit the logs, whose headers matter most.
         if self.random.one_in(2) {
             paths.retain(|path| path.extension().is_some_and(|it| it == "log"));
         }
+
         if paths.is_empty() {
             return None;
         }
+
         let path = paths.swap_remove(self.random.below(paths.len() as u64) as usize);
         let content = fs::read(&path).expect("read");
         let byte = if path.extension().is_some_and(|it| it == "log") && self.random.one_in(2) {
@@ -102,6 +108,7 @@ impl Model {
         } else {
             self.random.below(content.len() as u64) as usize
         };
+
         let bit = self.random.below(8) as u32;
         self.event_log.push(format!(
             "bit {bit} of byte {byte} of {}, {} bytes",
@@ -146,6 +153,7 @@ impl Model {
                 return batches;
             }
         }
+
         panic!("the file differed from the written data even before the bit flip");
     }
 
@@ -157,6 +165,7 @@ impl Model {
         let batch = &batches[at];
         let field = flip.byte - batch.position;
         let base_offset = batch.header.base_offset;
+
         let found = check_findings(self);
         match field {
             0..8 => {
@@ -179,6 +188,7 @@ impl Model {
                     "byte {field} of the batch at {}: {found:#?}",
                     batch.position
                 );
+
                 // A clean startup may truncate this segment during reindexing, but keep later
                 // segments.
                 if self.random.one_in(2) {
@@ -189,6 +199,7 @@ impl Model {
                 }
             }
         }
+
         if field >= 8 && !(12..16).contains(&field) {
             // Recovery keeps the batches before this one.
             self.expected.synced_end = base_offset;
@@ -199,11 +210,13 @@ impl Model {
                 end <= base_offset || end == self.expected.checkpointed_start,
                 "flipped byte {field} of the batch at {base_offset}; the log ends at {end}"
             );
+
             self.high_watermark = self.high_watermark.clamp(log.log_start_offset(), end);
             log.update_high_watermark(self.high_watermark);
             self.reloaded_to = end;
             self.expected.log_start_offset =
                 log.log_start_offset().max(self.expected.log_start_offset);
+
             // Compaction may have removed records whose newer values have now been truncated.
             if !self.is_compacted() {
                 self.check(&log, self.expected);
@@ -227,6 +240,7 @@ impl Model {
         let is_clean = self.random.one_in(2);
         let end = self.expected.log_end_offset;
         self.expected.synced_end = end;
+
         let recovery_point = if is_clean {
             end
         } else {
@@ -234,10 +248,12 @@ impl Model {
         };
         self.event_log
             .push(format!("clean: {is_clean}, from {recovery_point}"));
+
         let log = self.open(recovery_point, is_clean).expect("opened");
         self.high_watermark = self.high_watermark.clamp(log.log_start_offset(), end);
         log.update_high_watermark(self.high_watermark);
         self.reloaded_to = end;
+
         if is_epochs {
             // The flip may concern only deleted records.
             let agrees = (log.log_start_offset()..end).all(|offset| {
@@ -247,10 +263,12 @@ impl Model {
             assert!(is_named || agrees, "{found:?}");
             return;
         }
+
         let may_be_harmless = flip.is_in_file_type("timeindex") && flip.byte % 12 >= 8
             || flip.is_in_file_type("txnindex")
                 && (self.is_compacted() || !log_holds_offset(&log, 0));
         assert!(is_named || may_be_harmless, "{found:?}");
+
         // If a transaction begins in an earlier segment, its first offset is not verified.
         let is_believed = flip.is_in_file_type("txnindex") && (10..18).contains(&(flip.byte % 34));
         if !is_believed {
@@ -315,6 +333,7 @@ fn assert_only_this_batch_is_corrupt(
         let Ok(read) = log.read(offset, 4000, true, FetchIsolation::HighWatermark) else {
             break;
         };
+
         let before = offset;
         for batch in Batches::new(&bytes_of(&read.records)).map_while(Result::ok) {
             if batch.verify_crc().is_err() {
@@ -330,6 +349,7 @@ fn assert_only_this_batch_is_corrupt(
             assert!(written, "a read returned data that was never written");
             offset = batch.header().next_offset();
         }
+
         if offset == before {
             break;
         }
@@ -360,6 +380,7 @@ fn histories_of_a_flipped_checkpoint() {
             for _ in 0..4 {
                 model.append(false).expect("appended");
             }
+
             model.stop_cleanly();
             let dir = model.disk.dir();
             let end = model.expected.log_end_offset;
@@ -371,6 +392,7 @@ fn histories_of_a_flipped_checkpoint() {
                 )
                 .expect("written")
             };
+
             let names = [
                 checkpoint::RECOVERY_POINT_CHECKPOINT,
                 checkpoint::HIGH_WATERMARK_CHECKPOINT,
@@ -380,6 +402,7 @@ fn histories_of_a_flipped_checkpoint() {
                 .iter()
                 .zip([end, end, 0])
                 .for_each(|(name, offset)| write(name, offset));
+
             let path = dir.join(names[model.random.below(3) as usize]);
             let size = fs::size(&path).expect("read").expect("there") as usize;
             let byte = model.random.below(size as u64) as usize;
@@ -388,7 +411,9 @@ fn histories_of_a_flipped_checkpoint() {
             model
                 .event_log
                 .push(format!("bit {bit} of byte {byte} of {}", path.display()));
+
             let found = check_dir(&dir);
+
             // A flip that produces another plausible number goes undetected.
             let is_possible = checkpoint::read_offsets(&path).is_ok_and(|offsets| {
                 offsets

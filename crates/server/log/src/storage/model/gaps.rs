@@ -59,9 +59,11 @@ fn a_power_cut_after_rolls_leaves_a_prefix() {
             };
             replicate_offsets(&Log::open(options()).expect("opened"), written);
             disk.cut_power(&mut Random::new(seed));
+
             let log = Log::open(options()).expect("opened");
             let found = offsets(&log);
             assert!(written.starts_with(&found), "seed {seed}: {found:?}");
+
             // The replica resumes fetching at the log end, which must not be past a lost record.
             assert!(
                 written
@@ -104,6 +106,7 @@ fn gaps_that_another_program_left_between_segments_stay() {
     replicate_offsets(&log, &[0, 1, 2]);
     let dir = log.dir();
     drop(log);
+
     // Kafka and older releases both remove `.deleted` files at startup.
     for path in fs::list(&dir)
         .expect("listed")
@@ -112,6 +115,7 @@ fn gaps_that_another_program_left_between_segments_stay() {
     {
         fs::remove_file(path).expect("removed");
     }
+
     for offset in [10, 20] {
         fs::write(
             &segment_path(&dir, offset, LOG_SUFFIX, ""),
@@ -119,6 +123,7 @@ fn gaps_that_another_program_left_between_segments_stay() {
         )
         .expect("written");
     }
+
     replicate_offsets(&fixture.open(), &[21, 22, 30]);
     assert_eq!(offsets(&fixture.open()), [0, 1, 2, 10, 20, 21, 22, 30]);
 }
@@ -162,16 +167,19 @@ fn a_follower_crosses_gaps_that_no_segment_can_span() {
         (1 << 33) + 2,
         1 << 40,
     ];
+
     let fixture = small_segment_fixture();
     let log = fixture.open();
     replicate_offsets(&log, &written);
     assert_eq!(offsets(&log), written);
+
     drop(log);
     let log = fixture.open();
     assert_eq!(
         (log.log_start_offset(), offsets(&log)),
         (0, written.to_vec())
     );
+
     let too_wide = [
         replicated_batch(1 << 41, 0, "a"),
         replicated_batch(1 << 42, 0, "b"),

@@ -36,6 +36,7 @@ impl LogContent {
                     .records,
             );
             let before = offset;
+
             for batch in Batches::new(&bytes).map_while(Result::ok) {
                 batch.verify_crc().expect("whole");
                 let header = *batch.header();
@@ -49,11 +50,13 @@ impl LogContent {
                 found.batches.push(header);
                 offset = header.next_offset();
             }
+
             assert!(
                 offset > before,
                 "nothing can be read from offset {offset} on, but the log ends at {end}"
             );
         }
+
         found
     }
 
@@ -86,6 +89,7 @@ pub(super) fn records(batch: &BatchView<'_>) -> impl Iterator<Item = FoundRecord
             value: record.value.as_deref().map(text),
         },
     };
+
     let records: Vec<Record> = batch
         .records()
         .map(|record| record.expect("readable"))
@@ -106,23 +110,27 @@ impl Model {
         let found = LogContent::read(log, if self.random.one_in(4) { 700 } else { 4000 });
         assert_no_phantom_records(self, &found);
         nothing_synced_is_lost(self, &expected, &found);
+
         if self.is_compacted() {
             offsets_grow(&found);
             removed_records_stay_removed(self, log, &found);
         } else {
             offsets_are_dense(log, &found);
         }
+
         // The remaining checks use the records that the log still has.
         found
             .records
             .iter()
             .for_each(|record| self.written.settle(record));
+
         let transactions = self.written.transactions(log.log_end_offset());
         indexes_agree_with_the_log(self, log, &found);
         segments_are_whole_and_in_order(log);
         epochs_agree_with_the_log(self, log, &found);
         producers_are_remembered(self, log, &found);
         last_stable_offset_precedes_open_transactions(self, log, &transactions);
+
         let read_committed = committed(log, 1 + self.random.below(2000) as usize);
         only_what_was_committed_is_read_committed(
             self,
@@ -131,12 +139,14 @@ impl Model {
             &transactions,
             &read_committed,
         );
+
         if self.is_compacted() {
             the_latest_value_of_each_key_is_there(self, log, &found, &transactions);
             a_deleted_key_stays_deleted(self, log, &found, &transactions, &read_committed);
             assert_recent_tombstones_retained(self, log, &found, &transactions);
             assert_open_transactions_intact(log, &found, &transactions);
         }
+
         found
     }
 }
@@ -239,6 +249,7 @@ fn indexes_agree_with_the_log(model: &mut Model, log: &Log, found: &LogContent) 
 fn segments_are_whole_and_in_order(log: &Log) {
     let paths = log.segment_paths();
     assert!(paths.is_sorted() && log.first_segment_base_offset() <= log.log_start_offset());
+
     let mut all_bytes = 0;
     for (n, path) in paths.iter().enumerate() {
         // The first segment may have no files yet.
@@ -251,15 +262,18 @@ fn segments_are_whole_and_in_order(log: &Log) {
                 path.display()
             );
         }
+
         let mut bytes = 0;
         for batch in Batches::new(&content) {
             let batch = batch.expect("a batch");
             batch.verify_crc().expect("whole");
             bytes += batch.header().size_bytes();
         }
+
         assert_eq!(bytes, content.len(), "{}", path.display());
         all_bytes += bytes as u64;
     }
+
     assert_eq!(log.size_bytes(), all_bytes);
 }
 
@@ -279,6 +293,7 @@ fn epochs_agree_with_the_log(model: &Model, log: &Log, found: &LogContent) {
             "offset {offset}"
         );
     }
+
     // No epoch may start in the truncated range.
     if let Some(last) = found
         .batches
@@ -303,6 +318,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
         .iter()
         .map(|it| (it.producer_id, it.last_sequence))
         .collect_map();
+
     let mut last: BTreeMap<i64, (i64, i32)> = BTreeMap::new();
     for (offset, record) in model
         .written
@@ -311,6 +327,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
     {
         last.insert(record.producer_id, (offset, record.sequence));
     }
+
     for (producer_id, sequence) in active.iter().filter(|(_, sequence)| **sequence >= 0) {
         if let Some((offset, expected)) =
             last.get(producer_id).filter(|(offset, _)| *offset >= start)
@@ -336,6 +353,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
             );
         }
     }
+
     // The producer state may omit deleted batches that reappeared after a crash.
     let data = found
         .batches
@@ -344,6 +362,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
     let last_batches: BTreeMap<i64, i32> = data
         .map(|header| (header.producer_id, header.last_sequence()))
         .collect_map();
+
     for (producer_id, sequence) in last_batches {
         assert_eq!(
             active.get(&producer_id),
@@ -361,6 +380,7 @@ fn last_stable_offset_precedes_open_transactions(
     let start = log.log_start_offset();
     let high_watermark = log.high_watermark();
     assert_eq!(high_watermark, model.high_watermark.max(start));
+
     let mut lowest = high_watermark;
     let mut highest = high_watermark;
     for transaction in &transactions.all {
@@ -378,6 +398,7 @@ fn last_stable_offset_precedes_open_transactions(
             highest = highest.min(*first);
         }
     }
+
     let stable = log.last_stable_offset();
     assert!(
         (lowest..=highest).contains(&stable),
@@ -415,6 +436,7 @@ fn only_what_was_committed_is_read_committed(
             }
             _ => None,
         });
+
     let read = read
         .iter()
         .filter(|(offset, ..)| *offset >= began_at)
@@ -529,6 +551,7 @@ pub(super) fn check_retention(model: &Model, start: i64, size_bytes: u64) {
     let new_start = log.log_start_offset();
     let high_watermark = log.high_watermark();
     assert!((start..=high_watermark.max(start)).contains(&new_start));
+
     let is_too_large =
         |bytes: u64| u64::try_from(config.retention_bytes).is_ok_and(|limit| bytes > limit);
     if new_start > start && !is_too_large(size_bytes) {
@@ -545,12 +568,14 @@ pub(super) fn check_retention(model: &Model, start: i64, size_bytes: u64) {
             "nothing was old"
         );
     }
+
     // The remaining segments must be young enough, small enough, not replicated yet, or in use.
     let bases: Vec<i64> = log
         .all_segments()
         .iter()
         .map(|segment| segment.base_offset())
         .collect();
+
     if let [first, next, ..] = bases[..]
         && next <= high_watermark
         && config.cleanup_policy.delete
@@ -562,6 +587,7 @@ pub(super) fn check_retention(model: &Model, start: i64, size_bytes: u64) {
             !is_too_large(log.size_bytes().saturating_sub(size).max(1)),
             "the log exceeds retention.bytes"
         );
+
         let left = model
             .written
             .range(first, next)

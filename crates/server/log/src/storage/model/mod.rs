@@ -137,6 +137,7 @@ impl Model {
                 -1
             }
         };
+
         let retention_ms = chosen(if compact { 2 * DAY_MS } else { 10_000 });
         let retention_bytes = chosen(1500);
         let config = LogConfig {
@@ -155,6 +156,7 @@ impl Model {
             flush_messages: if random.one_in(6) { 1 } else { i64::MAX },
             ..LogConfig::default()
         };
+
         let mut model = Model {
             random,
             disk: SimulatedDisk::new(),
@@ -247,6 +249,7 @@ impl Model {
             ..
         } = self.expected;
         self.began_at = self.began_at.max(log_start_offset);
+
         let from = before.log_end_offset;
         let hw = self.high_watermark;
         let epoch = self.leader_epoch;
@@ -257,6 +260,7 @@ impl Model {
                 .err()
                 .map_or(String::new(), |error| format!(": {error}"))
         ));
+
         done
     }
 
@@ -299,6 +303,7 @@ impl Model {
 
     fn append(&mut self, transactional: bool) -> Result<(), StorageError> {
         let producer_id = self.random.below(3) as i64 + if transactional { 100 } else { 0 };
+
         // Compress rarely: codecs do not affect disk behaviour and are slow to initialize.
         let compression = if self.random.one_in(12) {
             Compression::ALL[self.random.below(5) as usize]
@@ -311,6 +316,7 @@ impl Model {
             .transactional(transactional);
         let at_ms = self.now_ms();
         let first = self.expected.log_end_offset;
+
         for offset in first..=first + self.random.below(4) as i64 {
             let timestamp = at_ms + self.random.below(20) as i64 - 5;
             let key = format!("k{}", self.random.below(8));
@@ -323,6 +329,7 @@ impl Model {
                     "x".repeat(length)
                 )
             });
+
             builder
                 .append(
                     timestamp,
@@ -331,6 +338,7 @@ impl Model {
                     &[],
                 )
                 .expect("a small record");
+
             let what = RecordKind::Data { key, value };
             let begins_batch = offset == first;
             self.written.add(
@@ -345,9 +353,11 @@ impl Model {
                     what,
                 },
             );
+
             sequence += 1;
             self.expected.log_end_offset = offset + 1;
         }
+
         self.sequences.insert(producer_id, sequence);
         self.append_batch(builder, AppendOrigin::Client)
     }
@@ -382,6 +392,7 @@ impl Model {
         let Some(&producer_id) = open.get(self.random.below(open.len() as u64) as usize) else {
             return Ok(());
         };
+
         let commit = self.random.one_in(2);
         let timestamp = self.now_ms();
         let offset = self.expected.log_end_offset;
@@ -392,6 +403,7 @@ impl Model {
         builder
             .append_control(timestamp, &ControlRecord::end_transaction(commit, 1))
             .expect("a small record");
+
         let at_ms = timestamp;
         let what = RecordKind::Marker { commit };
         let marker = WrittenRecord {
@@ -443,9 +455,11 @@ impl Model {
         let Some(offset) = self.written.batch_start_offset(lowest, wanted) else {
             return Ok(());
         };
+
         if self.is_compacted() && self.written.has_marker(offset, self.reloaded_to) {
             return Ok(());
         }
+
         self.expected.synced_end = self.expected.synced_end.min(offset);
         self.cutting_at = Some(offset);
         self.log().truncate_to(offset)?;
@@ -504,6 +518,7 @@ impl Model {
         } else {
             1 << 20
         };
+
         let ends = |log: &Log| {
             (
                 log.log_start_offset(),
@@ -512,12 +527,14 @@ impl Model {
                 log.log_end_offset(),
             )
         };
+
         let before = ends(self.log());
         match clean_within(self.log(), &self.clock, memory_bytes) {
             Ok(_) => {}
             Err(CleanError::Storage(error)) => return Err(error),
             Err(error) => panic!("{error}"),
         }
+
         assert_eq!(before, ends(self.log()));
         Ok(())
     }

@@ -58,10 +58,12 @@ fn crash_at_each_step(
             if is_flushed {
                 log.flush().expect("flushed");
             }
+
             let recovery_point = log.recovery_point();
             faults::fail_with(operations, ErrorKind::Other);
             is_done = operation(&log);
             drop(log);
+
             for most in [random.below(40), u64::MAX] {
                 if seed > 1 {
                     disk.cut_power(&mut random);
@@ -72,6 +74,7 @@ fn crash_at_each_step(
                     ..options()
                 }));
             }
+
             faults::clear();
             let log = Log::open(LogOptions {
                 recovery_point,
@@ -79,6 +82,7 @@ fn crash_at_each_step(
             })
             .expect("opened");
             log.update_high_watermark(log.log_end_offset());
+
             let found: Vec<i64> = committed(&log, 1000)
                 .iter()
                 .map(|(offset, ..)| *offset)
@@ -92,6 +96,7 @@ fn crash_at_each_step(
             );
             check(&log);
         }
+
         if is_done {
             return assert!(operations > 5, "{operations}");
         }
@@ -147,6 +152,7 @@ fn an_interrupted_rebuild_leaves_a_prefix_or_the_whole_new_history() {
         };
         log.continue_after(0, &end).is_ok()
     };
+
     let check = |log: &Log| {
         log.set_tier_config(Some(TierConfig::default()))
             .expect("set");
@@ -173,6 +179,7 @@ fn interrupted_local_retention_keeps_log_start_and_end() {
             && log.confirm_remote(&log.history(), 8)
             && log.delete_old_segments().is_ok()
     };
+
     let check = |log: &Log| {
         log.set_tier_config(config).expect("set");
         assert_eq!(
@@ -229,6 +236,7 @@ fn an_interrupted_swap_leaves_each_segment_with_its_own_transaction_index() {
                     .then_some(finding),
             )
         };
+
         Checker::new(&mut report, &|_| {})
             .check_log(&log.dir(), log.topic_partition().clone(), 0)
             .expect("read");
@@ -238,6 +246,7 @@ fn an_interrupted_swap_leaves_each_segment_with_its_own_transaction_index() {
             (0, 3 * i64::from(SEGMENT_COUNT))
         );
     };
+
     crash_at_each_step(
         &fixture,
         true,

@@ -31,6 +31,7 @@ fn a_truncated_producer_snapshot_does_not_reappear() {
         log.flush()
             .and_then(|()| log.close())
             .expect("closed, with a snapshot at 3");
+
         let log = Log::open(LogOptions {
             recovery_point: 3,
             had_clean_shutdown: true,
@@ -42,6 +43,7 @@ fn a_truncated_producer_snapshot_does_not_reappear() {
         log.roll()
             .and_then(|()| log.flush())
             .expect("flushed, with another snapshot at 3");
+
         let recovery_point = log.recovery_point();
         drop(log);
         disk.cut_power(&mut Random::new(seed));
@@ -76,6 +78,7 @@ fn a_transaction_that_was_aborted_before_a_power_cut_stays_aborted() {
         log.roll()
             .and_then(|()| log.flush_rolled())
             .expect("flushed");
+
         let recovery_point = log.recovery_point();
         drop(log);
         disk.cut_power(&mut Random::new(seed));
@@ -100,6 +103,7 @@ fn producer_state_survives_an_index_rebuild() {
     log.delete_records_before(3).expect("deleted");
     log.flush().and_then(|()| log.close()).expect("closed");
     fs::remove_file(&segment_path(&log.dir(), 0, TIME_INDEX_SUFFIX, "")).expect("removed");
+
     let options = LogOptions {
         recovery_point: 5,
         had_clean_shutdown: true,
@@ -163,6 +167,7 @@ fn a_corrupt_index_entry_does_not_affect_reads() {
     for sequence in 0..5 {
         produce(&log, &numbered_batch(1, sequence, 1));
     }
+
     log.flush().and_then(|()| log.close()).expect("closed");
     let path = segment_path(&log.dir(), 0, INDEX_SUFFIX, "");
     let index = fs::read(&path).expect("read");
@@ -177,6 +182,7 @@ fn a_corrupt_index_entry_does_not_affect_reads() {
             })
             .expect("opened");
             log.update_high_watermark(5);
+
             let offsets: Vec<i64> = committed(&log, 1)
                 .iter()
                 .map(|(offset, ..)| *offset)

@@ -88,6 +88,7 @@ impl Replica {
                 .write(&disk.dir(), &java_date(0))
                 .expect("written");
         }
+
         let cleanup_policy = CleanupPolicy {
             compact: seed.is_multiple_of(2),
             delete: true,
@@ -100,6 +101,7 @@ impl Replica {
         });
         let random = Random::new(seed);
         let expected = ExpectedLog::default();
+
         let mut replica = Replica {
             random,
             disks,
@@ -162,6 +164,7 @@ impl Replica {
             if fails {
                 faults::fail_with(self.random.below(40), ErrorKind::Other);
             }
+
             let done = self.run_action(&log, action);
             faults::clear();
             drop(log);
@@ -170,6 +173,7 @@ impl Replica {
                 "{done:?}\n{}",
                 self.event_log.join("\n")
             );
+
             if fails {
                 self.restart_after_a_failure(before);
             } else if self.random.one_in(8) {
@@ -234,6 +238,7 @@ impl Replica {
                 self.start();
             }
         }
+
         Ok(())
     }
 
@@ -337,6 +342,7 @@ impl Replica {
             "{}\nfound {found:?} up to {end}\nallowed {allowed:?}",
             self.event_log.join("\n")
         );
+
         // A new leader may reuse the lost offsets for different records.
         self.leader_epoch += 1;
         self.expected = found;

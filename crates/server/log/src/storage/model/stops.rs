@@ -75,11 +75,13 @@ impl Model {
             let Err(error) = self.step() else { continue };
             self.refused += 1;
             self.allow_partial_step(before);
+
             if !self.log().is_online() {
                 // A truncation must finish, or the log goes offline.
                 faults::clear();
                 return self.restart_after_a_failure();
             }
+
             assert!(error.is_full(), "{error}");
             let log = self.log.take().expect("open");
             assert_eq!(
@@ -87,10 +89,12 @@ impl Model {
                 end,
                 "a step that hit a full disk changed the log"
             );
+
             self.expected.synced_end = log.recovery_point();
             let found = self.check(&log, self.expected);
             self.resume_from(log, &found);
         }
+
         faults::clear();
         if self.random.one_in(3) {
             self.restart_after_a_failure();
@@ -181,6 +185,7 @@ impl Model {
         if self.random.one_in(4) {
             faults::read_at_most(1 + self.random.below(300) as usize);
         }
+
         if self.random.one_in(6) {
             // A first attempt that fails halfway.
             faults::fail_with(self.random.below(30), ErrorKind::Other);
@@ -191,9 +196,11 @@ impl Model {
                 everything_is_there = false;
             }
         }
+
         if everything_is_there {
             self.expected.synced_end = self.expected.log_end_offset;
         }
+
         self.expected.log_end_offset = self
             .expected
             .log_end_offset
@@ -207,6 +214,7 @@ impl Model {
             "{what}, all there: {everything_is_there}, from {recovery_point}, {:?}",
             self.expected
         ));
+
         // A full disk can still fail a start that must rebuild a lost file.
         let on_full_disk = (recovery_point % 3 == 1).then(|| {
             faults::set_free_space(0);
@@ -218,6 +226,7 @@ impl Model {
                 })
                 .ok()
         });
+
         let log = on_full_disk.flatten().unwrap_or_else(|| {
             self.open(recovery_point, had_clean_shutdown)
                 .expect("opened")
@@ -229,6 +238,7 @@ impl Model {
         log.cleaning().set_cleaned_to(cleaned_to);
         self.reloaded_to = log.log_end_offset();
         invariants::assert_no_leftover_files(&log);
+
         let found = self.check(&log, self.expected);
         faults::clear();
         self.resume_from(log, &found);

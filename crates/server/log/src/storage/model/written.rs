@@ -134,6 +134,7 @@ impl WriteHistory {
                 RecordKind::Data { .. } => {}
             }
         }
+
         let mut undecided_or_aborted = Vec::new();
         for transaction in all
             .iter()
@@ -141,6 +142,7 @@ impl WriteHistory {
         {
             undecided_or_aborted.extend(&transaction.offsets);
         }
+
         undecided_or_aborted.sort_unstable();
         Transactions {
             all,

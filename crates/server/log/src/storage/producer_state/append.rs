@@ -65,12 +65,14 @@ impl ProducerAppend {
         if origin == AppendOrigin::Client {
             self.check_sequence(batch, tp)?;
         }
+
         if self.updated.current_txn_first_offset.is_some() && !batch.is_transactional {
             return Err(AppendError::InvalidTxnState(format!(
                 "Expected transactional write from producer {} at offset {} in partition {tp}",
                 self.producer_id, batch.base_offset
             )));
         }
+
         self.updated.set_epoch(batch.producer_epoch);
         self.updated.add_batch(BatchMetadata {
             last_sequence: batch.last_sequence,
@@ -79,10 +81,12 @@ impl ProducerAppend {
             timestamp: batch.max_timestamp,
         });
         self.updated.last_timestamp = batch.max_timestamp;
+
         if self.updated.current_txn_first_offset.is_none() && batch.is_transactional {
             self.updated.current_txn_first_offset = Some(batch.base_offset);
             self.started.push(batch.base_offset);
         }
+
         Ok(())
     }
 
@@ -106,6 +110,7 @@ impl ProducerAppend {
                 self.updated.coordinator_epoch
             )));
         }
+
         // A marker without data does not change the last stable offset and gets no entry in the
         // transaction index.
         let completed = self
@@ -117,6 +122,7 @@ impl ProducerAppend {
                 last_offset: batch.base_offset,
                 is_aborted: !marker.commit,
             });
+
         self.updated.set_epoch(batch.producer_epoch);
         self.updated.coordinator_epoch = marker.coordinator_epoch;
         self.updated.last_timestamp = marker.timestamp;
@@ -174,6 +180,7 @@ impl ProducerAppend {
         let first = batch.base_sequence;
         let epoch = batch.producer_epoch;
         let current_epoch = self.updated.producer_epoch;
+
         if let Some(verification) = &self.verification {
             if verification.supports_epoch_bump && first != 0 && !self.known_has_batches {
                 return Err(AppendError::OutOfOrderSequence(format!(
@@ -183,6 +190,7 @@ impl ProducerAppend {
                     self.producer_id, batch.base_offset
                 )));
             }
+
             if first > verification.lowest_sequence {
                 return Err(AppendError::OutOfOrderSequence(format!(
                     "Out of order sequence number for producer {} at offset {} in partition {tp}: \
@@ -191,6 +199,7 @@ impl ProducerAppend {
                 )));
             }
         }
+
         if epoch != current_epoch {
             if first != 0 && current_epoch != -1 {
                 return Err(AppendError::OutOfOrderSequence(format!(
@@ -202,6 +211,7 @@ impl ProducerAppend {
             }
             return Ok(());
         }
+
         let last = if !self.updated.batches.is_empty() {
             self.updated.last_sequence()
         } else if epoch == self.known_epoch {
@@ -209,12 +219,15 @@ impl ProducerAppend {
         } else {
             -1
         };
+
         let follows = i64::from(first) == i64::from(last) + 1 || (first == 0 && last == i32::MAX);
+
         // If the epoch is unknown, because all records of the producer were deleted, the producer
         // may continue with any sequence number.
         if self.known_epoch == -1 || follows {
             return Ok(());
         }
+
         Err(AppendError::OutOfOrderSequence(format!(
             "Out of order sequence number for producer {} at offset {} in partition {tp}: {first} \
              (incoming seq. number), {last} (current end sequence number)",

@@ -56,11 +56,13 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
         *rest = tail;
         Ok(head)
     }
+
     let mut rest = bytes;
     let version = i16::from_be_bytes(*take(&mut rest)?);
     if version != SNAPSHOT_VERSION {
         return Err(SnapshotProblem::UnknownVersion(version));
     }
+
     let stored = u32::from_be_bytes(*take(&mut rest)?);
     let count = usize::try_from(i32::from_be_bytes(*take(&mut rest)?))
         .map_err(|_| SnapshotProblem::Truncated)?;
@@ -72,9 +74,11 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
     if stored != computed {
         return Err(SnapshotProblem::Crc { stored, computed });
     }
+
     if rest.len() > size {
         return Err(SnapshotProblem::Trailing(rest.len() - size));
     }
+
     let mut producers = Vec::with_capacity(count);
     while !rest.is_empty() {
         let producer_id = i64::from_be_bytes(*take(&mut rest)?);
@@ -85,6 +89,7 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
         let last_timestamp = i64::from_be_bytes(*take(&mut rest)?);
         let coordinator_epoch = i32::from_be_bytes(*take(&mut rest)?);
         let first_offset = i64::from_be_bytes(*take(&mut rest)?);
+
         let mut batches = VecDeque::new();
         if last_offset >= 0 {
             batches.push_back(BatchMetadata {
@@ -94,6 +99,7 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
                 timestamp: last_timestamp,
             });
         }
+
         let current_txn_first_offset = (first_offset >= 0).then_some(first_offset);
         producers.push((
             producer_id,
@@ -106,6 +112,7 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
             },
         ));
     }
+
     Ok(producers)
 }
 

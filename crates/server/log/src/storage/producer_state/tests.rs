@@ -131,12 +131,14 @@ fn transactions_hold_the_first_unstable_offset_until_the_marker_is_replicated() 
         ..batch(0, 0, 10, 2)
     };
     append(&mut state, data, AppendOrigin::Client).expect("appended");
+
     let plain = append(&mut state, batch(0, 2, 12, 1), AppendOrigin::Client);
     assert!(
         matches!(plain, Err(AppendError::InvalidTxnState(_))),
         "{plain:?}"
     );
     assert_eq!(state.first_unstable_offset(), Some(10));
+
     let completed = append(
         &mut state,
         marker(0, 12, false, 3),
@@ -154,11 +156,13 @@ fn transactions_hold_the_first_unstable_offset_until_the_marker_is_replicated() 
         }
     );
     assert_eq!(state.last_stable_offset_after(&completed), 13);
+
     state.complete_txn(&completed);
     state.on_high_watermark_updated(12);
     assert_eq!(state.first_unstable_offset(), Some(10));
     state.on_high_watermark_updated(13);
     assert_eq!(state.first_unstable_offset(), None);
+
     let zombie = append(
         &mut state,
         marker(0, 13, false, 2),
@@ -195,6 +199,7 @@ fn state_comes_back_from_the_newest_whole_snapshot() {
     append(&mut before, batch(0, 0, 0, 3), AppendOrigin::Client).expect("appended");
     before.take_snapshot(true).expect("written");
     append(&mut before, batch(0, 3, 3, 3), AppendOrigin::Client).expect("appended");
+
     let torn = before.take_snapshot(true).expect("written").expect("new");
     fs::write_synced(&torn, b"torn").expect("written");
     let mut after = state(dir.path());
@@ -207,6 +212,7 @@ fn state_comes_back_from_the_newest_whole_snapshot() {
         (3, 2)
     );
     assert!(!fs::exists(&torn));
+
     let mut later = state(dir.path());
     later
         .truncate_and_reload(-1, 6, 5 + 1000)

@@ -50,6 +50,7 @@ mod tests {
     fn the_last_batches_are_found_and_older_ones_are_not() {
         let mut latest = LatestBatches::default();
         assert_eq!(latest.find_batch_position(0), None);
+
         // The batches cover offsets 0 to 8, 10 to 18 and so on, with gaps in between.
         let batch = |n: i64| BatchPosition {
             base_offset: n * 10,
@@ -67,6 +68,7 @@ mod tests {
         assert_eq!(latest.find_batch_position(49), Some(batch(5)));
         assert_eq!(latest.find_batch_position(118), Some(batch(11)));
         assert_eq!(latest.find_batch_position(119), None);
+
         latest.clear();
         assert_eq!(latest.find_batch_position(118), None);
     }

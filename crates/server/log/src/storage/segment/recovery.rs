@@ -48,6 +48,7 @@ impl Segment {
         fs::empty_if_unreadable(|| self.reject_old_messages(&file, size))?;
         self.damage.forget(&mut self.damage.list(), |_| true);
         self.bad_blocks.forget(|_| true);
+
         let mut inner = self.inner();
         let known_aborts = fs::empty_if_unreadable(|| {
             inner
@@ -56,6 +57,7 @@ impl Segment {
                 .then(|| inner.txn_index.entries())
                 .transpose()
         })?;
+
         inner.offset_index.file.reset()?;
         inner.time_index.reset()?;
         inner.txn_index.reset()?;
@@ -63,8 +65,10 @@ impl Segment {
         inner.first_batch_timestamp = None;
         inner.gap_before_last = None;
         inner.bytes_since_last_index_entry = 0;
+
         let mut batches = BatchScanner::new(&file, self.path(), 0, size);
         let mut next_offset = self.base_offset;
+
         // The position of the previous batch, if offsets are missing before it.
         let mut late = None;
         let mut is_state_valid = true;
@@ -91,6 +95,7 @@ impl Segment {
                 Ok(Some(batch)) => batch
                     .and_then(|batch| self.check_recovered(&batch, next_offset).map(|()| batch)),
             };
+
             let batch = match batch {
                 Ok(batch) => batch,
                 Err(_) if self.cut_padding_at(position)? => break position,
@@ -106,6 +111,7 @@ impl Segment {
                     break position;
                 }
             };
+
             let header = batch.header();
             inner.gap_before_last = (header.base_offset > next_offset)
                 .then(|| Box::new(next_offset..header.base_offset));
@@ -115,10 +121,12 @@ impl Segment {
             if let Some(aborted) = replay_batch(producers, header, Some(&batch)) {
                 inner.txn_index.append(aborted)?;
             }
+
             producers.set_map_end_offset(header.next_offset());
             next_offset = header.next_offset();
             read(header.size_bytes() as u64);
         };
+
         let is_cut = valid < self.size_bytes();
         if is_cut {
             before_cut(Boundary {
@@ -131,10 +139,12 @@ impl Segment {
             self.size.store(valid, Ordering::Release);
             self.bad_blocks.forget(|bad| bad.start >= valid);
         }
+
         let max_timestamp = inner.max_timestamp()?;
         inner.time_index.maybe_append(max_timestamp)?;
         inner.offset_index.file.write_out_if_there_is_space()?;
         inner.time_index.file.write_out_if_there_is_space()?;
+
         if let Some(known) = known_aborts.as_ref().filter(|_| !skipped.is_empty()) {
             // Only the old index has the transactions that begin or end in the skipped batches.
             let mut replayed = inner.txn_index.entries()?;
@@ -150,10 +160,12 @@ impl Segment {
                 .filter(|txn| txn.last_offset < next_offset)
                 .try_for_each(|txn| inner.txn_index.append(*txn))?;
         }
+
         drop(inner);
         skipped.into_iter().for_each(|(between, problem)| {
             self.add_damage(&mut self.damage.list(), between, problem)
         });
+
         self.mark_tainted(
             0,
             if known_aborts.is_none() {
@@ -162,6 +174,7 @@ impl Segment {
                 TaintedState::State
             },
         );
+
         Ok(RecoveryResult {
             is_cut,
             is_state_valid,
@@ -177,6 +190,7 @@ impl Segment {
     /// precede all newer batches, and their checksum distinguishes them from corruption.
     pub(super) fn reject_old_messages(&self, file: &File, size: u64) -> Result<(), StorageError> {
         const MAX_BYTES: u64 = 256 << 20;
+
         let path = self.path();
         let mut begin = [0; HEADER_SIZE_UP_TO_MAGIC];
         if fs::read_at(file, path, &mut begin, 0)? < begin.len()
@@ -184,6 +198,7 @@ impl Segment {
         {
             return Ok(());
         }
+
         match LogFile::open(path)?
             .batches(0, size.min(MAX_BYTES))
             .next_entry()
@@ -294,6 +309,7 @@ impl Segment {
         if !inner.txn_index.is_sane()? {
             return Ok(false);
         }
+
         let file = self.file()?;
         let size = self.size_bytes();
         for n in 0..inner.txn_index.file.len() {
@@ -308,6 +324,7 @@ impl Segment {
                     None
                 })
             };
+
             let is_of_it = |header: &BatchHeader| {
                 header.producer_id == txn.producer_id && header.is_transactional()
             };
@@ -317,17 +334,20 @@ impl Segment {
             }) {
                 return Ok(false);
             }
+
             // Compaction may have removed the first batch.
             let is_first = |header: BatchHeader| {
                 header.base_offset > txn.first_offset
                     || (header.base_offset == txn.first_offset && is_of_it(&header))
             };
+
             if txn.first_offset >= self.base_offset
                 && !batch_at(txn.first_offset)?.is_some_and(is_first)
             {
                 return Ok(false);
             }
         }
+
         Ok(true)
     }
 }

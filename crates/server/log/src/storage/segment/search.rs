@@ -65,6 +65,7 @@ impl Segment {
         if end == 0 {
             return Ok(OffsetLookup::Nothing);
         }
+
         let entry = {
             let mut inner = self.inner();
             if let Some(batch) = inner.latest.find_batch_position(offset) {
@@ -76,6 +77,7 @@ impl Segment {
             }
             inner.offset_index.lookup(offset)?
         };
+
         match self.find_batch_at_or_after(self.headers_from(&*self.file()?, entry, end)?, offset)? {
             NextHeader::Batch(located) if located.header.base_offset <= offset => {
                 Ok(located.into())
@@ -96,6 +98,7 @@ impl Segment {
                 .iter()
                 .rfind(|damage| damage.offsets.end <= offset)
                 .map_or(self.start(), end_boundary);
+
             // A file with a lost tail has an empty corrupt range at its end.
             let is_below_end =
                 |damage: &Damage| damage.bytes.start < end || damage.bytes.end == end;
@@ -107,6 +110,7 @@ impl Segment {
                 .as_ref()
                 .map_or(end, |damage| damage.bytes.start)
                 .min(self.size_bytes());
+
             let next = if floor.position >= stop
                 || ahead
                     .as_ref()
@@ -127,6 +131,7 @@ impl Segment {
                     offset,
                 )?
             };
+
             let until = match next {
                 NextHeader::Batch(located)
                     if is_surveyed || located.header.base_offset <= offset =>
@@ -218,6 +223,7 @@ impl Segment {
         if size == 0 {
             return Ok(());
         }
+
         let file = self.file()?;
         let mut headers = self.headers_from(&file, entry, size)?;
         loop {
@@ -283,9 +289,11 @@ impl Segment {
         if inner.max_timestamp.is_some() {
             return Ok(());
         }
+
         let mut max = inner.time_index.last()?;
         let size = self.size_bytes();
         let is_empty = inner.time_index.file.len() == 0;
+
         // Trust the entry if its batch is unreadable, or retention could delete too early.
         if !is_empty && size > 0 && self.entry_is_valid(inner, max)? == Some(false) {
             tracing::warn!(path = %inner.time_index.file.path().display(), "the last time index entry is wrong; looking for the largest timestamp");
@@ -297,6 +305,7 @@ impl Segment {
                 (self.base_offset, 0),
             )?;
         }
+
         // A truncated index has valid entries, but lacks the latest timestamps.
         if inner.latest.next_offset().is_none()
             && self
@@ -306,6 +315,7 @@ impl Segment {
         {
             max = self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?;
         }
+
         inner.max_timestamp = Some(max);
         Ok(())
     }
@@ -378,11 +388,13 @@ impl Segment {
         if let Some(known) = self.inner().latest.next_offset() {
             return Ok(known);
         }
+
         let (next_offset, position) = self.read_end()?;
         let end = self.end();
         if next_offset == end.offset || (position == end.position && end.offset == i64::MAX) {
             return Ok(next_offset);
         }
+
         self.survey(next_offset.min(end.offset), u64::MAX)?;
         match self.damage().pop() {
             Some(damage) if end.offset == i64::MAX => Err(damage.into()),
@@ -467,26 +479,31 @@ impl Segment {
         is_it: impl Fn(i64, i64) -> bool,
     ) -> Result<Option<(i64, i64, i32)>, StorageError> {
         const STEP_BYTES: u64 = 16 << 10;
+
         let size = self.size_bytes();
         let Some(first) = self.translate_offset(from, size)? else {
             return Ok(None);
         };
+
         let mut at = Boundary {
             position: first.position,
             offset: first.base_offset.min(from).max(self.base_offset),
         };
         let mut found = None;
+
         while found.is_none() {
             let verified = if at.position < size {
                 self.verify(at, size.min(at.position + STEP_BYTES))?
             } else {
                 at
             };
+
             if verified.position <= at.position {
                 return self
                     .damage_from(at.position)
                     .map_or(Ok(None), |damage| Err(damage.into()));
             }
+
             self.visit_whole_batches(at.position, verified.position, |batch, _| {
                 // The batches were just verified, so an error means a truncation.
                 if let Some(batch) = batch.ok().filter(|batch| in_batch(batch.header())) {
@@ -501,10 +518,13 @@ impl Segment {
                         )
                     });
                 }
+
                 Ok::<_, StorageError>(found.is_none())
             })?;
+
             at = verified;
         }
+
         Ok(found)
     }
 
@@ -532,6 +552,7 @@ impl Segment {
         mut visit: impl FnMut(&BatchHeader, Option<&BatchView<'_>>) -> Result<bool, StorageError>,
     ) -> Result<bool, StorageError> {
         const STEP_BYTES: u64 = 256 << 10;
+
         let size = self.size_bytes();
         let mut has_passed_damage = false;
         let mut goes_on = true;
@@ -539,6 +560,7 @@ impl Segment {
             NextHeader::Batch(first) => first.header.base_offset.max(self.base_offset),
             NextHeader::End | NextHeader::Unreadable(_) => self.base_offset,
         };
+
         while goes_on {
             let at = Boundary {
                 position: from,
@@ -549,6 +571,7 @@ impl Segment {
             } else {
                 at
             };
+
             self.visit_whole_batches(from, next.position, |batch, _| {
                 goes_on = batch.map_or(Ok(false), |batch| {
                     visit(
@@ -558,6 +581,7 @@ impl Segment {
                 })?;
                 Ok::<_, StorageError>(goes_on)
             })?;
+
             if let Some(damage) = self
                 .damage_from(next.position)
                 .filter(|damage| goes_on && start_boundary(damage).position <= next.position)
@@ -565,10 +589,12 @@ impl Segment {
                 has_passed_damage = true;
                 next = end_boundary(&damage);
             }
+
             goes_on &= next.position > from;
             from = next.position;
             offset = next.offset;
         }
+
         Ok(has_passed_damage)
     }
 

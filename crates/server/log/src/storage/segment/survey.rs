@@ -185,6 +185,7 @@ impl Segment {
     ) -> Result<Boundary, StorageError> {
         let path = self.file.current_path();
         let end = self.end();
+
         let next = self.damage_from(from.position);
         if let Some(damage) = next
             .as_ref()
@@ -192,11 +193,13 @@ impl Segment {
         {
             return Ok(end_boundary(damage));
         }
+
         let on_disk = |file: File| {
             let mut window = ReadWindow::uncached(&file, &path, end.position);
             BatchWalker::new(&mut window, from, next.as_ref().map_or(end, start_boundary))
                 .verify(until)
         };
+
         // Direct reads may be unsupported. The ordinary read below reports real errors.
         let fault = match fs::uncached::open(&path).and_then(|file| file.map(on_disk).transpose()) {
             Ok(Some(Ok(verified))) => return self.check_for_missing_tail(verified, end),
@@ -204,6 +207,7 @@ impl Segment {
             Ok(None) | Err(_) => None,
         };
         let verified = self.verify(from, until)?;
+
         if let Some(fault) = fault.filter(|fault| fault.at.position < verified.position) {
             let path = path.display();
             let position = fault.at.position;
@@ -222,6 +226,7 @@ impl Segment {
             }
             self.rewrite_from_page_cache(position..verified.position)?;
         }
+
         Ok(self
             .damage_from(verified.position)
             .filter(|damage| damage.bytes.start <= verified.position)
@@ -248,6 +253,7 @@ impl Segment {
         if end.position == 0 {
             return Ok(());
         }
+
         let file = self.file()?;
         let mut window = self.window(&file, end.position, 16 << 10);
         let floor = known
@@ -255,6 +261,7 @@ impl Segment {
             .rfind(|damage| damage.offsets.start <= offset)
             .map_or(self.start(), end_boundary);
         let mut at = self.confirmed_boundary(&mut window, floor, offset, end)?;
+
         while at.position < until.min(end.position) {
             let next = known.partition_point(|damage| damage.bytes.start < at.position);
             let stop = known.get(next).map_or(end, start_boundary);
@@ -262,6 +269,7 @@ impl Segment {
                 at = known.get(next).map_or(end, end_boundary);
                 continue;
             }
+
             let mut walk = BatchWalker::new(&mut window, at, stop);
             let fault = match walk.verify(until)? {
                 Ok(verified) => {
@@ -270,6 +278,7 @@ impl Segment {
                 }
                 Err(fault) => fault,
             };
+
             let is_indexed = |offset, position| {
                 Ok(self.inner().offset_index.lookup(offset)? == (offset, position))
             };
@@ -283,6 +292,7 @@ impl Segment {
                 stop,
                 is_indexed,
             )?;
+
             // If no offsets remain for these bytes, the batches after the gap are misplaced.
             let begins = if at.offset <= fault.at.offset {
                 gap
@@ -291,6 +301,7 @@ impl Segment {
             };
             self.add_damage(&mut known, begins..at, fault.problem);
         }
+
         let ends_soundly = at.position == end.position
             && known
                 .last()
@@ -298,6 +309,7 @@ impl Segment {
         if ends_soundly && self.lacks_latest_timestamp(at.offset)? {
             self.record_missing_tail(&mut known, at..end);
         }
+
         Ok(())
     }
 
@@ -313,6 +325,7 @@ impl Segment {
         else {
             return Ok(());
         };
+
         let file = self.file()?;
         let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
         let Some((sound, is_padded)) =
@@ -320,10 +333,12 @@ impl Segment {
         else {
             return Ok(());
         };
+
         self.damage.forget(&mut known, |damage| *damage == last);
         if last.bytes.start < sound.start.position {
             self.add_damage(&mut known, start_boundary(&last)..sound.start, last.problem);
         }
+
         if is_padded {
             self.size.store(sound.end.position, Ordering::Release);
         } else {
@@ -333,6 +348,7 @@ impl Segment {
                 "the last batch is incomplete".to_owned(),
             );
         }
+
         Ok(())
     }
 
@@ -486,6 +502,7 @@ impl Segment {
             let file = self.file()?;
             fs::empty_if_unreadable(|| self.reject_old_messages(&file, end.position))?;
         }
+
         self.survey(self.base_offset, u64::MAX)?;
         let (indexed_offset, _) = self.inner().offset_index.last()?;
         let is_short = self.is_shorter_than_index()?;
@@ -500,6 +517,7 @@ impl Segment {
                 self.record_missing_tail(&mut known, Boundary { position, offset }..end);
             }
         }
+
         Ok(known.iter().any(|damage| !damage.offsets.is_empty()))
     }
 

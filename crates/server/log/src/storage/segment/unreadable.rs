@@ -107,6 +107,7 @@ impl Segment {
                     .map_err(StorageError::into_damage_if_unreadable)?,
             );
         }
+
         let path = index.file.path().to_owned();
         fs::write_atomically(
             &path,
@@ -115,6 +116,7 @@ impl Segment {
                 .flat_map(AbortedTxn::to_bytes)
                 .collect::<Vec<_>>(),
         )?;
+
         *index = TxnIndex::new(path, self.base_offset)?;
         self.is_txn_index_unreadable.store(false, Ordering::Release);
         tracing::warn!("rebuilt the transaction index of {}", self.path().display());
@@ -145,6 +147,7 @@ impl Segment {
                 .visit(bad.start..bad.end.min(size), |_, _| Ok(()))
                 .is_ok()
         });
+
         let is_removed = |damage: &Damage| {
             damage.taints == TaintedState::Nothing
                 && readable.iter().any(|it| ranges_overlap(it, &damage.bytes))
@@ -158,12 +161,14 @@ impl Segment {
         self.bad_blocks.forget(|bad| readable.contains(bad));
         self.damage.forget(&mut known, is_removed);
         drop(known);
+
         for Range { start, .. } in &readable {
             tracing::warn!(
                 "{} can be read again at byte {start}",
                 self.path().display()
             );
         }
+
         // The now readable bytes may still be corrupt.
         gone.iter()
             .try_for_each(|damage| self.survey(damage.offsets.start, damage.bytes.end))?;

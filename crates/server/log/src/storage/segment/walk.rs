@@ -90,6 +90,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
                 is_unreadable: false,
             }))
         };
+
         let bytes = self.window.bytes(at.position, BATCH_OVERHEAD)?;
         let header = match BatchHeader::parse(bytes) {
             Ok(header) => header,
@@ -101,26 +102,32 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
             }
             Err(_) => return fault(at, "there is no header of a batch with magic 2"),
         };
+
         let batch_end = at.position + header.size_bytes() as u64;
         if batch_end > self.end.position {
             return fault(at, "the batch length is invalid");
         }
+
         if batch_end <= verified_to
             && self.checksum(at.position + CRC_START_POSITION, batch_end)? != Some(header.crc)
         {
             return fault(at, "the batch's checksum is wrong");
         }
+
         if header.base_offset < at.offset {
             // If this batch fits at the start of the gap, the batches after the gap are misplaced.
             let gap = self.gap.filter(|gap| header.base_offset >= gap.offset);
             return fault(gap.unwrap_or(at), "the offsets are out of order");
         }
+
         if !(header.base_offset..self.end.offset).contains(&header.last_offset()) {
             return fault(at, "the offsets are out of order");
         }
+
         if header.base_offset > at.offset {
             self.gap = Some(at);
         }
+
         self.has_seen_empty_batch |= header.record_count == 0;
         self.at = Boundary {
             position: batch_end,
@@ -177,6 +184,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
                 verified = self.at;
             }
         }
+
         self.first_unverified |= first_end
             .is_some_and(|at| at.position == self.end.position && at.offset < self.end.offset);
         Ok(Ok(verified))
@@ -205,9 +213,11 @@ pub(super) fn find_trailing_batches(
             break;
         }
     }
+
     if zeroes_from == at.position {
         return Ok(Some((at..at, true)));
     }
+
     let mut found = None;
     let first = find_next_valid_boundary(window, at, end, |_, position| {
         let mut walk = BatchWalker::new(ahead, Boundary { position, ..at }, end);
@@ -216,6 +226,7 @@ pub(super) fn find_trailing_batches(
         if !is_passed || walk.step(u64::MAX)?.is_ok() {
             return Ok(false);
         }
+
         // One zero is not enough: a batch embedded in a value is followed by a zero header count.
         let is_padding = may_be_padding(next.position, end.position)
             || end.position - next.position >= BATCH_OVERHEAD as u64;
@@ -231,6 +242,7 @@ pub(super) fn find_trailing_batches(
         found = (is_zeroes || is_torn).then_some((next, is_zeroes));
         Ok(found.is_some())
     })?;
+
     Ok(found.map(|(next, is_zeroes)| (first..next, is_zeroes)))
 }
 
@@ -250,6 +262,7 @@ pub(super) fn find_next_valid_boundary(
             .map(|header| header.base_offset)
             .filter(|offset| (at.offset..end.offset).contains(offset))
     };
+
     let mut position = at.position + 1;
     while position + BATCH_OVERHEAD as u64 <= end.position {
         let (bytes, bad) = window.readable_bytes(position, READ_CHUNK_BYTES)?;
@@ -257,6 +270,7 @@ pub(super) fn find_next_valid_boundary(
             position = bad.map_or(end.position, |bad| bad.end);
             continue;
         }
+
         let mut headers = bytes.windows(BATCH_OVERHEAD).zip(position..end.position);
         let Some(candidate) = headers.find_map(|(bytes, position)| {
             Some(Boundary {
@@ -267,6 +281,7 @@ pub(super) fn find_next_valid_boundary(
             position += (bytes.len() - BATCH_OVERHEAD + 1) as u64;
             continue;
         };
+
         let mut walk = BatchWalker::new(window, candidate, end);
         position = loop {
             let before = walk.at.position;
@@ -284,5 +299,6 @@ pub(super) fn find_next_valid_boundary(
             }
         };
     }
+
     Ok(end)
 }

@@ -136,6 +136,7 @@ fn timestamps_out_of_bounds_are_named_record_by_record() {
         message_timestamp_before_max_ms: 1000,
         ..LogConfig::default()
     };
+
     for compression in [Compression::None, Compression::Zstd] {
         let bytes = batch(
             compression,
@@ -147,6 +148,7 @@ fn timestamps_out_of_bounds_are_named_record_by_record() {
                 (NOW_MS - 1000, None),
             ],
         );
+
         let Err(AppendError::InvalidTimestamp {
             record_errors,
             message,
@@ -154,6 +156,7 @@ fn timestamps_out_of_bounds_are_named_record_by_record() {
         else {
             panic!("accepted")
         };
+
         assert_eq!(
             message,
             "One or more records have been rejected due to invalid timestamp"
@@ -264,6 +267,7 @@ fn a_batch_is_recompressed_with_the_topics_codec() {
             let view = BatchView::parse(&stored).expect("a batch");
             view.verify_crc().expect("whole");
             assert_eq!(view.header().compression().expect("known"), codec);
+
             let original = BatchView::parse(&bytes).expect("a batch");
             assert!(
                 view.records()
@@ -322,6 +326,7 @@ fn no_batch_is_stored_with_wrong_offsets_in_it() {
                         ..LogConfig::default()
                     },
                 );
+
                 if source != Compression::None && compression_type == CompressionType::Producer {
                     let Err(AppendError::InvalidRecord { record_errors, .. }) = validated else {
                         panic!("{source} {offsets:?}")
@@ -329,6 +334,7 @@ fn no_batch_is_stored_with_wrong_offsets_in_it() {
                     assert_eq!(record_errors.last().map(|error| error.batch_index), Some(1));
                     continue;
                 }
+
                 let stored = to_batch_bytes(&validated.expect("renumbered").batches[0]);
                 assert!(
                     BatchView::parse(&stored)
@@ -349,6 +355,7 @@ fn the_records_must_be_what_the_header_says() {
         message_timestamp_type: TimestampType::LogAppendTime,
         ..LogConfig::default()
     };
+
     for (compression, config) in Compression::ALL
         .into_iter()
         .flat_map(|it| [(it, LogConfig::default()), (it, append_time.clone())])
@@ -398,11 +405,13 @@ fn a_trusted_batch_is_decompressed_only_if_its_header_is_insufficient() {
         )
         .is_some()
     );
+
     let append_time = LogConfig {
         message_timestamp_type: TimestampType::LogAppendTime,
         ..LogConfig::default()
     };
     assert!(error(&nonsense, &append_time).is_none());
+
     let recompressed = LogConfig {
         compression_type: CompressionType::Uncompressed,
         ..LogConfig::default()
@@ -411,12 +420,14 @@ fn a_trusted_batch_is_decompressed_only_if_its_header_is_insufficient() {
         message_timestamp_after_max_ms: -1,
         ..LogConfig::default()
     };
+
     for config in [compacted_config(), recompressed, too_new] {
         assert!(matches!(
             error(&nonsense, &config),
             Some(AppendError::InvalidRecord { .. })
         ));
     }
+
     let mut contradiction = nonsense;
     contradiction[35..43].copy_from_slice(&(NOW_MS - 1).to_be_bytes());
     let crc = crc32c::crc32c(&contradiction[21..]);
@@ -437,26 +448,33 @@ fn a_decompression_bomb_is_rejected_as_too_large() {
         records.push(zigzag as u8 | 0x80);
         zigzag >>= 7;
     }
+
     records.push(zigzag as u8);
+
     // Attributes, timestamp, offset, an empty key; then a value that is almost all of the body.
     records.extend_from_slice(&[0, 0, 0, 0]);
+
     let mut zigzag = (body - 4 - 5 - 1) * 2;
     while zigzag >= 0x80 {
         records.push(zigzag as u8 | 0x80);
         zigzag >>= 7;
     }
+
     records.push(zigzag as u8);
+
     // In a debug build, `resize` would write the zeros one by one.
     let mut padded = vec![0_u8; records.len() + (body - 4 - 5) as usize];
     padded[..records.len()].copy_from_slice(&records);
     let bytes = forge_batch(Compression::Zstd, &padded, 1);
     drop(padded);
     assert!(bytes.len() < 100_000);
+
     let error = validate(&bytes, &compacted_config()).err();
     assert!(
         matches!(error, Some(AppendError::MessageTooLarge(_))),
         "{error:?}"
     );
+
     let config = LogConfig {
         max_message_bytes: 8 << 20,
         ..compacted_config()
@@ -465,6 +483,7 @@ fn a_decompression_bomb_is_rejected_as_too_large() {
         validate(&bytes, &config).is_ok(),
         "a larger max.message.bytes allows more"
     );
+
     let config = LogConfig {
         compression_type: CompressionType::Uncompressed,
         ..config
@@ -495,6 +514,7 @@ fn record_errors_are_capped() {
             0,
         ]);
     }
+
     let bytes = forge_batch(Compression::Zstd, &records, count);
     let Err(AppendError::InvalidRecord {
         record_errors,
@@ -503,6 +523,7 @@ fn record_errors_are_capped() {
     else {
         panic!("accepted")
     };
+
     assert_eq!(record_errors.len(), MAX_RECORD_ERRORS);
     assert!(
         message.contains("due to 50000 record errors in total"),

@@ -41,6 +41,7 @@ pub(super) fn write_logins(out: &mut Exposition, node: &Node) {
     if secured_listeners.is_empty() {
         return;
     }
+
     for (outcome, name, help) in COUNTERS {
         for group in super::node::SOCKET_SERVER_GROUPS {
             let samples = secured_listeners.iter().flat_map(|security| {

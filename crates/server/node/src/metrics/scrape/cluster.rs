@@ -75,6 +75,7 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
             value as f64,
         )
     };
+
     gauge(
         "globaltopiccount",
         "Topics of the cluster.",
@@ -92,6 +93,7 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
             .filter(|partition| !partition.has_leader())
             .count(),
     );
+
     gauge(
         "preferredreplicaimbalancecount",
         "Partitions that are not led by their preferred replica.",
@@ -101,6 +103,7 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
             })
             .count(),
     );
+
     gauge(
         "activebrokercount",
         "Brokers that are not fenced.",
@@ -117,6 +120,7 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
         "Brokers of the cluster.",
         active.len() as f64,
     );
+
     let info = image.cluster.brokers.values().map(|broker| {
         let address = broker
             .listeners
@@ -132,6 +136,7 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
             1.0,
         )
     });
+
     out.gauge(
         "kafka_broker_info",
         "1 for each broker, with the address of its first listener.",
@@ -159,11 +164,13 @@ pub(super) fn write_metadata_lag(
     quorum: Option<&QuorumDescription>,
 ) {
     let applied = image.provenance;
+
     // The quorum leader writes a no-op record twice a second, but only while it has followers. So
     // the last record's age reveals a disconnected follower, but is meaningless on the leader.
     let is_source = quorum.is_some_and(|quorum| {
         quorum.state == "leader" && applied.offset + 1 >= quorum.high_watermark
     });
+
     let lag_ms = if is_source {
         0.0
     } else {
@@ -172,6 +179,7 @@ pub(super) fn write_metadata_lag(
             .saturating_sub(applied.timestamp_ms)
             .max(0) as f64
     };
+
     let lag_help =
         "The age of the last applied metadata record; 0 on a leader that has applied all.";
 
@@ -182,6 +190,7 @@ pub(super) fn write_metadata_lag(
             value,
         )
     };
+
     gauge(
         "lastappliedrecordoffset",
         "The offset of the last applied metadata record.",
@@ -196,6 +205,7 @@ pub(super) fn write_metadata_lag(
     if !node.config().is_broker() {
         return;
     }
+
     for group in METADATA_GROUPS {
         let mut gauge = |name: &str, help: &str, value: f64| {
             out.value(&format!("kafka_server_{group}_{name}"), help, value)
@@ -211,6 +221,7 @@ pub(super) fn write_metadata_lag(
             applied.timestamp_ms as f64,
         );
         gauge("last_applied_record_lag_ms", lag_help, lag_ms);
+
         let errors = bool_to_gauge(node.controller.has_failed());
         gauge(
             "metadata_load_error_count",
@@ -238,6 +249,7 @@ pub(super) fn write_quorum(
         "1 on the node that is the active controller.",
         bool_to_gauge(leads),
     );
+
     if quorum.high_watermark >= 0 {
         let help = "The offset of the last committed metadata record.";
         out.value(
@@ -246,6 +258,7 @@ pub(super) fn write_quorum(
             (quorum.high_watermark - 1) as f64,
         );
     }
+
     let seconds = now.seconds_since(earlier);
     let measures = &now.quorum;
     let before = &earlier.quorum;
@@ -256,6 +269,7 @@ pub(super) fn write_quorum(
             0.0
         }
     };
+
     let latencies = [
         ("commit", measures.commits.since(&before.commits)),
         ("election", measures.elections.since(&before.elections)),
@@ -279,6 +293,7 @@ pub(super) fn write_quorum(
             "The metadata quorum's epoch.",
             f64::from(quorum.leader_epoch),
         );
+
         gauge(
             "high_watermark",
             "The metadata log's high watermark; -1 if it is not known.",
@@ -294,6 +309,7 @@ pub(super) fn write_quorum(
             "Voters of the metadata quorum.",
             quorum.voters.len() as f64,
         );
+
         gauge(
             "append_records_rate",
             "Metadata records appended as the leader in a second.",
@@ -304,6 +320,7 @@ pub(super) fn write_quorum(
             "Metadata records fetched from the leader in a second.",
             rate(measures.fetched - before.fetched),
         );
+
         if leads {
             gauge(
                 "number_of_observers",
@@ -311,6 +328,7 @@ pub(super) fn write_quorum(
                 quorum.observer_states.len() as f64,
             );
         }
+
         for (name, recent) in latencies.iter().filter(|(_, recent)| recent.count() > 0) {
             gauge(
                 &format!("{name}_latency_avg"),
@@ -326,6 +344,7 @@ pub(super) fn write_quorum(
             );
         }
     }
+
     for (name, label) in [
         ("raftmetrics_current_state", "current_state"),
         ("raft_metrics_current_state_info", "state"),
@@ -337,6 +356,7 @@ pub(super) fn write_quorum(
             state,
         );
     }
+
     if leads {
         // A voter that has not fetched in this epoch has no known end offset, so its lag is the
         // whole log.
@@ -347,6 +367,7 @@ pub(super) fn write_quorum(
                 lag.max(0) as f64,
             )
         });
+
         out.gauge(
             "kafka_server_raftmetrics_voter_lag",
             "Metadata records that a voter is not known to have.",

@@ -160,6 +160,7 @@ fn write_group_counts(out: &mut Exposition, groups: &[GroupSummary]) {
         };
         groups.iter().filter(counts).count() as f64
     };
+
     out.gauge(
         "kafka_server_group_coordinator_metrics_group_count",
         "Groups that this broker coordinates, by protocol.",
@@ -176,12 +177,14 @@ fn write_group_counts(out: &mut Exposition, groups: &[GroupSummary]) {
             )
         }),
     );
+
     let manager = "kafka_coordinator_group_groupmetadatamanager_numgroups";
     out.value(
         manager,
         "Groups of the classic protocol.",
         count(GroupType::Classic, None),
     );
+
     for (name, state, help) in CLASSIC_GROUPS_BY_STATE {
         out.value(
             &format!("{manager}{name}"),
@@ -189,6 +192,7 @@ fn write_group_counts(out: &mut Exposition, groups: &[GroupSummary]) {
             count(GroupType::Classic, Some(state)),
         );
     }
+
     for (group_type, help, states) in GROUPS_BY_STATE {
         let name = format!(
             "kafka_server_group_coordinator_metrics_{}_group_count",
@@ -329,6 +333,7 @@ pub(super) fn share_coordinator(out: &mut Exposition, broker: &Broker, per_parti
         "Writes of share group state.",
         broker.share_coordinator.writes() as f64,
     );
+
     out.gauge(
         "kafka_server_share_coordinator_metrics_last_pruned_offset",
         "The offset up to which a partition of the share group state topic was last pruned.",

@@ -40,6 +40,7 @@ pub(super) async fn fetch_log_offsets<'a>(
             .topics
             .partition(topic, partition)
             .filter(|registration| registration.isr.contains(&broker.node_id()))?;
+
         let partition = broker.replicas.partition(topic, partition).ok()?;
         let log = partition.log().ok()?;
         Some(
@@ -51,6 +52,7 @@ pub(super) async fn fetch_log_offsets<'a>(
             .map(Some),
         )
     };
+
     let offsets = |&(topic, partition): &(&'a str, i32)| {
         let listed = listed
             .get(topic)
@@ -85,6 +87,7 @@ async fn ask_other_leaders(
                 .push(asked);
         }
     }
+
     let mut calls = JoinSet::new();
     let deadline = Instant::now() + TIMEOUT;
     for (leader, topics) in by_leader {
@@ -95,12 +98,14 @@ async fn ask_other_leaders(
                 partitions,
                 ..Default::default()
             });
+
         let mut request = ListOffsetsRequest {
             replica_id: CONSUMER,
             topics: topics.collect(),
             ..Default::default()
         };
         let brokers = Arc::clone(&broker.inter_broker);
+
         calls.spawn(async move {
             let mut responses = Vec::new();
             for (timestamp, isolation) in LOOKUPS {
@@ -116,9 +121,11 @@ async fn ask_other_leaders(
                 };
                 responses.push(response);
             }
+
             responses
         });
     }
+
     let mut offsets: BTreeMap<String, BTreeMap<i32, [Option<i64>; 3]>> = BTreeMap::new();
     while let Some(responses) = calls.join_next().await {
         for (lookup, response) in responses.unwrap_or_default().into_iter().enumerate() {
@@ -135,5 +142,6 @@ async fn ask_other_leaders(
             }
         }
     }
+
     offsets
 }

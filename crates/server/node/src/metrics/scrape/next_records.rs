@@ -42,6 +42,7 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
         cache.denied = BTreeSet::new();
         cache.denied_since = Some(Instant::now());
     }
+
     // Look up each group's most lagging partition per topic first, in case a scrape limit is hit.
     let mut largest = Vec::new();
     let mut others = Vec::new();
@@ -57,6 +58,7 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
             if rank == 0 { &mut largest } else { &mut others }.push((&*partition, position));
         }
     }
+
     let fetcher = LeaderFetcher(broker);
     let mut scanner = Scanner::new(&fetcher, TIMEOUT, MAX_BYTES, &mut cache.denied);
     scanner.find_next_records(&mut largest).await;
@@ -91,11 +93,13 @@ impl Fetcher for LeaderFetcher<'_> {
                 None => {}
             }
         }
+
         let mut fetches = Fetches::new();
         let image = self.0.image();
         for (leader, wanted) in by_leader {
             let brokers = Arc::clone(&self.0.inter_broker);
             let mut request = fetch_request(wanted, isolation);
+
             // This id keeps the fetch out of the leader's topic metrics.
             request.replica_state.replica_id = DEBUGGING_REPLICA;
 
@@ -109,6 +113,7 @@ impl Fetcher for LeaderFetcher<'_> {
                     .unwrap_or_default();
                 names.insert(topic.topic_id, topic.topic.clone());
             }
+
             fetches.spawn(async move {
                 let mut topics = brokers.call(leader, &request).await.ok()?.responses;
                 for topic in topics.iter_mut().filter(|topic| topic.topic.is_empty()) {
@@ -117,6 +122,7 @@ impl Fetcher for LeaderFetcher<'_> {
                 Some(topics)
             });
         }
+
         let replicas = Arc::clone(&self.0.replicas);
         fetches.spawn_blocking(move || {
             let mut topics = Vec::new();
@@ -135,8 +141,10 @@ impl Fetcher for LeaderFetcher<'_> {
                     ..Default::default()
                 });
             }
+
             Some(topics)
         });
+
         Box::pin(join_until(fetches, deadline))
     }
 }
@@ -163,6 +171,7 @@ fn read_local(
     let bytes = log
         .read_verified_up_to(fetch.fetch_offset, max_bytes, isolation)
         .ok()?;
+
     let aborted = log
         .read(fetch.fetch_offset, max_bytes, true, isolation)
         .ok()?

@@ -19,6 +19,7 @@ pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
         "Clients that asked which metrics to send.",
         telemetry.instance_count() as f64,
     );
+
     let mut counter = |name: &str, help: &str, value: &AtomicU64| {
         out.count(
             &format!("kafka_server_client_metrics_{name}"),
@@ -26,6 +27,7 @@ pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
             value.load(Ordering::Relaxed) as f64,
         );
     };
+
     let TelemetryCounters {
         pushes,
         throttled,
@@ -86,6 +88,7 @@ pub(super) fn connections(out: &mut Exposition, node: &Node) {
                 .map(|(_, open, created)| *created as f64 - *open as f64),
         )
     };
+
     for group in SOCKET_SERVER_GROUPS {
         let name = |metric: &str| format!("kafka_server_{group}_{metric}");
         out.gauge(
@@ -156,6 +159,7 @@ pub(super) fn write_idle_ratio(
     } else {
         1.0
     };
+
     for name in [
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
         "kafka_network_socketserver_networkprocessoravgidle_percent",
@@ -174,16 +178,19 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
     let Ok(status) = std::fs::read_to_string("/proc/self/stat") else {
         return;
     };
+
     // The program's name is in parentheses and may contain any character.
     let Some((_, after)) = status.rsplit_once(')') else {
         return;
     };
+
     let fields: Vec<u64> = after
         .split_whitespace()
         .map(|field| field.parse().unwrap_or(0))
         .collect();
     let ticks = rustix::param::clock_ticks_per_second() as f64;
     let page = rustix::param::page_size() as f64;
+
     // Fields are numbered as in proc(5). The first two, pid and name, are not in `fields`.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0) as f64;
     out.count(
@@ -201,6 +208,7 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
         "Memory in use.",
         field(24) * page,
     );
+
     if let Some(booted) = number_after("/proc/stat", "btime ") {
         out.value(
             "process_start_time_seconds",
@@ -208,6 +216,7 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
             booted + field(22) / ticks,
         );
     }
+
     if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
         out.value(
             "process_open_fds",
@@ -215,6 +224,7 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
             files.count() as f64,
         );
     }
+
     if let Some(limit) = number_after("/proc/self/limits", "Max open files") {
         out.value(
             "process_max_fds",
@@ -222,6 +232,7 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
             limit,
         );
     }
+
     let io = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
     for (name, help) in [
         ("read_bytes", "Bytes that the process had read from disks."),

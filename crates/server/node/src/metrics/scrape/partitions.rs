@@ -75,17 +75,20 @@ fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
     if per_partition {
         partitions.shared_sort_by(|a, b| a.topic_partition().cmp(b.topic_partition()));
     }
+
     let replica = |partition: &Arc<ottla_replication::partition::Partition>| {
         let TopicPartition {
             topic,
             partition: index,
         } = partition.topic_partition();
         let log = partition.log().ok();
+
         // Few partitions have an open transaction, and only their producers need to be examined.
         let producers = log.as_ref().and_then(|log| {
             log.producers_unless_stalled(log.last_stable_offset() < log.high_watermark())
         });
         let (producer_id_count, active_producers) = producers.unwrap_or_default();
+
         Replica {
             labels: if per_partition {
                 labels(topic, *index)
@@ -99,6 +102,7 @@ fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
             min_isr: partition.min_insync_replicas(),
         }
     };
+
     partitions.iter().map(replica).collect()
 }
 
@@ -140,6 +144,7 @@ fn leaderless<'a>(
             .is_ok_and(|partition| partition.is_leader())
     };
     let mut found = Vec::new();
+
     if image
         .cluster
         .brokers
@@ -159,12 +164,14 @@ fn leaderless<'a>(
             );
         }
     }
+
     found
 }
 
 fn write_replica_counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
     let now_ms = broker.clock.now_ms();
     let max_timeout_ms = i64::from(broker.config().transaction_max_timeout_ms);
+
     let mut count = |name: &str, help: &str, counts: &dyn Fn(&Replica) -> bool| {
         let count = replicas.iter().filter(|replica| counts(replica)).count();
         out.value(
@@ -184,12 +191,14 @@ fn write_replica_counts(out: &mut Exposition, broker: &Broker, replicas: &[Repli
         "Led partitions with fewer in-sync replicas than replicas.",
         &|replica| replica.is_led() && is_under_replicated(&replica.registration),
     );
+
     let help = "Led partitions with fewer in-sync replicas than min.insync.replicas asks for.";
     count(
         "underminisrpartitioncount",
         help,
         &Replica::is_under_min_isr,
     );
+
     let help = "Led partitions with just as many in-sync replicas as min.insync.replicas asks for.";
     count("atminisrpartitioncount", help, &Replica::is_at_min_isr);
     count(
@@ -207,6 +216,7 @@ fn write_replica_counts(out: &mut Exposition, broker: &Broker, replicas: &[Repli
         "Led partitions with a transaction that is open for too long.",
         &|replica| replica.is_led() && replica.has_late_transaction(now_ms, max_timeout_ms),
     );
+
     let producers: usize = replicas
         .iter()
         .map(|replica| replica.producer_id_count)
@@ -217,6 +227,7 @@ fn write_replica_counts(out: &mut Exposition, broker: &Broker, replicas: &[Repli
         help,
         producers as f64,
     );
+
     let bytes: f64 = replicas
         .iter()
         .filter_map(|replica| replica.log.as_ref())
@@ -238,6 +249,7 @@ fn write_log_metrics(out: &mut Exposition, replicas: &[Replica]) {
                 .filter_map(|replica| Some((&replica.labels, value(replica.log.as_deref()?)))),
         );
     };
+
     gauge("kafka_log_log_size", "Bytes of a partition's log.", |log| {
         log.size_bytes() as f64
     });
@@ -256,6 +268,7 @@ fn write_log_metrics(out: &mut Exposition, replicas: &[Replica]) {
         "Segments of a partition's log.",
         |log| log.segment_count() as f64,
     );
+
     gauge(
         "kafka_cluster_partition_laststableoffsetlag",
         "Records above the last stable offset.",
@@ -272,6 +285,7 @@ fn write_partition_states(out: &mut Exposition, led: &[&Replica]) {
             led.iter().map(|&replica| (&replica.labels, value(replica))),
         );
     };
+
     gauge("replicascount", "Replicas of a partition.", |replica| {
         replica.registration.replicas.len() as f64
     });
@@ -290,6 +304,7 @@ fn write_partition_states(out: &mut Exposition, led: &[&Replica]) {
         "1 for a partition with fewer in-sync replicas than min.insync.replicas asks for.",
         |replica| bool_to_gauge(replica.is_under_min_isr()),
     );
+
     gauge(
         "atminisr",
         "1 for a partition with just as many in-sync replicas as min.insync.replicas asks for.",
@@ -311,6 +326,7 @@ fn write_kafka_exporter_metrics(
             }),
         );
     };
+
     offset(
         "kafka_topic_partition_current_offset",
         "The offset after a partition's last readable record.",
@@ -321,6 +337,7 @@ fn write_kafka_exporter_metrics(
         "The first offset of a partition.",
         |log| log.log_start_offset(),
     );
+
     let mut gauge = |name: &str, help: &str, value: fn(&PartitionRegistration) -> f64| {
         let led = led
             .iter()
@@ -334,6 +351,7 @@ fn write_kafka_exporter_metrics(
             led.chain(leaderless),
         );
     };
+
     gauge("replicas", "Replicas of a partition.", |it| {
         it.replicas.len() as f64
     });
@@ -352,6 +370,7 @@ fn write_kafka_exporter_metrics(
         "The broker that leads a partition; -1 without a leader.",
         |it| f64::from(it.leader),
     );
+
     gauge(
         "leader_is_preferred",
         "1 for a partition that its first replica leads.",
@@ -372,6 +391,7 @@ pub(super) fn write_log_dirs(
         "Log directories that have failed.",
         offline as f64,
     );
+
     out.gauge(
         "kafka_log_logmanager_logdirectoryoffline",
         "1 for a log directory that has failed.",
@@ -382,6 +402,7 @@ pub(super) fn write_log_dirs(
             )
         }),
     );
+
     let health_by_dir = broker.replicas.log_dirs().health_by_dir();
     out.gauge(
         "kafka_log_logmanager_logdirectorystalled",
@@ -393,6 +414,7 @@ pub(super) fn write_log_dirs(
             )
         }),
     );
+
     let help = "Directories with committed records that a follower truncated because the leader \
                 lacks them; see ottla check.";
     out.value(
@@ -400,12 +422,14 @@ pub(super) fn write_log_dirs(
         help,
         broker.replicas.log_dirs().truncated_record_dir_count() as f64,
     );
+
     let repairs = &broker.replicas.host().repairs;
     out.value(
         "kafka_log_logmanager_damagedlogcount",
         "Logs with damage that is not repaired; see ottla health.",
         repairs.damaged_logs() as f64,
     );
+
     for (name, help, count) in [
         (
             "kafka_log_logmanager_repairedranges",
@@ -424,6 +448,7 @@ pub(super) fn write_log_dirs(
             count.load(std::sync::atomic::Ordering::Relaxed) as f64,
         );
     }
+
     let flushes = Distribution {
         recent: now.flushes.since(&earlier.flushes),
         total: now.flushes.clone(),
@@ -454,6 +479,7 @@ pub(super) fn write_cleaner(out: &mut Exposition, broker: &Broker) {
         "Seconds that the last compaction took.",
         metrics.clean_time_ms as f64 / 1000.0,
     );
+
     gauge(
         "logcleaner_max_buffer_utilization_percent",
         "How full the offset map of the last compaction was.",
@@ -469,11 +495,13 @@ pub(super) fn write_cleaner(out: &mut Exposition, broker: &Broker) {
         "How much of the dirtiest log is not compacted.",
         metrics.max_dirty_percent,
     );
+
     gauge(
         "logcleanermanager_time_since_last_run_ms",
         "Milliseconds since the cleaner last looked for a log to compact; -1 before.",
         since_ms as f64,
     );
+
     out.gauge(
         "kafka_log_logcleanermanager_uncleanable_partitions_count",
         "Partitions that cannot be compacted, by directory.",

@@ -48,6 +48,7 @@ pub(super) fn replication(out: &mut Exposition, broker: &Broker) {
     ] {
         out.count(&format!("kafka_server_{name}"), help, count as f64);
     }
+
     let mut max_lag = 0_i64;
     let mut failed = 0_i64;
     for partition in broker
@@ -63,6 +64,7 @@ pub(super) fn replication(out: &mut Exposition, broker: &Broker) {
         );
         failed += i64::from(partition.copy_state.has_failed());
     }
+
     for (name, help, value) in [
         (
             "maxlag",

@@ -19,11 +19,13 @@ pub(super) fn requests(out: &mut Exposition, now: &CounterSnapshot, earlier: &Co
             .iter()
             .map(move |&(version, count)| (labels(version), count as f64))
     });
+
     out.counter(
         "kafka_network_requestmetrics_requests",
         "Requests, by API and version.",
         by_version,
     );
+
     let by_error = now.requests.iter().flat_map(|api| {
         api.errors.iter().map(move |&(error, count)| {
             (
@@ -32,11 +34,13 @@ pub(super) fn requests(out: &mut Exposition, now: &CounterSnapshot, earlier: &Co
             )
         })
     });
+
     out.counter(
         "kafka_network_requestmetrics_errors",
         "Error codes in responses, NONE among them, by API.",
         by_error,
     );
+
     let bytes = now
         .requests
         .iter()
@@ -63,6 +67,7 @@ pub(super) fn requests(out: &mut Exposition, now: &CounterSnapshot, earlier: &Co
         "Milliseconds that the handler itself took.",
         &durations(|api| &api.local),
     );
+
     out.durations(
         "kafka_network_requestmetrics_remotetimems",
         "Milliseconds that a request waited for other replicas or for data.",
@@ -109,6 +114,7 @@ pub(super) fn topics(out: &mut Exposition, broker: &Broker, image: &MetadataImag
         .map(|(topic, _)| Labels::one("topic", topic))
         .collect();
     let none = Labels::none();
+
     for (at, (metric, help)) in topics::METRICS.iter().enumerate() {
         let name = format!("kafka_server_brokertopicmetrics_{metric}");
         let each = labels

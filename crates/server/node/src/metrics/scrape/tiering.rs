@@ -27,6 +27,7 @@ pub(super) fn tiering(
         "Tiered partitions that the broker refuses, because it has no store.",
         refused,
     );
+
     let (Some(tiering), Some(reads)) = (&broker.tiering, &broker.remote_reads) else {
         return;
     };
@@ -42,6 +43,7 @@ pub(super) fn tiering(
     if per_partition {
         retention(out, broker, &status, &reports);
     }
+
     let count =
         |counts: fn(&&PartitionReport) -> bool| reports.iter().filter(counts).count() as f64;
     let stalled_ms = reports.iter().map(|it| it.stalled_ms).max().unwrap_or(0);
@@ -85,6 +87,7 @@ pub(super) fn tiering(
     ] {
         out.value(&format!("ottla_remote_{name}"), help, value);
     }
+
     out.count(
         "ottla_remote_cache_hits",
         "Chunks and indexes that were found in memory.",
@@ -95,6 +98,7 @@ pub(super) fn tiering(
         "Chunks and indexes that were downloaded.",
         cache.misses as f64,
     );
+
     if let Some(backup) = broker.backup_status() {
         out.value(
             "ottla_backup_age_seconds",
@@ -120,6 +124,7 @@ fn write_upload_counters(out: &mut Exposition, status: &Status) {
                 .map(|(topic, it)| (Labels::one("topic", topic), count(it) as f64)),
         );
     };
+
     counter(
         TOPIC_METRIC_PREFIX,
         "remotecopyrequests",
@@ -138,6 +143,7 @@ fn write_upload_counters(out: &mut Exposition, status: &Status) {
         "Uploads that failed.",
         |it| it.copy_errors,
     );
+
     counter(
         TOPIC_METRIC_PREFIX,
         "remotedeleterequests",
@@ -156,6 +162,7 @@ fn write_upload_counters(out: &mut Exposition, status: &Status) {
         "Rebuilds of a replica from the bucket.",
         |it| it.rebuild_requests,
     );
+
     counter(
         TOPIC_METRIC_PREFIX,
         "buildremotelogauxstateerrors",
@@ -181,6 +188,7 @@ fn write_sizes(out: &mut Exposition, status: &Status) {
         {
             *sums.entry(&it.topic_partition.topic).or_default() += value(it);
         }
+
         out.gauge(
             &format!("{TOPIC_METRIC_PREFIX}{name}"),
             help,
@@ -188,6 +196,7 @@ fn write_sizes(out: &mut Exposition, status: &Status) {
                 .map(|(topic, sum)| (Labels::one("topic", topic), sum as f64)),
         );
     };
+
     gauge("remotelogsizebytes", "Bytes in the bucket.", |it| {
         it.remote_bytes
     });
@@ -204,6 +213,7 @@ fn write_sizes(out: &mut Exposition, status: &Status) {
         "Closed segments that are not uploaded.",
         |it| it.copy_lag_segments,
     );
+
     gauge(
         "remotedeletelagbytes",
         "Bytes of expired segments that the bucket still has.",
@@ -223,10 +233,12 @@ fn write_fetch_counters(
     image: &MetadataImage,
 ) {
     let mut topics = reads.account.topics(image);
+
     // Emit a zero for each series, or PromQL's `increase` misses the first error.
     for it in &status.partitions {
         topics.entry(it.topic_partition.topic.clone()).or_default();
     }
+
     let mut counter =
         |prefix: &str, name: &str, help: &str, count: fn(&TopicFetchCounts) -> f64| {
             out.counter(
@@ -237,6 +249,7 @@ fn write_fetch_counters(
                     .map(|(topic, it)| (Labels::one("topic", topic), count(it))),
             );
         };
+
     counter(
         TOPIC_METRIC_PREFIX,
         "remotefetchrequests",
@@ -255,12 +268,14 @@ fn write_fetch_counters(
         "Remote reads that failed.",
         |it| it.errors as f64,
     );
+
     counter(
         "ottla_remote_",
         "fetch_seconds",
         "The time that successful remote reads have taken.",
         |it| it.time.as_secs_f64(),
     );
+
     let name = "kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize";
     out.value(
         name,
@@ -277,6 +292,7 @@ fn retention(out: &mut Exposition, broker: &Broker, status: &Status, reports: &[
             0.0
         }
     };
+
     let mut rows = Vec::new();
     for (it, report) in status.partitions.iter().zip(reports) {
         let name = &it.topic_partition;
@@ -298,6 +314,7 @@ fn retention(out: &mut Exposition, broker: &Broker, status: &Status, reports: &[
             ));
         }
     }
+
     let whole = rows.iter().map(|row| (&row.0, row.1));
     let local = rows.iter().map(|row| (&row.0, row.2));
     out.gauge(

@@ -62,6 +62,7 @@ pub(super) fn format_if_new(
     if self_format::cluster_id(config).is_some() {
         return Ok(());
     }
+
     // Treat an unreadable directory as already formatted. Node startup will report the error.
     if config
         .log_dirs
@@ -71,18 +72,22 @@ pub(super) fn format_if_new(
     {
         return Ok(());
     }
+
     directory_names::check(config.originals())?;
+
     // A restarted container keeps its recorded disk locations; a recreated one has none.
     missing_disk::check(
         &missing_disk::directories(config),
         "create the container again to start with an empty volume",
     )?;
+
     if variables.flag(SKIP_FORMAT_ENV).map_err(Error::msg)? == Some(true) {
         bail!(
             "{} is not formatted, and {SKIP_FORMAT_ENV} forbids it; run kafka-storage format first",
             config.metadata_log_dir.display()
         );
     }
+
     let ids: Result<Vec<Option<String>>, String> =
         CLUSTER_ID.iter().map(|name| variables.get(name)).collect();
     let cluster_id = ids
@@ -102,6 +107,7 @@ pub(super) fn format_if_new(
         files.push(kept);
         Ok(path.display().to_string())
     };
+
     // Ignore errors: `ottla environment` already rejected incomplete accounts if a listener needs
     // them.
     let accounts = Accounts::read(variables).ok();
@@ -115,6 +121,7 @@ pub(super) fn format_if_new(
             keep(&password)?
         ));
     }
+
     if config.roles_are_given() {
         storage.arg("--config").arg(file);
     } else {
@@ -128,6 +135,7 @@ pub(super) fn format_if_new(
             .arg("--config")
             .arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
     }
+
     self_format::run(storage, config, config.is_controller() && others.is_some())
 }
 
@@ -154,6 +162,7 @@ fn quorum_option(
 ) -> anyhow::Result<Option<String>> {
     let initial = variables.get(INITIAL_CONTROLLERS_ENV).map_err(Error::msg)?;
     let voters: Vec<i32> = config.quorum_voters().map(|(id, _)| id).collect();
+
     if !config.roles_are_given() {
         let Some(found) = others else {
             return Ok(Some("--standalone".to_owned()));
@@ -163,6 +172,7 @@ fn quorum_option(
              controllers on each node"
         );
     }
+
     if let Some(found) = others.filter(|_| voters == [config.node_id]) {
         bail!(
             "{found}, but this node is the only one in controller.quorum.voters and would \
@@ -170,6 +180,7 @@ fn quorum_option(
              all voters or only the bootstrap servers"
         );
     }
+
     if !config.is_controller() || !voters.is_empty() {
         if initial.is_some() && config.is_controller() {
             print_notice(&format!(
@@ -179,6 +190,7 @@ fn quorum_option(
         }
         return Ok(None);
     }
+
     Ok(Some(match (initial, others) {
         (Some(voters), _) => format!("--initial-controllers={voters}"),
         (None, None) => "--standalone".to_owned(),
@@ -224,5 +236,6 @@ fn scram_users<'a>(
                 .map(|account| (mechanism, account)),
         );
     }
+
     users
 }

@@ -96,6 +96,7 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
     };
     let controller = config.controller_listeners().next();
     let is_plain = |endpoint: &&Endpoint| endpoint.security_protocol == SecurityProtocol::Plaintext;
+
     let Some(clients) = config
         .broker_listeners()
         .find(is_plain)
@@ -105,12 +106,14 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
             probe_listener(controller).with_context(|| failure(controller))
         });
     };
+
     let is_sole_voter = !config.roles_are_given()
         || config
             .quorum_voters()
             .map(|(id, _)| id)
             .eq([config.node_id]);
     let began = Instant::now();
+
     loop {
         match (
             probe_listener(clients),

@@ -131,6 +131,7 @@ fn run(image: &Image<'_>, scripts: &str, assignments: &[&str]) -> anyhow::Result
     } else {
         return run_node(image);
     }
+
     Err(next.exec()).context("cannot start the container's program")
 }
 
@@ -199,6 +200,7 @@ fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
                 None => error.into(),
             },
         )?;
+
     let mut node = ottla()?;
     let others = format::find_multi_node_setting(&config, variables)?;
     let program = Path::new(node.get_program());
@@ -211,6 +213,7 @@ fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
         .arg(file)
         .env(IN_CONTAINER_ENV, "1")
         .env("KAFKA_LOG", filter);
+
     for (variable, option) in [
         ("OTTLA_WITH", "--with"),
         ("OTTLA_REMOTE", "--remote"),
@@ -220,6 +223,7 @@ fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
             node.arg(option).arg(value);
         }
     }
+
     if config.is_broker() {
         for (name, value) in small_cluster_defaults(&config, variables, others.is_none())
             .map_err(anyhow::Error::msg)?
@@ -229,6 +233,7 @@ fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
             }
         }
     }
+
     Err(node.exec()).context("cannot run the node")
 }
 
@@ -245,6 +250,7 @@ fn small_cluster_defaults(
             .count()
     });
     let voters = config.quorum_voters().count().max(initial);
+
     // If this node has both roles, assume that the other voters are brokers too.
     let counted = if is_alone {
         Some(1)
@@ -252,12 +258,14 @@ fn small_cluster_defaults(
         Some(voters).filter(|&voters| voters > 1 && config.is_controller())
     };
     let brokers = counted.max(requested_broker_count(config.originals()));
+
     if brokers.is_none() && voters < 3 {
         print_notice(
             "groups and transactions need three brokers; with fewer, set \
              KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR to their number",
         );
     }
+
     let Some(brokers) = brokers.filter(|brokers| (1..3).contains(brokers)) else {
         return Ok(Vec::new());
     };
@@ -292,6 +300,7 @@ fn log_filter(variables: ContainerEnv<'_>) -> Result<String, String> {
     if !own.is_empty() {
         return Ok(own);
     }
+
     let root = checked(
         "KAFKA_LOG4J_ROOT_LOGLEVEL",
         text("KAFKA_LOG4J_ROOT_LOGLEVEL"),
@@ -304,12 +313,14 @@ fn log_filter(variables: ContainerEnv<'_>) -> Result<String, String> {
         .map(str::trim)
         .filter(|logger| !logger.is_empty());
     let (ours, of_java): (Vec<&str>, Vec<&str>) = loggers.partition(exists);
+
     if !of_java.is_empty() {
         print_notice(&format!(
             "KAFKA_LOG4J_LOGGERS: these loggers of Java do not exist here: {}",
             of_java.join(", ")
         ));
     }
+
     checked(
         "KAFKA_LOG4J_LOGGERS",
         &format!(

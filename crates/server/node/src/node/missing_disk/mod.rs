@@ -83,12 +83,14 @@ pub(super) fn record_locations(config: &BrokerConfig) {
         let Ok(Some(MetaProperties { cluster_id, .. })) = MetaProperties::read(dir) else {
             continue;
         };
+
         if let Some(evidence) = unmounted(dir, &mounts) {
             warn!(
                 "{evidence}, and mounting it will hide what is written to {}",
                 dir.display()
             );
         }
+
         let Some(notes) = &notes else { continue };
         if let Some(old) = notes.read(dir).filter(|old| old.cluster_id != cluster_id)
             && let Some(evidence) = old.evidence(dir, &mounts)
@@ -99,6 +101,7 @@ pub(super) fn record_locations(config: &BrokerConfig) {
                 old.cluster_id
             );
         }
+
         if let Err(error) = notes.write(dir, &cluster_id, &mounts) {
             info!(
                 "cannot record the location of {}, so only {} can show that its disk is missing: \

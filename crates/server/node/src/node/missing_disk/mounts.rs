@@ -68,9 +68,11 @@ impl Mounts {
         if self.present.is_empty() {
             return None;
         }
+
         let is_mounted = |point: &Path| {
             point.parent().is_none() || self.present.iter().any(|mount| mount.point == point)
         };
+
         // Avoid touching unrelated mounts: one from a dead network server could hang.
         let mut absent = self
             .wanted
@@ -78,10 +80,12 @@ impl Mounts {
             .filter(|point| !is_mounted(point))
             .peekable();
         absent.peek()?;
+
         let path = resolve(path);
         let holder = self
             .holder(&path)
             .map_or(Path::new("/"), |mount| &mount.point);
+
         // An unmounted ancestor does not matter if a deeper mount holds the path.
         let is_missing = |point: &Path| {
             path.starts_with(point) && !is_mounted(point) && point.starts_with(holder)
@@ -174,6 +178,7 @@ pub(super) fn resolve(path: &Path) -> PathBuf {
             }
         }
     }
+
     let mut resolved = PathBuf::new();
     follow(
         &mut resolved,
@@ -275,6 +280,7 @@ pub(super) mod tests {
         ] {
             symlink(target, root.join(link)).expect("linked");
         }
+
         let disk = root.join("disk").display().to_string();
         for (point, dir) in [
             ("disk", "data"),

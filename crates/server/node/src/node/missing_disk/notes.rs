@@ -45,11 +45,13 @@ impl LocationNotes {
                 .filter(|home| home.is_dir())
                 .map(|home| home.join(".local/state/ottla/disks")),
         ];
+
         let dirs: Vec<PathBuf> = dirs.iter().map(|dir| resolve(dir)).collect();
         let temporary =
             [Some("/tmp".into()), variable("TMPDIR")].map(|dir| dir.as_deref().map(resolve));
         let is_temporary =
             |path: &PathBuf| temporary.iter().flatten().any(|dir| path.starts_with(dir));
+
         // Kafka rejects unknown subdirectories in a log directory, and tests must not leave note
         // files in the user's home directory.
         let is_fit = |folder: &PathBuf| {
@@ -113,6 +115,7 @@ impl LocationNotes {
         } = mounts.place(dir).unwrap_or_default();
         let text = format!("{name}\n{cluster_id}\n{file_system}\n{inside}\n");
         let mut has_changed = !std::fs::read(&file).is_ok_and(|found| found == text.as_bytes());
+
         if !is_same_file(&link, &meta) {
             fs::create_dir_all(&self.0)?;
             fs::remove_file(&link)?;
@@ -120,6 +123,7 @@ impl LocationNotes {
             // Hard links fail across mounts, and on file systems that do not support them.
             has_changed |= std::fs::hard_link(&meta, &link).is_ok();
         }
+
         if has_changed {
             fs::write_atomically(&file, text.as_bytes())
         } else {
@@ -183,11 +187,13 @@ mod tests {
     #[test]
     fn only_a_changed_file_system_indicates_a_missing_disk() {
         let folder = tempfile::tempdir().expect("a directory");
+
         // A nonexistent directory gets no hard link, which simulates a directory on another disk.
         let notes = LocationNotes(folder.path().join("notes"));
         let dir = Path::new("/disks/a/data");
         let disk = ("/", "/disks/a", "xfs");
         let bound = ("/srv/kafka", "/disks/a", "xfs");
+
         for (then, now, is_missing) in [
             (&[disk][..], &[disk][..], false),
             (&[disk], &[], true),
@@ -237,6 +243,7 @@ mod tests {
             ),
             Some("/s/ottla/disks".into())
         );
+
         for (dir, home) in [
             ("/usr", "/usr"),
             ("/tmp/a", "/usr"),

@@ -21,6 +21,7 @@ impl Cluster {
     async fn format_standalone(&mut self, index: usize) {
         self.drop_node(index).await;
         std::fs::remove_dir_all(self.path(index)).expect("removed");
+
         let key = ReplicaKey {
             id: index as i32 + 1,
             directory_id: Uuid::from_u128(2000),
@@ -51,6 +52,7 @@ async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
     cluster.format_standalone(lost).await;
     cluster.write("without").await;
     cluster.start_node(lost);
+
     let reason = tokio::time::timeout(TIMEOUT, cluster.node(lost).controller.failed())
         .await
         .expect("it stops");
@@ -59,12 +61,14 @@ async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
         reason.contains("if this node has the cluster's topics"),
         "it cannot know which quorum is the right one: {reason}"
     );
+
     cluster.drop_node(lost).await;
     assert_eq!(
         cluster.open(lost).err().map(|error| error.to_string()),
         Some(reason),
         "it does not start again"
     );
+
     cluster.write("after").await;
     assert_eq!(
         users(&*cluster.settled().await),
@@ -105,12 +109,14 @@ async fn create_topic(node: &Node) {
         ..Default::default()
     };
     node.controller.heartbeat(heartbeat).await;
+
     let topic = CreatableTopic {
         name: "t".to_owned(),
         num_partitions: 1,
         replication_factor: 1,
         ..Default::default()
     };
+
     let response = node
         .controller
         .create_topics(
@@ -271,16 +277,19 @@ async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nod
     let mut cluster =
         Cluster::format(3, 1, &[("controller.quorum.fetch.timeout.ms", "5000")]).await;
     let mut disks = Vec::new();
+
     for index in 0..3 {
         let (disk, hanging) = std::sync::mpsc::channel();
         cluster.start_publishing(index, vec![Arc::new(HangingPublisher(Mutex::new(hanging)))]);
         disks.push(disk);
     }
+
     cluster.start_node(3);
     tokio::time::timeout(TIMEOUT, create_topic(cluster.node(3)))
         .await
         .expect("answered");
     assert!((0..3).all(|index| cluster.node(index).image().topics.is_empty()));
+
     drop(disks);
     eventually("topic everywhere", || {
         cluster
@@ -340,6 +349,7 @@ mod closed_ports {
                     .then_some(())
             })
             .await;
+
             shell
         }
 
@@ -414,12 +424,14 @@ mod closed_ports {
             ),
             LONG_SESSIONS,
         ];
+
         let mut cluster = Cluster::start(3, 0, &patient).await;
         let mut walled = FakeBroker::register(&cluster, 11).await;
         walled.listen(3).await;
         walled.listener = None;
         let leader = cluster.leader().await;
         cluster.close(leader).await;
+
         // Once the death watch has checked a later broker, it has checked the first one too.
         let mut later = FakeBroker::register(&cluster, 12).await;
         later.listen(2).await;

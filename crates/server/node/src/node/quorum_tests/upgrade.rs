@@ -19,6 +19,7 @@ impl Cluster {
                 upgrade_type: 1,
                 ..Default::default()
             });
+
         let request = UpdateFeaturesRequest {
             feature_updates: updates.collect(),
             validate_only,
@@ -26,6 +27,7 @@ impl Cluster {
         };
         let leader = self.nodes[self.leader().await].as_ref().expect("it runs");
         let response = leader.controller.update_features(request).await;
+
         if response.error_code == 0 {
             Ok(())
         } else {
@@ -111,6 +113,7 @@ async fn an_uncommitted_upgrade_of_a_dead_leader_is_discarded() {
     for index in [others[0], others[1], leader] {
         cluster.drop_node(index).await;
     }
+
     // Simulate a leader that wrote the upgrade batch and crashed before it was replicated.
     let files =
         std::fs::read_dir(cluster.path(leader).join("__cluster_metadata-0")).expect("listed");
@@ -123,6 +126,7 @@ async fn an_uncommitted_upgrade_of_a_dead_leader_is_discarded() {
         .last()
         .expect("a batch")
         .expect("it is whole");
+
     let voter = |index: usize| Voter {
         key: ReplicaKey {
             id: index as i32 + 1,
@@ -135,6 +139,7 @@ async fn an_uncommitted_upgrade_of_a_dead_leader_is_discarded() {
         }],
         kraft_versions: (0, 1),
     };
+
     let records = [
         RaftRecord::KRaftVersion(1),
         RaftRecord::Voters(VoterSet::new((0..3).map(voter))),
@@ -151,9 +156,11 @@ async fn an_uncommitted_upgrade_of_a_dead_leader_is_discarded() {
     others
         .into_iter()
         .for_each(|other| cluster.start_node(other));
+
     cluster.write("without").await;
     cluster.start_node(leader);
     cluster.all_have(0).await;
+
     // A node reports its supported versions only if it knows that it is a voter.
     cluster.upgrade_with_retries(false).await;
     cluster.all_have(1).await;

@@ -68,6 +68,7 @@ fn backfill_leader(
     let Some(tiering) = &broker.tiering else {
         return Ok(());
     };
+
     let with_advice = |problem: String| RepairError::Failed(format!("{problem}; {ADVICE}"));
     let own_start = log.local_log_start_offset();
     let mut start = tiering
@@ -82,6 +83,7 @@ fn backfill_leader(
     if start >= own_start {
         return Ok(());
     }
+
     // Prefer another disk, which costs no requests and works without the store.
     if let Some((peer, _)) = peer.filter(|(_, its_start)| *its_start <= start) {
         match copy_from(broker, partition, log, &peer, start, true) {
@@ -89,6 +91,7 @@ fn backfill_leader(
             copied => return copied.map(|()| log_completion(partition)),
         }
     }
+
     let spans = unless_stopping(
         broker,
         tiering.spans_before_local_log(partition, log, start),
@@ -99,6 +102,7 @@ fn backfill_leader(
     if spans.is_empty() {
         return Ok(());
     }
+
     let (total, free) = fs::space(&log.dir())?;
     let reserved = (total / 20).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES);
     let needed = spans
@@ -107,11 +111,13 @@ fn backfill_leader(
         .sum::<u64>()
         + log.size_bytes()
         + reserved;
+
     if needed > free {
         return Err(with_advice(format!(
             "their download needs {needed} bytes of disk space, but only {free} are free"
         )));
     }
+
     let source = RemoteSource {
         broker,
         storage: tiering.storage(),
@@ -142,6 +148,7 @@ fn backfill_follower(
     if drains && local_start()? >= own_start {
         return Ok(());
     }
+
     let last = match source.read(own_start - 1) {
         Ok(last) => last,
         Err(_) if source.is_out_of_range() => return Ok(()),
@@ -151,10 +158,12 @@ fn backfill_follower(
     if start >= own_start || has_expired(log, &last, broker.replicas.host().clock.now_ms()) {
         return Ok(());
     }
+
     copy_from(broker, partition, log, &source, start, drains)?;
     let Ok(log) = partition.log() else {
         return Err(repair_error("it is offline"));
     };
+
     if !drains {
         // The records may have been deleted: the local log ignored any DeleteRecords below its own
         // start.
@@ -165,6 +174,7 @@ fn backfill_follower(
             source.log_start_offset.get()
         })?;
     }
+
     log_completion(partition);
     Ok(())
 }
@@ -184,6 +194,7 @@ fn copy_from(
         "{name}: copying the offsets {start} to {} from {source}",
         log.local_log_start_offset() - 1
     );
+
     // The copy moves the log start, so it is void once tiering or local retention changes.
     let limits = || {
         broker
@@ -197,10 +208,12 @@ fn copy_from(
         .log_dirs()
         .begin_backfill(log, &sources, start)?;
     let caught_up = rebuild.catch_up(|| broker.is_stopping() || is_outdated());
+
     // A non-tiered leader must not backfill, as clients have already seen its log start offset.
     if !drains && partition.leader_to_follow().is_none() {
         return Err(repair_error("this replica is no longer a follower"));
     }
+
     partition.replace_log(|| match is_outdated() {
         true => Err(repair_error("the topic has changed")),
         false => caught_up.and_then(|()| rebuild.finish().map(Some)),
@@ -239,6 +252,7 @@ fn peer_with_oldest_records(
             best_start = offsets.local_log_start_offset;
         }
     }
+
     match best {
         // An out-of-sync peer may still have records that an unclean election replaced.
         Some(peer) if !peer.is_in_sync() => {

@@ -37,6 +37,7 @@ pub(in crate::node) async fn run(broker: Arc<Broker>) {
             failures: 0,
             not_before: Instant::now(),
         }));
+
         if !checks.is_empty() {
             let broker = Arc::clone(&broker);
             let unfinished = spawn_blocking(move || {
@@ -47,6 +48,7 @@ pub(in crate::node) async fn run(broker: Arc<Broker>) {
             });
             checks = unfinished.await.unwrap_or_default();
         }
+
         tokio::time::sleep(if checks.is_empty() {
             IDLE_INTERVAL
         } else {
@@ -93,20 +95,24 @@ impl GapCheck {
         let Some(log) = broker.replicas.log_dirs().log(&self.name) else {
             return true;
         };
+
         let Ok(partition) = broker
             .replicas
             .partition(&self.name.topic, self.name.partition)
         else {
             return false;
         };
+
         if has_holes(&log) {
             return false;
         }
+
         // A tiered log first looks for the records in remote storage.
         if log.has_unchecked_gaps() || log.is_frozen() {
             partition.end_hole_repair();
             return false;
         }
+
         let mut peers = Peer::all(broker, &partition);
         if let Some((leader, _)) = partition
             .leader_to_follow()
@@ -121,9 +127,11 @@ impl GapCheck {
                 partition.end_hole_repair();
             }
         }
+
         if !partition.is_leader() {
             return false;
         }
+
         peers.retain(|peer| !self.compared.contains(&peer.id));
         for peer in peers.iter().filter(|peer| peer.is_running()) {
             // Ask a source again later, because the repair may be abandoned.
@@ -131,9 +139,11 @@ impl GapCheck {
                 self.compared.push(peer.id);
             }
         }
+
         if peers.is_empty() {
             partition.end_hole_repair();
         }
+
         peers.is_empty()
     }
 

@@ -126,6 +126,7 @@ impl Source for Peer<'_> {
             .ok_or("does not answer")?;
         let (code, log_start_offset, records) = fetched(response);
         self.last_answer.set(Some(code));
+
         match code {
             ErrorCode::None => {
                 self.log_start_offset.set(log_start_offset);

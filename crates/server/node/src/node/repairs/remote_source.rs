@@ -38,6 +38,7 @@ impl Source for RemoteSource<'_> {
             self.storage
                 .prefetch(&mut spans[1..].iter().map(|span| span.segment.clone()));
         }
+
         // A span can end without a batch if the topic was once compacted.
         for span in spans {
             let read = self.storage.read(
@@ -47,6 +48,7 @@ impl Source for RemoteSource<'_> {
                 READ_BYTES,
                 true,
             );
+
             let read = unless_stopping(self.broker, read).ok_or("is not read during a shutdown")?;
             if let Some(batches) = read
                 .map_err(|error| format!("fails: {error}"))?
@@ -55,6 +57,7 @@ impl Source for RemoteSource<'_> {
                 return Ok(batches.records);
             }
         }
+
         self.log
             .read_verified(offset.max(local_start), READ_BYTES)
             .map_err(|error| format!("was read, but not the local log: {error}"))

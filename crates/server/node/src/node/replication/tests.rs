@@ -53,17 +53,21 @@ impl Cluster {
             ]
             .map(|(name, value)| (name.to_owned(), value))
             .into();
+
             properties.extend(
                 configs
                     .iter()
                     .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
             );
+
             let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
             let mut server = Server::start(config, SystemClock::shared(), Arc::default())
                 .await
                 .expect("started");
+
             // Stop the tasks that call the real controller, which does not know the test topic.
             server.broker_role().housekeeping.abort_all();
+
             // That includes the repair of holes, so followers must not wait for it.
             server
                 .broker()
@@ -72,15 +76,18 @@ impl Cluster {
                 .repairs
                 .fills_holes
                 .store(false, Ordering::Relaxed);
+
             servers.push(server);
             dirs.push(dir);
         }
+
         let cluster = Arc::new(Cluster {
             servers,
             image: ottla_wire::internal::sync::Mutex::default(),
             _dirs: dirs,
         });
         let mut records: Vec<MetadataRecord> = cluster.servers.iter().map(registration).collect();
+
         records.push(
             TopicRecord {
                 name: "t".to_owned(),
@@ -89,6 +96,7 @@ impl Cluster {
             }
             .into(),
         );
+
         let (replicas, directories) = (replicas.to_vec(), vec![Uuid::ZERO; replicas.len()]);
         let partition = PartitionRecord {
             partition_id: 0,
@@ -101,6 +109,7 @@ impl Cluster {
         };
         records.push(partition.into());
         cluster.publish(&records);
+
         for server in &cluster.servers {
             let replicas = Arc::clone(&server.broker().replicas);
             let controller = Arc::clone(&cluster);
@@ -111,6 +120,7 @@ impl Cluster {
                 .await;
             });
         }
+
         cluster
     }
 
@@ -168,6 +178,7 @@ impl Cluster {
                 leader_epoch: known.leader_epoch,
                 ..Default::default()
             };
+
             if wanted.partition_epoch == known.partition_epoch {
                 self.publish(&[PartitionChangeRecord {
                     partition_id: 0,
@@ -184,12 +195,14 @@ impl Cluster {
             } else {
                 data.error_code = ErrorCode::InvalidUpdateVersion.code();
             }
+
             response.topics.push(TopicData {
                 topic_id: TOPIC,
                 partitions: vec![data],
                 ..Default::default()
             });
         }
+
         response
     }
 
@@ -270,6 +283,7 @@ fn registration(server: &Server) -> MetadataRecord {
         .broker(broker_id)
         .expect("registered")
         .incarnation_id;
+
     RegisterBrokerRecord {
         broker_id,
         incarnation_id,
@@ -363,6 +377,7 @@ async fn too_few_replicas_in_sync_refuse_acks_all() {
         ],
     )
     .await;
+
     let last_offset = cluster.append(1, 1, -1).expect("appended");
     let leader = cluster.partition(1);
     wait_until("replicated", || {
@@ -370,13 +385,16 @@ async fn too_few_replicas_in_sync_refuse_acks_all() {
     })
     .await;
     cluster.servers[1].broker().replicas.stop_fetching().await;
+
     let behind = cluster.append(1, 1, -1).expect("appended");
     wait_until("broker 2 left the ISR", || {
         cluster.registration().isr == [1]
     })
     .await;
     assert_eq!(cluster.append(1, 1, -1), Err(ErrorCode::NotEnoughReplicas));
+
     cluster.append(1, 1, 1).expect("acks=1 goes on");
+
     // Under min ISR the high watermark is frozen, as broker 2 may have to lead (KAFKA-15583).
     assert_eq!(cluster.log(1).high_watermark(), behind);
 }
@@ -391,6 +409,7 @@ async fn a_fenced_follower_does_not_join_the_isr() {
         ..Default::default()
     }
     .into()]);
+
     cluster.append(1, 5, 1).expect("appended");
     cluster.assign(&[1, 2]);
     wait_until("broker 2 has the records", || {
@@ -403,6 +422,7 @@ async fn a_fenced_follower_does_not_join_the_isr() {
     })
     .await;
     assert_eq!(cluster.registration().isr, [1]);
+
     cluster.publish(&[BrokerRegistrationChangeRecord {
         broker_id: 2,
         broker_epoch: 2,
@@ -410,6 +430,7 @@ async fn a_fenced_follower_does_not_join_the_isr() {
         ..Default::default()
     }
     .into()]);
+
     wait_until("broker 2 is in sync", || {
         cluster.registration().isr == [1, 2]
     })
@@ -422,6 +443,7 @@ async fn a_replaced_process_does_not_bring_its_successor_into_the_isr() {
     let MetadataRecord::RegisterBroker(old) = registration(&cluster.servers[1]) else {
         panic!("not a registration")
     };
+
     cluster.publish(&[RegisterBrokerRecord {
         incarnation_id: Uuid::from_u128(1 << 100),
         broker_epoch: 20,
@@ -446,6 +468,7 @@ async fn a_replaced_process_does_not_bring_its_successor_into_the_isr() {
         ),
         (&[1, 3][..], 0)
     );
+
     // A consumer still connected to the old process must refresh metadata, not reset its offset.
     let isolation = FetchIsolation::HighWatermark;
     let params = FetchParams {
@@ -471,6 +494,7 @@ async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
     let replicas = Some(vec![1, 2]);
     let directories = Some(vec![Uuid::ZERO; 2]);
     let isr = Some(vec![2]);
+
     cluster.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
@@ -481,12 +505,14 @@ async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
         ..Default::default()
     }
     .into()]);
+
     cluster.append(2, 2, 1).expect("appended");
     wait_until("broker 1 is in sync", || {
         cluster.registration().isr.len() == 2
     })
     .await;
     cluster.replicas_are_equal(2).await;
+
     let log_dirs = cluster.servers[0].broker().replicas.log_dirs();
     assert_eq!(log_dirs.truncated_record_dir_count(), 1);
     let dirs = ottla_log::storage::fs::list_dirs(&log_dirs.directories()[0].path).expect("listed");
@@ -498,6 +524,7 @@ async fn a_follower_keeps_the_committed_records_that_a_new_leader_lacks() {
         std::fs::read(stray.join(format!("cut/{:020}.log", 0))).expect("read"),
         committed
     );
+
     std::fs::remove_dir_all(stray).expect("removed");
     log_dirs.remove_deleted();
     assert_eq!(log_dirs.truncated_record_dir_count(), 0);
@@ -535,6 +562,7 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
             segment_bytes: 100,
             ..Default::default()
         };
+
         let own = log_dirs
             .create(
                 cluster.partition(1).topic_partition(),
@@ -543,6 +571,7 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
                 Arc::new(config),
             )
             .expect("created");
+
         // To get an offset gap between two segments, truncate into a gap and then roll.
         append_at(&own, &[0, 9]);
         own.truncate_to(5).and_then(|_| own.roll()).expect("rolled");
@@ -619,12 +648,14 @@ async fn a_fully_truncated_log_replicates_from_the_leaders_log_start() {
 async fn a_replica_that_can_be_elected_never_moves_back_to_the_leaders_start() {
     for (isr, eligible) in [(vec![1, 2], vec![]), (vec![1], vec![2])] {
         let cluster = cluster_with_offsets(&[0, 1, 2]).await;
+
         // Simulate a follower whose retention ran before the leader's.
         let own = log_that_starts_at(&cluster, 3);
         let replicas = Some(vec![1, 2]);
         let directories = Some(vec![Uuid::ZERO; 2]);
         let isr = Some(isr);
         let eligible_leader_replicas = Some(eligible);
+
         let change = PartitionChangeRecord {
             topic_id: TOPIC,
             replicas,
@@ -633,6 +664,7 @@ async fn a_replica_that_can_be_elected_never_moves_back_to_the_leaders_start() {
             eligible_leader_replicas,
             ..Default::default()
         };
+
         cluster.publish(&[PartitionChangeRecord {
             partition_id: 0,
             ..change
@@ -659,6 +691,7 @@ async fn a_follower_refuses_a_gap_that_no_compaction_can_have_left() {
     append_at(&cluster.log(1), &[5]);
     let all = bytes(&cluster.log(1));
     let (first, second) = all.split_at(all.len() / 2);
+
     let offer = |fetch_offset, records, high_watermark| {
         let fetched = ottla_replication::partition::FetchedRecords {
             fetch_offset,
@@ -683,6 +716,7 @@ async fn a_follower_refuses_a_gap_that_no_compaction_can_have_left() {
         "the follower had all committed records"
     );
     assert_eq!(bytes(&cluster.log(2)), first);
+
     // Any config change may have enabled compaction temporarily, so gaps must now be accepted.
     cluster.log(2).update_config(Arc::default());
     assert_eq!((offer(1, second, 1), offer(1, second, 6)), (None, Some(6)));

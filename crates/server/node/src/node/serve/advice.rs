@@ -35,6 +35,7 @@ pub(crate) fn config_error_hint(
         }
         _ => {}
     }
+
     if text.contains("nonroutable meta-address 0.0.0.0") {
         return Some(
             "set advertised.listeners=PLAINTEXT://HOST:PORT, or leave the host out of listeners, \
@@ -42,9 +43,11 @@ pub(crate) fn config_error_hint(
                 .to_owned(),
         );
     }
+
     if text.contains("to a broker endpoint") {
         return Some("a listener is NAME://HOST:PORT, as in PLAINTEXT://localhost:9092".to_owned());
     }
+
     let (_, listener) = text.split_once("No security protocol defined for listener ")?;
     Some(format!(
         "add {listener}:PLAINTEXT to listener.security.protocol.map"
@@ -130,6 +133,7 @@ pub(super) fn with_advice(error: StartError) -> anyhow::Error {
         | StartError::Quorum(QuorumError::Storage(storage)) => storage,
         _ => return error.into(),
     };
+
     match storage_error_hint(storage) {
         Some(text) => anyhow::anyhow!(text),
         None => error.into(),
@@ -204,6 +208,7 @@ mod tests {
         ] {
             assert_eq!(advice(&[(name, value)]).as_deref(), Some(expected));
         }
+
         assert_eq!(advice(&[("node.id", "seven")]), None);
     }
 
@@ -238,6 +243,7 @@ mod tests {
         let properties = [("log.dirs".to_owned(), old.display().to_string())].into();
         let advice = || data_dir_hint(&properties, std::slice::from_ref(&new));
         assert_eq!(advice(), None, "nothing is there");
+
         let format = |dir: &Path| {
             std::fs::create_dir(dir).expect("created");
             std::fs::write(dir.join(META_PROPERTIES), "").expect("written");
@@ -253,6 +259,7 @@ mod tests {
             None,
             "nothing resolves it"
         );
+
         format(&new);
         assert_eq!(advice(), None, "both are in use");
     }

@@ -96,6 +96,7 @@ impl Check {
             registry::log_config_warnings(open_validator, config.originals());
             Ok(())
         });
+
         let clock: Arc<dyn Clock> = SystemClock::shared();
         let formats_itself = self_format::is_due(&config);
         let is_valid = self
@@ -110,12 +111,14 @@ impl Check {
                     .map_err(advice::with_advice)
             })
             .is_some();
+
         let is_running = config
             .log_dirs
             .iter()
             .chain(metadata_only_dir(&config))
             .any(|dir| is_in_use(dir).unwrap_or(false));
         self.found.is_running = is_running;
+
         let has_directories = is_valid
             && !formats_itself
             && self
@@ -130,6 +133,7 @@ impl Check {
                 .iter_mut()
                 .for_each(|endpoint| endpoint.port = 0);
         }
+
         let runtime = || {
             tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -139,6 +143,7 @@ impl Check {
         let Some(runtime) = self.step(LISTENERS, runtime) else {
             return;
         };
+
         let _inside = runtime.enter();
         let configs = Arc::new(DynamicConfig::new(Arc::new(startable)));
         let Some(parts) = self.step(LISTENERS, || {
@@ -146,6 +151,7 @@ impl Check {
         }) else {
             return;
         };
+
         let stored = if has_directories {
             self.step(METADATA, || {
                 check_metadata(&options, &config, &parts, is_running)
@@ -153,6 +159,7 @@ impl Check {
         } else {
             None
         };
+
         self.step(LISTENERS, || {
             runtime
                 .block_on(check_listeners(
@@ -163,6 +170,7 @@ impl Check {
                 ))
                 .map_err(advice::with_advice)
         });
+
         if let Some(stored) = &stored {
             self.step(DIRECTORIES, || {
                 check_all_dirs_listed(&config, &stored.image)
@@ -181,14 +189,17 @@ impl Check {
                 EarlyExit::Help(help) => help.into(),
             })?;
             let mut file = options.properties(None)?;
+
             // These settings are not the node's. Each service checks its own when it starts.
             if file.properties.contains_key(SERVICES) {
                 let prefixes = ["schema-registry.", "connect.", "sql.", "ui."];
                 file.properties
                     .retain(|key, _| !prefixes.iter().any(|it| key.starts_with(it)));
             }
+
             Ok((options, file))
         })?;
+
         loop {
             if let Some(config) = self.step(SETTINGS, || parse_config(&file.properties)) {
                 self.step(SETTINGS, || check_properties(&options, &file, &config));
@@ -273,8 +284,10 @@ fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::R
             config.metadata_log_dir.display()
         );
     }
+
     LogDirs::is_first_opening(&log_dirs_options(config, clock, Arc::default()))
         .map_err(|error| advice::with_advice(error.into()))?;
+
     let mut online = config.log_dirs.len();
     for dir in &format.log_dirs {
         let Err(error) = is_in_use(dir) else { continue };
@@ -287,6 +300,7 @@ fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::R
             dir.display()
         );
     }
+
     Ok(())
 }
 
@@ -296,6 +310,7 @@ fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow
     let Some(broker) = image.cluster.broker(config.node_id) else {
         return Ok(());
     };
+
     let mut present = Vec::new();
     for dir in &config.log_dirs {
         // An unreadable directory may be the missing one, and has its own warning.
@@ -304,12 +319,14 @@ fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow
         };
         present.push(properties.directory_id);
     }
+
     for id in broker.directories.iter() {
         let mut partitions = image
             .topics
             .iter()
             .flat_map(|topic| topic.partitions.values());
         let is_there = |assigned: Uuid| assigned == *id || assigned == image::directory::UNASSIGNED;
+
         if !present.contains(&Some(*id))
             && partitions.any(|partition| partition.directory(config.node_id).is_some_and(is_there))
         {
@@ -320,6 +337,7 @@ fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow
             );
         }
     }
+
     Ok(())
 }
 
@@ -354,7 +372,9 @@ fn check_metadata(
             stored = Quorum::read_with_log_dirs(&quorum, &config.log_dirs);
         }
     }
+
     let stored = stored.map_err(|error| advice::with_advice(error.into()))?;
+
     // This call is read-only here, because neither `--secure` nor `--insecure` is set.
     stays_secure::check_and_mark_node(options, config, &stored.image, None)?;
     parts.dynamic_config().update(&stored.image);
@@ -365,9 +385,11 @@ fn check_metadata(
     if config.is_broker() {
         warn_of_missing_registry(&stored.image, config.originals());
     }
+
     if config.authorizer.is_some() {
         warn_of_unmatchable_hosts(&stored.image, stored.image.acls.entries.keys());
     }
+
     Ok(stored)
 }
 
@@ -384,6 +406,7 @@ async fn check_listeners(
             .iter()
             .any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)))
     };
+
     let _metrics = match endpoints::open_metrics(config).await {
         // The port may be in use by the running node itself.
         Err(StartError::Listen { address, source })
@@ -393,6 +416,7 @@ async fn check_listeners(
         }
         opened => Some(opened?),
     };
+
     let is_alone = stored.map_or_else(
         || config.is_controller() && bootstrap_check::other_controllers(config).is_none(),
         |it| it.is_alone,
@@ -405,6 +429,7 @@ async fn check_listeners(
     .await?;
     let Some(stored) = stored else { return Ok(()) };
     parts.authentication().advise(config, &stored.image);
+
     let current = parts.dynamic_config().current();
     for endpoint in current.listeners.iter().filter(|endpoint| {
         config
@@ -423,6 +448,7 @@ async fn check_listeners(
             );
         }
     }
+
     // Skip the address comparison for port 0, which picks a different port on every start.
     if config.is_broker()
         && current
@@ -436,6 +462,7 @@ async fn check_listeners(
             &endpoints::advertised(&current, &ports).await.brokers,
         );
     }
+
     Ok(())
 }
 

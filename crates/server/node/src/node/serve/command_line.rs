@@ -257,6 +257,7 @@ impl Options {
                 .get_one::<PathBuf>(name)
                 .map(|path| expand_home(path, home().as_deref()))
         };
+
         Options {
             data: path("data"),
             listen: matches.get_one("listen").cloned(),
@@ -379,6 +380,7 @@ impl Options {
             None => PropertiesFile::default(),
         };
         let all = &mut file.properties;
+
         if self.config.is_none() {
             // Kafka delays a group's first rebalance by 3 s so that more consumers can join. A new
             // user's only consumer would miss the records produced during that delay.
@@ -387,6 +389,7 @@ impl Options {
                 "0".to_owned(),
             );
         }
+
         let says_where = ["log.dirs", "log.dir"]
             .iter()
             .any(|key| all.contains_key(*key) || self.overrides.iter().any(|it| it.0 == *key));
@@ -401,10 +404,12 @@ impl Options {
                 default_data_dir()?.display().to_string(),
             );
         }
+
         match &self.listen {
             Some(listen) => {
                 // The file's advertised addresses belong to the replaced listeners.
                 all.remove("advertised.listeners");
+
                 let listeners =
                     replace_client_listeners(all, self.listener_name(), &listen_address(listen)?);
                 let drops_some = all
@@ -431,6 +436,7 @@ impl Options {
                 } else {
                     self.default_address(all)
                 };
+
                 if is_set("process.roles") && !is_set("listeners") && address == DEFAULT_LISTEN {
                     file.warnings.push(format!(
                         "listeners is not set, so the node listens on {DEFAULT_LISTEN}, where \
@@ -442,9 +448,11 @@ impl Options {
                     .or_insert_with(|| format!("{}://{address}", self.listener_name()));
             }
         }
+
         if let Some(url) = &self.remote {
             remote::add_properties(url, all);
         }
+
         all.extend(self.overrides.iter().cloned());
         let secrets = self
             .overrides
@@ -524,6 +532,7 @@ fn replace_client_listeners(
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
+
     let controllers = list("controller.listener.names");
     let name = |listener: &String| {
         listener
@@ -650,6 +659,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(file.path(), "listeners=PLAINTEXT://a:1\nadvertised.listeners=PLAINTEXT://b:2\nlog.dirs=/x\nnum.partitions=5\n")
             .expect("written");
+
         let path = file.path().display().to_string();
         for words in [&["--config", &path][..], &[&path]] {
             let from_file = options(words)
@@ -661,6 +671,7 @@ mod tests {
                 ("PLAINTEXT://a:1", "/x")
             );
         }
+
         let all = options(&[
             "--config",
             &path,
@@ -671,6 +682,7 @@ mod tests {
             "--override",
             "num.partitions=7",
         ]);
+
         let all = all.properties(None).expect("properties").properties;
         assert_eq!(
             (

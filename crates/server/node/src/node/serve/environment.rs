@@ -14,6 +14,7 @@ pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String>
     if names.iter().any(|name| name == IN_CONTAINER_ENV) {
         return None;
     }
+
     let mut unread: Vec<(String, Option<String>)> = names
         .into_iter()
         .filter_map(|name| match name.as_str() {
@@ -22,6 +23,7 @@ pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String>
         })
         .collect();
     unread.shared_sort();
+
     let names: Vec<&str> = unread.iter().map(|(name, _)| name.as_str()).collect();
     let instead = match unread.iter().find_map(|(_, property)| property.as_ref()) {
         Some(property) => format!("--override {property}=VALUE or --config FILE"),

@@ -78,23 +78,27 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
             dir.display()
         );
     }
+
     let data: Vec<PathBuf> = (1..=count)
         .map(|id| dir.join(format!("node-{id}/data")))
         .collect();
     if !options.expects_no_data() {
         missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
     }
+
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let lock = File::create(dir.join(".lock"))
         .with_context(|| format!("cannot write in {}", dir.display()))?;
     if lock.try_lock().is_err() {
         bail!("the cluster in {} runs already", dir.display());
     }
+
     let (host, first_port) = options.cluster_address()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
+
     // Held until the cluster stops, so that a node that is restarted by hand still has its ports.
     let reserved;
     let ports = if first_port == 0 {
@@ -105,6 +109,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
     } else {
         (first_port..).take(usize::from(count) * 2).collect()
     };
+
     let (client_ports, controller_ports) = ports.split_at(usize::from(count));
     let nodes: Vec<PlannedNode> = (1..=count)
         .zip(client_ports.iter().zip(controller_ports))
@@ -115,6 +120,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
             folder: dir.join(format!("node-{id}")),
         })
         .collect();
+
     nodes.iter().try_for_each(|node| {
         stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file())
     })?;
@@ -127,6 +133,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         .as_ref()
         .map(|secured| node_security(options, &secured.directory));
     format(&nodes, options.ephemeral)?;
+
     for node in &nodes {
         stays_secure::update_marker(
             options,
@@ -142,6 +149,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         std::fs::write(node.properties_file(), text)
             .with_context(|| format!("cannot write {}", node.properties_file().display()))?;
     }
+
     runtime.block_on(supervise(options, &nodes, &dir, secured.as_ref()))
 }
 
@@ -157,8 +165,10 @@ fn prepare_remote(
     if let Some(url) = url {
         remote::add_properties(url, &mut added);
     }
+
     let mut properties = added.clone();
     properties.extend(options.overridden());
+
     let start = remote::RemoteStartup {
         url,
         properties: &properties,
@@ -177,6 +187,7 @@ fn prepare_remote(
         .check_store_access(data, is_new)
         .context("--remote")?;
     }
+
     start.note()?;
     Ok(added)
 }
@@ -194,6 +205,7 @@ async fn supervise(
     for node in nodes {
         running.insert(node.id, start(options, node, &events)?);
     }
+
     let mut addresses = BTreeMap::new();
     let mut services = RunningServices::default();
     let mut is_admin_password_changed = false;
@@ -240,6 +252,7 @@ async fn supervise(
             () = stop.received() => break Ok(()),
         }
     };
+
     services.stop().await;
     stop_sequentially(running, &mut happened).await;
     result
@@ -325,15 +338,18 @@ fn start(
     if let Some(topics) = &options.topics {
         command.arg("--topics").arg(topics);
     }
+
     command.env(service_states::READ_STDIN_ENV, "1");
     if has_registry(&options.services) {
         command.env(own_registry::READ_STDIN_ENV, "1");
     }
+
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .process_group(0);
+
     let mut child = command
         .spawn()
         .with_context(|| format!("cannot start node {}", node.id))?;
@@ -341,6 +357,7 @@ fn start(
     let id_file = node.folder.join("process-id");
     std::fs::write(&id_file, format!("{}\n", child.id()))
         .with_context(|| format!("cannot write {}", id_file.display()))?;
+
     let prefix = if options.json_log {
         String::new()
     } else {
@@ -349,9 +366,11 @@ fn start(
     if let Some(errors) = child.stderr.take() {
         thread::spawn(move || copy_lines(errors, &prefix));
     }
+
     if let Some(input) = child.stdin.take() {
         tokio::spawn(send_service_states(ChildStdin::from_std(input)?));
     }
+
     let id = node.id;
     let events = events.clone();
     thread::spawn(move || monitor_child(id, child, &events));
@@ -451,6 +470,7 @@ fn node_properties(
         .collect();
     let replicas = nodes.len().min(3).to_string();
     let in_sync = if nodes.len() > 2 { "2" } else { "1" };
+
     vec![
         ("process.roles", "broker,controller".to_owned()),
         ("node.id", node.id.to_string()),

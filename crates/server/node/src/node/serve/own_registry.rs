@@ -41,6 +41,7 @@ pub(super) fn publish_settings(url: String, security: Option<&Security>) {
             format!("{user}:{}", password.expose()),
         );
     }
+
     registry::use_colocated_registry(&settings);
     let line = |(name, value): (&String, &String)| {
         format!(

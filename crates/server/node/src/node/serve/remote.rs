@@ -65,6 +65,7 @@ impl RemoteStartup<'_> {
                 (CLASS, AIVEN_CLASS),
                 ("remote.log.storage.manager.impl.prefix", "rsm.config."),
             ];
+
             if let Some((key, _)) = needed.iter().find(|(key, value)| {
                 self.properties
                     .get(*key)
@@ -75,10 +76,12 @@ impl RemoteStartup<'_> {
                 );
             }
         }
+
         let mark = self.dir.join(MARKER_FILE);
         if !mark.exists() {
             return Ok(self.url.is_some());
         }
+
         let before = std::fs::read_to_string(&mark)
             .with_context(|| format!("cannot read {}", mark.display()))?;
         let again = format!("start it with --remote {}", shell_word(before.trim_end()));
@@ -112,6 +115,7 @@ impl RemoteStartup<'_> {
         });
         let storage = RemoteStorage::from_config(AIVEN_CLASS, &settings.collect())?;
         let bucket = storage.bucket();
+
         let url = self.url.unwrap_or_default();
         let is_directory = url.starts_with('/');
         if is_directory {
@@ -128,6 +132,7 @@ impl RemoteStartup<'_> {
                 .and_then(|()| tempfile::tempfile_in(url))
                 .with_context(|| format!("cannot write in {url}"))?;
         }
+
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -136,9 +141,11 @@ impl RemoteStartup<'_> {
             if !is_directory {
                 bucket.check().await?;
             }
+
             if !is_new_cluster {
                 return Ok(());
             }
+
             bucket.create().await?;
             if let Some(owner) = marker::owner(&storage).await? {
                 let restore = format!("ottla restore --from {}", shell_word(url));
@@ -147,6 +154,7 @@ impl RemoteStartup<'_> {
                      back with {restore}, or use another prefix"
                 );
             }
+
             // The probe also verifies write permission.
             bucket.honours_conditions().await?;
             Ok(())

@@ -41,10 +41,12 @@ impl SecureSetup {
                 .map(str::trim)
                 .collect::<Vec<_>>()
         };
+
         let hosts = list(&["listeners", "advertised.listeners"])
             .into_iter()
             .filter_map(endpoint::split)
             .map(|(_, host, _)| host);
+
         let data = list(&["log.dirs", "log.dir", "metadata.log.dir"])
             .into_iter()
             .map(std::path::absolute)
@@ -58,6 +60,7 @@ impl SecureSetup {
             Some(path) => std::path::absolute(path)?,
             None => certificates_dir(data.first().context("log.dirs is not set")?),
         };
+
         if data.iter().any(|data| path.starts_with(data)) {
             bail!(
                 "{} is in the data directory, where only partitions may be: choose another place \
@@ -65,21 +68,25 @@ impl SecureSetup {
                 path.display()
             );
         }
+
         // Check for a missing disk before creating certificates. The node's own check is too late.
         if !options.expects_no_data() {
             missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
         }
+
         let directory = ensure_certificates(options, &path, hosts.collect(), &data)?;
         let inter_broker = (
             "inter.broker.listener.name".to_owned(),
             options.listener_name().to_owned(),
         );
+
         for (key, value) in properties::parse(&node_security(options, &directory))?
             .into_iter()
             .chain([inter_broker])
         {
             node.entry(key).or_insert(value);
         }
+
         // The services log in as the node, also if `super.users` is overridden.
         let principal = format!("User:{NODE_USER}");
         if let Some(users) = node.get_mut(SUPER_USERS).filter(|users| {
@@ -87,6 +94,7 @@ impl SecureSetup {
         }) {
             *users = format!("{users};{principal}");
         }
+
         Ok(SecureSetup {
             directory,
             _temporary: temporary,
@@ -136,6 +144,7 @@ impl SecureSetup {
 /// CAs in a user-supplied truststore do not need one.
 pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
     const LIST: &str = "ssl.crl.location";
+
     let stores = [
         "ssl.truststore.location",
         "ssl.truststore.certificates",
@@ -155,6 +164,7 @@ pub(super) fn node_security(options: &Options, directory: &Directory) -> String 
     if options.overrides(LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
         return text;
     }
+
     text + "ssl.crl.partial=true\n"
 }
 
@@ -176,6 +186,7 @@ fn ensure_certificates(
              with: ottla certificates {path}"
         );
     }
+
     let mut own_names = vec![host_name::local_host_name()];
     if hosts
         .iter()
@@ -188,12 +199,14 @@ fn ensure_certificates(
                 .block_on(host_name::fully_qualified_name()),
         );
     }
+
     let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
     let advice = if options.certificates.is_none() {
         "; --secure DIR keeps the certificates elsewhere"
     } else {
         ""
     };
+
     let directory = Directory::update_daily(
         path,
         &Request {
@@ -202,6 +215,7 @@ fn ensure_certificates(
         },
     )
     .map_err(|error| anyhow!("{error}{advice}"))?;
+
     if directory.is_new && data.iter().any(|dir| is_marked(dir)) {
         warn!(
             "{} was empty, so it has a new authority and new passwords, and the clients' files no \
@@ -209,5 +223,6 @@ fn ensure_certificates(
             path.display()
         );
     }
+
     Ok(directory)
 }

@@ -54,6 +54,7 @@ pub(super) fn check_and_mark_node(
             .flat_map(|broker| &broker.listeners);
         let was_secured = registered
             .any(|listener| listener.security_protocol == SecurityProtocol::SaslSsl.code());
+
         // A properties file may turn security off, unless the certificates show that `--secure`
         // enabled it.
         match (was_secured, certificates_dir(&first).exists()) {
@@ -69,6 +70,7 @@ pub(super) fn check_and_mark_node(
             _ => {}
         }
     }
+
     // Ignore errors for the other directories, which may be on a failed disk.
     config
         .log_dirs

@@ -91,6 +91,7 @@ fn no_empty_log_replaces_one_on_a_disk_that_cannot_be_opened() {
                 .directory_to_report(&it.replicas.partition("t", 0).expect("the partition")),
             reported
         );
+
         drop(it);
         disks.set_broken(false);
         assert_eq!(
@@ -109,6 +110,7 @@ fn new_replicas_are_created_while_another_disk_is_offline() {
     disks.set_broken(true);
     let again = Uuid::from_u128(2000);
     let mut it = open_all(&[&disks.first, &disks.second]);
+
     // A replica assigned while the broker was down must catch up before it can lead.
     it.publish(&[topic(TOPIC), replica(TOPIC, directory::UNASSIGNED, 2)]);
     assert!(
@@ -118,6 +120,7 @@ fn new_replicas_are_created_while_another_disk_is_offline() {
             .log()
             .is_ok()
     );
+
     it.publish(&[
         RemoveTopicRecord {
             topic_id: TOPIC,
@@ -169,6 +172,7 @@ fn a_disk_that_returns_does_not_displace_the_records_of_a_later_leader() {
         ..Default::default()
     }
     .into()]);
+
     without.append().expect("appended");
     drop(without);
     let it = disks.start(TOPIC, FIRST_DIR_ID);

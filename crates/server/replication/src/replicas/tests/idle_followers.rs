@@ -25,6 +25,7 @@ impl IdleFollower {
             image: Arc::default(),
         };
         it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
+
         let held = it.replicas.partition("t", 0).expect("the partition");
         let dirty = Arc::new(DirtyPartitions::default());
         let follower = FollowerFetch {
@@ -32,6 +33,7 @@ impl IdleFollower {
             broker_epoch: -1,
             log_start_offset: 0,
         };
+
         let params = FetchParams {
             fetch_offset: 0,
             current_leader_epoch: 3,
@@ -40,6 +42,7 @@ impl IdleFollower {
             min_one_message: true,
             isolation: FetchIsolation::LogEnd,
         };
+
         held.fetch_as_follower(&params, &follower, true)
             .expect("read");
         let guard = dirty.watch(0);

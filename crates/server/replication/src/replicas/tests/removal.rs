@@ -192,6 +192,7 @@ fn a_stray_is_deletable_only_if_all_later_elections_are_known_to_be_clean() {
             !is_deletable(dir.path(), &snapshot[..2], &[]),
             "outdated metadata"
         );
+
         let snapshot = [snapshot, log].concat();
         std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
         assert_eq!(
@@ -215,6 +216,7 @@ fn an_entry_expires_neither_by_a_clock_jump_nor_with_another_topic_of_its_name()
             ..change(2, &[2])
         };
         it.publish(&[topic(id), partition(id, 2, &[2]), removal.into()]);
+
         for (jump_ms, elapsed_ms, expected) in [
             (0, 0, 1),
             (i64::MAX / 2, retention_ms, 1),

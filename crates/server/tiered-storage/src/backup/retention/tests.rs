@@ -42,6 +42,7 @@ impl OldCluster {
                     .expect("valid")
             });
         }
+
         let mut image = delta.next().clone();
         let mut configs = BTreeMap::new();
         for (id, own) in (1..).zip(brokers) {
@@ -59,6 +60,7 @@ impl OldCluster {
                     .unwrap_or_default(),
             );
         }
+
         let backup = Backup {
             configs,
             ..Backup::default()
@@ -282,6 +284,7 @@ fn a_dynamic_config_hides_the_properties_and_outlasts_its_broker() {
         ),
         (String::new(), Vec::new())
     );
+
     for value in ["-1", "${file:/retention:ms}"] {
         let old = OldCluster::new(&[Some("")], &[("1", &format!("log.retention.ms={value}"))]);
         assert_eq!(

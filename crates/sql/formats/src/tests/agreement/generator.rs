@@ -147,6 +147,7 @@ impl Generator {
             (Dialect::Proto2 | Dialect::Proto3, _) => return None,
             _ => ty,
         };
+
         let is_nested = matches!(
             ty,
             Type::Optional(..) | Type::Array(_) | Type::Map(..) | Type::Record(..) | Type::Union(_)
@@ -202,6 +203,7 @@ impl Generator {
                 }
                 Dialect::Proto2 | Dialect::Proto3 => false,
             };
+
             if !members.iter().any(is_rival) {
                 members.push(Field {
                     name: self.name(FIELD_PREFIX),
@@ -210,6 +212,7 @@ impl Generator {
                 });
             }
         }
+
         Type::Union(members)
     }
 
@@ -237,6 +240,7 @@ impl Generator {
             Dialect::Json => (&[3], &INTEGERS[..3]),
             Dialect::Proto2 | Dialect::Proto3 => (&[9], &INTEGERS[..]),
         };
+
         match self.draw(0..16) {
             0 => Type::Boolean,
             1 => Type::Float,

@@ -26,6 +26,7 @@ impl Json {
                 .map(BigDecimal::into_bigint_and_exponent)
                 .ok()
         };
+
         match (self, found) {
             (Json::Word(own), Json::Word(other)) | (Json::Text(own), Json::Text(other)) => {
                 own == other
@@ -71,6 +72,7 @@ impl Json {
         } else if rest.starts_with('"') {
             return parse_string(rest).map(Json::Text);
         }
+
         let word;
         (word, *rest) = rest.split_at(rest.find([',', ']', '}'])?);
         Some(if matches!(word, "null" | "true" | "false") {

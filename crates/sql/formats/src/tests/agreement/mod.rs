@@ -43,6 +43,7 @@ impl Results {
     ) -> Option<T> {
         let tally = self.tallies.entry(part.to_owned()).or_default();
         tally.attempts += 1;
+
         let (fault, detail) = match outcome {
             Ok(result) => return Some(result),
             Err(Discrepancy::Changed(found)) => ("changes a value", found),
@@ -57,6 +58,7 @@ impl Results {
                 return None;
             }
         };
+
         let failure = format!("{part} {fault}: {detail}\n{}", describe());
         let shortest = self
             .failures
@@ -65,6 +67,7 @@ impl Results {
         if failure.len() < shortest.len() {
             *shortest = failure;
         }
+
         None
     }
 
@@ -80,6 +83,7 @@ impl Results {
                 records.entry(bytes).or_default().push(name);
             }
         }
+
         for (bytes, writers) in &records {
             let describe = || {
                 format!(
@@ -88,6 +92,7 @@ impl Results {
                     describe()
                 )
             };
+
             for (name, reader) in &parts.readers {
                 self.record_outcome(
                     &format!("reading by {name}"),
@@ -110,11 +115,13 @@ fn assert_serdes_agree(dialect: Dialect) {
             results.cross_check(&case, &parts, &generator.datum(&case.root));
         }
     }
+
     assert!(
         results.failures.is_empty(),
         "{}",
         Vec::from_iter(results.failures.into_values()).join("\n\n")
     );
+
     for (part, Tally { attempts, refusals }) in results.tallies {
         assert!(
             refusals * 3 <= attempts,

@@ -217,6 +217,7 @@ pub(super) fn as_message(ty: &Type, datum: &Datum) -> Option<(Type, Datum)> {
             .map(|(name, number)| int(*name, *number))
             .collect()
     };
+
     let members: Vec<(&str, Type, Datum)> = match (ty, datum) {
         (Type::Wrapper(_, inner), _) => vec![("value", Type::clone(inner), datum.clone())],
         (Type::Date, Datum::Integer(days)) => ints(&["year", "month", "day"], &calendar_day(*days)),
@@ -242,6 +243,7 @@ pub(super) fn as_message(ty: &Type, datum: &Datum) -> Option<(Type, Datum)> {
         ],
         _ => return None,
     };
+
     let (fields, values) = members
         .into_iter()
         .map(|(name, ty, datum)| {

@@ -100,17 +100,20 @@ impl Notation {
                 field.name.clone()
             }
         };
+
         let Type::Optional(inner, NullEncoding::LeftOut) = &field.ty else {
             let takes_default = self.is_input
                 && self.dialect == Dialect::Avro
                 && field.default.as_ref() == Some(datum);
             return (!takes_default).then(|| (name(field), self.json(&field.ty, datum)));
         };
+
         // Confluent's tools print the default value for an unset proto2 scalar.
         let shows_default = self.dialect == Dialect::Proto2
             && !self.is_plain
             && !self.is_input
             && inner.is_scalar_in_protobuf();
+
         match (&**inner, datum) {
             (_, Datum::Null) => shows_default.then(|| {
                 (
@@ -156,6 +159,7 @@ impl Notation {
                 .map(|text| if *is_local { text } else { text + "Z" }),
             _ => None,
         };
+
         readable
             .filter(|_| is_readable)
             .map_or_else(|| Json::Number(number.to_string()), Json::Text)

@@ -65,10 +65,13 @@ impl SerdesUnderTest {
                 ..CodecOptions::default()
             })?)),
         ));
+
         parts.add("Connect", Connect::new(case, &*schema, false)?);
         parts.add("SQL with a schema id", Sql::new(case, true)?);
+
         // Without a schema id, SQL would generate its own writer schema, so only test reading.
         parts.readers.push(("SQL", Rc::new(Sql::new(case, false)?)));
+
         match case.dialect {
             Dialect::Avro => {
                 parts
@@ -82,6 +85,7 @@ impl SerdesUnderTest {
             // Nothing to add: for JSON, the serializers use serde_json and the broker's validation.
             Dialect::Json => {}
         }
+
         Ok(parts)
     }
 

@@ -52,17 +52,20 @@ fn default_member(dialect: Dialect, field: &Field) -> String {
     let Some(default) = &field.default else {
         return String::new();
     };
+
     let ty = if let Type::Optional(inner, _) = &field.ty {
         inner
     } else {
         &field.ty
     };
+
     // Java parses defaults as doubles, so write a float default with double precision.
     let ty = if matches!(ty, Type::Float) {
         &Type::Double
     } else {
         ty
     };
+
     format!(
         r#","default":{}"#,
         Notation {
@@ -187,6 +190,7 @@ fn json_schema(ty: &Type) -> String {
                     default_member(Dialect::Json, it)
                 )
             };
+
             let required = fields
                 .iter()
                 .filter(|field| !matches!(field.ty, Type::Optional(_, NullEncoding::LeftOut)));
@@ -198,6 +202,7 @@ fn json_schema(ty: &Type) -> String {
         }
         _ => String::new(),
     };
+
     format!(r#""type":"{}"{details}"#, json_type(ty))
 }
 
@@ -305,6 +310,7 @@ impl ProtoFile {
             (_, Some(Datum::Text(symbol))) => format!(" [default = {symbol}]"),
             _ => String::new(),
         };
+
         // Assign field numbers out of order, covering tags of one to three bytes.
         self.fields += 1;
         let number = self.fields.pow(3) % 2999;

@@ -82,6 +82,7 @@ fn encode_avro(ty: &Type, datum: &Datum, has_sizes: bool) -> Vec<u8> {
         .concat(),
         count => [encode_long(count), items.concat(), vec![0]].concat(),
     };
+
     match (ty, datum) {
         (Type::Optional(..) | Type::Union(_), Datum::Null) => {
             encode_long(branches(ty).iter().position(Option::is_none).unwrap() as i128)
@@ -238,6 +239,7 @@ fn prost_value(ty: &Type, datum: &Datum, kind: &Kind) -> Value {
     if let Some((ty, datum)) = as_message(ty, datum) {
         return prost_value(&ty, &datum, kind);
     }
+
     match (ty, datum, kind) {
         (Type::Optional(inner, _), ..) => prost_value(inner, datum, kind),
         (Type::Array(ty), Datum::List(items), _) => Value::List(
@@ -252,6 +254,7 @@ fn prost_value(ty: &Type, datum: &Datum, kind: &Kind) -> Value {
                     .into_map_key()
                     .unwrap()
             };
+
             Value::Map(
                 entries
                     .iter()
@@ -280,6 +283,7 @@ fn prost_value(ty: &Type, datum: &Datum, kind: &Kind) -> Value {
                 let own = descriptor.get_field_by_name(&field.name).unwrap();
                 message.set_field(&own, prost_value(&field.ty, datum, &own.kind()));
             }
+
             Value::Message(message)
         }
         (_, Datum::Boolean(value), _) => Value::Bool(*value),

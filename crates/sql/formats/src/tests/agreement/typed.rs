@@ -110,6 +110,7 @@ impl Sql {
             spec
         };
         let columns = infer(&*registry, Some("t"), Part::Value, &spec)?.columns;
+
         let mut prefix = vec![0, 0, 0, 0, SCHEMA_ID];
         prefix.extend(case.dialect.is_protobuf().then_some(0));
         let connect = Connect::new(
@@ -235,6 +236,7 @@ fn connect_number(dialect: Dialect, ty: &Type, number: i128) -> Option<ConnectVa
             .filter(|unit| number % unit == 0)
             .map(|unit| number / unit)
     };
+
     // Avro's sub-millisecond and local time types map to plain integers.
     let is_time = |digits: &u32| dialect != Dialect::Avro || *digits == 3;
     Some(match ty {

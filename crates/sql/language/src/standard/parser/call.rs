@@ -101,6 +101,7 @@ fn parse_substring(parser: &mut Parser<'_>) -> DesugaredCall {
     if first.is_none() {
         first = after(parser, "FROM")?;
     }
+
     // SUBSTR would treat an all-digit pattern as a position.
     let is_pattern = length.is_none()
         && first

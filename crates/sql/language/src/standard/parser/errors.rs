@@ -192,6 +192,7 @@ pub(super) fn unexpected_because(parser: &Parser<'_>, what: &str, cause: &str) -
         TokenKind::String => format!("the text {}", parser.shown_token().replace("''", "'")),
         _ => parser.shown_token(),
     };
+
     let found = found.replace(char::is_control, " ");
     let message = format!(
         "Syntax error at {}: expected {what}, found {found}. {cause}",
@@ -306,6 +307,7 @@ fn similar_keyword(token: &Token<'_>) -> Option<&'static str> {
     {
         return None;
     }
+
     let word = token.text.to_ascii_uppercase();
     let is_swapped = |keyword: &str| {
         (1..word.len()).any(|index| {
@@ -314,6 +316,7 @@ fn similar_keyword(token: &Token<'_>) -> Option<&'static str> {
             letters == keyword.as_bytes()
         })
     };
+
     let without_space = [("GROUPBY", "GROUP BY"), ("ORDERBY", "ORDER BY")]
         .into_iter()
         .find(|(joined, _)| *joined == word);
@@ -352,6 +355,7 @@ fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
                 "FROM", "JOIN", "WHERE", "HAVING", "WINDOW", "QUALIFY", "LIMIT",
             ],
         );
+
     let cause = match token.kind {
         _ if follows(&[";"]) => "Give one query at a time.",
         TokenKind::QuotedName
@@ -384,6 +388,7 @@ fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
         }
         _ => return None,
     };
+
     Some(cause.to_owned())
 }
 

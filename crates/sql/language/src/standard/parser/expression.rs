@@ -149,6 +149,7 @@ fn parse_prefix_expr(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 fn next_operator(parser: &Parser<'_>) -> Option<(Precedence, OperatorParser)> {
     let token = parser.peek();
     let after_not = usize::from(token.is("NOT"));
+
     // ILIKE can also be an alias.
     let is_ilike = parser.ahead(after_not).is("ILIKE") && !parser.is_end_of_item(after_not + 1);
     Some(match token.text {
@@ -295,6 +296,7 @@ fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResu
     if is_at_quantifier(parser) {
         return parse_quantified(parser, operator, left, start);
     }
+
     let right = operand(parser, Precedence::Predicate)?;
     if comparison_operator(parser.peek()).is_some() {
         return Err(unexpected_because(
@@ -303,6 +305,7 @@ fn comparison(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprResu
             "Put AND between two comparisons, or the first in parentheses.",
         ));
     }
+
     node(
         parser,
         ExprKind::Comparison {
@@ -335,6 +338,7 @@ fn parse_quantified(
             start,
         );
     }
+
     if operator
         != if is_all {
             ComparisonOperator::NotEqual
@@ -349,6 +353,7 @@ fn parse_quantified(
             "Write = ANY or <> ALL, or a subquery: (SELECT * FROM UNNEST(array)).",
         ));
     }
+
     parser.advance();
     let array = boxed_expression(parser)?;
     parser.expect(")")?;
@@ -369,6 +374,7 @@ fn parse_is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprR
         let test = node(parser, ExprKind::IsNull(left), start)?;
         return negated_if(parser, is_negated, test, start);
     }
+
     let (right, is_distinct) = if parser.is_any(0, &["TRUE", "FALSE"]) {
         let truth = parser.advance();
         (
@@ -380,11 +386,13 @@ fn parse_is_test(parser: &mut Parser<'_>, left: Box<Expr>, start: Span) -> ExprR
     } else {
         return Err(parser.expected("NULL, TRUE, FALSE or DISTINCT FROM"));
     };
+
     let operator = if is_distinct {
         ComparisonOperator::IsDistinctFrom
     } else {
         ComparisonOperator::IsNotDistinctFrom
     };
+
     node(
         parser,
         ExprKind::Comparison {

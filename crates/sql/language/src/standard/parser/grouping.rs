@@ -16,6 +16,7 @@ pub(super) fn group_by(parser: &mut Parser<'_>) -> SqlResult<GroupBy> {
     if !parser.eat("GROUP") {
         return Ok(GroupBy::None);
     }
+
     parser.expect("BY")?;
     let starts_with_all = parser.peek().is("ALL");
     let first = parser.position;
@@ -24,6 +25,7 @@ pub(super) fn group_by(parser: &mut Parser<'_>) -> SqlResult<GroupBy> {
     if starts_with_all && parser.position == first + 1 {
         return Ok(GroupBy::All);
     }
+
     let is_plain = elements.iter().all(|sets| sets.len() == 1);
     let sets = match () {
         () if is_plain && parser.eat_all(&["WITH", "ROLLUP"]) => {

@@ -54,9 +54,11 @@ pub(super) fn window_clause(parser: &mut Parser<'_>) -> SqlResult<bool> {
     if !parser.ahead(2).is("AS") || !parser.eat("WINDOW") {
         return Ok(false);
     }
+
     parser.list(|parser| {
         let name = parser.identifier()?;
         parser.expect("AS")?;
+
         if parser
             .standard
             .windows
@@ -71,8 +73,10 @@ pub(super) fn window_clause(parser: &mut Parser<'_>) -> SqlResult<bool> {
                 ),
             ));
         }
+
         parse_definition(parser).map(drop)
     })?;
+
     Ok(true)
 }
 
@@ -92,6 +96,7 @@ fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
             "Write its definition in parentheses, or name it with WINDOW name AS (...).",
         ));
     };
+
     let place = parser.advance().place;
     let next = parser.position;
     if parser.standard.partners[opening].is_some_and(|closing| (opening..=closing).contains(&next))
@@ -101,11 +106,13 @@ fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
             "A window definition cannot reference itself.",
         ));
     }
+
     parser.position = opening;
     let over = parse_definition(parser)?;
     let copied = parser.since(parser.tokens[opening].place);
     parser.position = next;
     parser.standard.copied_bytes += (copied.end - copied.start) as usize;
+
     if parser.standard.copied_bytes > MAX_STATEMENT_BYTES {
         let size =
             format!("With its windows written out, it has more than {MAX_STATEMENT_BYTES} bytes.");
@@ -114,12 +121,14 @@ fn named_window(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
             &format!("Statement is too large to parse. {size}"),
         ));
     }
+
     Ok(over)
 }
 
 fn parse_definition(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     parser.descend()?;
     parser.expect("(")?;
+
     let is_known = parser.is_name(0)
         && parser
             .standard
@@ -135,20 +144,25 @@ fn parse_definition(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
             frame: None,
         })
     };
+
     if has_base {
         check_window_inheritance(parser, &over)?;
     }
+
     if parser.eat("PARTITION") {
         parser.expect("BY")?;
         over.partition_by = parser.list(expression)?;
     }
+
     over.order_by.extend(order_by(parser)?);
     if let Some((_, unit)) = FRAME_UNITS.into_iter().find(|(word, _)| parser.eat(word)) {
         parse_frame(parser, unit, &mut over)?;
     }
+
     if !parser.eat(")") {
         return Err(parser.expected("PARTITION BY, ORDER BY, a frame or ')', in this order"));
     }
+
     parser.leave();
     Ok(over)
 }
@@ -179,6 +193,7 @@ fn parse_frame(parser: &mut Parser<'_>, unit: FrameUnit, over: &mut Over) -> Sql
     } else {
         FrameBound::CurrentRow
     };
+
     if matches!(start, FrameBound::UnboundedFollowing)
         || matches!(end, FrameBound::UnboundedPreceding)
         || bound_order(&start) > bound_order(&end)
@@ -189,6 +204,7 @@ fn parse_frame(parser: &mut Parser<'_>, unit: FrameUnit, over: &mut Over) -> Sql
              one.",
         ));
     }
+
     over.frame = Some(Frame { unit, start, end });
     Ok(())
 }

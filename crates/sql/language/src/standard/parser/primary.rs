@@ -72,6 +72,7 @@ fn path(parser: &mut Parser<'_>, start: Span) -> ExprResult {
             SINGLE_QUOTES_HINT,
         ));
     }
+
     let mut parts = vec![parser.identifier()?];
     while !parser.ahead(1).is("*") && parser.eat(".") {
         parts.push(parser.identifier()?);
@@ -80,6 +81,7 @@ fn path(parser: &mut Parser<'_>, start: Span) -> ExprResult {
             parser.grow(parser.since(start))?;
         }
     }
+
     node(parser, ExprKind::Path(parts), start)
 }
 
@@ -216,11 +218,13 @@ fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let operand = (!parser.peek().is("WHEN"))
         .then(|| boxed_expression(parser))
         .transpose()?;
+
     let mut whens = Vec::new();
     while whens.is_empty() || parser.peek().is("WHEN") {
         parser.expect("WHEN")?;
         whens.push(parse_pair(parser, "THEN")?);
     }
+
     let default = parser
         .eat("ELSE")
         .then(|| boxed_expression(parser))
@@ -232,6 +236,7 @@ fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
             "WHEN, ELSE or the END of CASE"
         }));
     }
+
     node(
         parser,
         ExprKind::Case {

@@ -169,6 +169,7 @@ fn parse_trailing_clauses(
             "List the columns or their numbers. For a column of that name, write `ALL`.",
         ));
     }
+
     query.order_by = order_by(parser)?;
     if is_outermost && parser.eat("EMIT") {
         query.emit = Some(match () {
@@ -177,6 +178,7 @@ fn parse_trailing_clauses(
             () => return Err(parser.expected("CHANGES or FINAL")),
         });
     }
+
     let offset_before = offset(parser)?;
     query.limit = limit(parser)?;
     query.offset = match offset_before {
@@ -271,6 +273,7 @@ fn eat_rows(parser: &mut Parser<'_>) -> bool {
 
 fn row_count(parser: &mut Parser<'_>) -> SqlResult<u64> {
     const EXPECTED: &str = "a number of rows";
+
     let token = *parser.peek();
     match token.text.parse::<i64>() {
         _ if token.kind == TokenKind::Variable => parser.identifier().map(|_| 0),

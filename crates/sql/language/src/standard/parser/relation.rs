@@ -131,6 +131,7 @@ fn join_kind(parser: &mut Parser<'_>) -> SqlResult<JoinKind> {
     if parser.eat("CROSS") {
         return parser.expect("JOIN").map(|()| JoinKind::Inner);
     }
+
     parser.eat("NATURAL");
     let kind = match () {
         () if parser.eat("LEFT") => JoinKind::Left,
@@ -143,6 +144,7 @@ fn join_kind(parser: &mut Parser<'_>) -> SqlResult<JoinKind> {
     } else {
         "OUTER"
     });
+
     if let Some(name) = DUCKDB_JOIN_WORDS
         .into_iter()
         .find(|name| parser.peek().is(name))
@@ -158,6 +160,7 @@ fn join_kind(parser: &mut Parser<'_>) -> SqlResult<JoinKind> {
             suggested_fix,
         ));
     }
+
     parser.expect("JOIN").map(|()| kind)
 }
 
@@ -258,6 +261,7 @@ fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
         }
         _ => {}
     }
+
     let text = parser.text;
     let rest = &text[first.place.start as usize..];
     let is_in_name = |(index, byte): &(usize, u8)| {
@@ -274,6 +278,7 @@ fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
     if count == 0 || is_keyword || parser.ahead(count - 1).place.end as usize != end {
         return Err(parser.expected("a topic or a query in parentheses"));
     }
+
     parser.position += count;
     let place = parser.since(first.place);
     if typed.ends_with('.')
@@ -285,6 +290,7 @@ fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
             "Put the quotes around the whole name of the topic.",
         ));
     }
+
     Ok(Identifier {
         name: if keeps_case {
             typed.into()

@@ -25,6 +25,7 @@ pub(super) fn select(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
 fn parse_head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
     let place = parser.advance().place;
     find_windows(parser);
+
     let distinct = match () {
         () if parser.eat_all(&["DISTINCT", "ON"]) => {
             Distinct::On(parser.parenthesized(expression)?)
@@ -35,6 +36,7 @@ fn parse_head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
             Distinct::No
         }
     };
+
     if parser.peek().is("TOP") && parser.ahead(1).kind == TokenKind::Integer {
         return Err(unsupported(
             parser.peek().place.through(parser.ahead(1).place),
@@ -42,6 +44,7 @@ fn parse_head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
             "Write LIMIT at the end of the query.",
         ));
     }
+
     Ok(Box::new(Select {
         distinct,
         items: Vec::new(),
@@ -126,8 +129,10 @@ fn parse_clauses(parser: &mut Parser<'_>, select: &mut Select) -> SqlResult<()> 
     if select.from.is_some() && !parser.ahead(2).is("AS") && parser.eat("WINDOW") {
         select.window = Some(parse_window(parser)?);
     }
+
     select.filter = condition(parser, "WHERE")?;
     select.group_by = group_by(parser)?;
+
     if parser.eat("PARTITION") {
         parser.expect("BY")?;
         select.partition_by = parser
@@ -136,13 +141,16 @@ fn parse_clauses(parser: &mut Parser<'_>, select: &mut Select) -> SqlResult<()> 
             .flat_map(values_of)
             .collect();
     }
+
     select.having = condition(parser, "HAVING")?;
+
     // Accept WINDOW and QUALIFY in either order, since databases differ.
     let has_windows = window_clause(parser)?;
     select.qualify = condition(parser, "QUALIFY")?;
     if !has_windows {
         window_clause(parser)?;
     }
+
     Ok(())
 }
 

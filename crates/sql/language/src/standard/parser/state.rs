@@ -135,10 +135,12 @@ fn merge_operator_tokens<'a>(text: &'a str, tokens: &[Token<'a>]) -> Vec<Token<'
                     count,
                 ))
             });
+
         let (token, count) = operator.unwrap_or((*first, 1));
         joined.push(token);
         index += count;
     }
+
     joined
 }
 

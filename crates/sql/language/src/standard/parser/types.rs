@@ -67,6 +67,7 @@ pub(super) fn cast_to(
     {
         return Ok(value);
     }
+
     let words = 1 + usize::from(parser.ahead(1).is("VARYING"));
     let has_length = parser.is_any(0, &["VARCHAR", "CHAR", "CHARACTER"])
         && parser.ahead(words).is("(")
@@ -77,6 +78,7 @@ pub(super) fn cast_to(
         .parse::<i32>()
         .ok()
         .filter(|_| has_length);
+
     let Some(length) = length else {
         let has_milliseconds = parser.is_any(0, &["TIMESTAMP", "TIMESTAMPTZ", "DATETIME"])
             && parser.ahead(1).is("(")
@@ -89,8 +91,10 @@ pub(super) fn cast_to(
         let unit = implicit_literal("millisecond", start);
         return call_node(parser, "DATE_TRUNC", start, vec![unit, *cast], start);
     };
+
     let place = parser.advance().place;
     parser.position += words + 2;
+
     let text = node(
         parser,
         ExprKind::Cast {
@@ -100,6 +104,7 @@ pub(super) fn cast_to(
         },
         start,
     )?;
+
     call_node(
         parser,
         "LEFT",
@@ -122,6 +127,7 @@ pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
         () if parser.peek().is("INTERVAL") => Some(CastType::Interval),
         () => None,
     };
+
     match to
         .filter(|_| find_custom_type(parser, &parser.peek().text.to_ascii_uppercase()).is_none())
     {
@@ -151,6 +157,7 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
     if !parser.is_name(0) {
         return Err(parser.expected("a type"));
     }
+
     let name = if parser.eat_all(&["CHARACTER", "VARYING"]) {
         "VARCHAR".into()
     } else {
@@ -159,14 +166,17 @@ pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
     if &*name == "DOUBLE" {
         parser.eat("PRECISION");
     }
+
     let parameters = parameters(parser)?;
     if let Some(registered) = find_custom_type(parser, &name) {
         return Ok(registered);
     }
+
     let place = parser.since(start);
     if DECIMAL_TYPE_NAMES.contains(&&*name) {
         return decimal(&parameters, place);
     }
+
     match (built_in(&name), parameters.first()) {
         (None, None) if matches!(&*name, "CHAR" | "CHARACTER") => {
             Err(unsupported(place, &name, "Write TEXT."))

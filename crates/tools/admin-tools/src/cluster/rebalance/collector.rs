@@ -135,6 +135,7 @@ impl StateCollector {
         let registered = RegisteredBrokers::fetch(admin).await?;
         self.running = registered.running();
         let mut directories = self.directories(admin).await;
+
         // The metadata does not say which replicas a move adds, and a move may begin or end
         // meanwhile.
         let mut under_way = admin.list_partition_reassignments(None).await?;
@@ -151,6 +152,7 @@ impl StateCollector {
             .map(|it| it.partition.topic.as_str())
             .collect_set();
         self.read_rules(admin, topics, is_due).await?;
+
         let mut shifts: BTreeMap<&TopicPartition, Vec<i32>> = BTreeMap::new();
         for (id, directory) in directories
             .iter()
@@ -162,6 +164,7 @@ impl StateCollector {
                 .filter(|(_, it)| it.is_future)
                 .for_each(|(partition, _)| shifts.entry(partition).or_default().push(id));
         }
+
         let mut partitions = Vec::with_capacity(placements.len());
         let mut topic = Arc::<str>::from("");
         let mut is_excluded = false;
@@ -171,6 +174,7 @@ impl StateCollector {
                 topic = key.topic.as_str().into();
                 is_excluded = self.excludes(&key.topic);
             }
+
             let TopicRules {
                 min_isr,
                 unthrottled,
@@ -180,6 +184,7 @@ impl StateCollector {
                 .get(&key.topic)
                 .copied()
                 .unwrap_or(FALLBACK_RULES);
+
             let described = metadata
                 .topic(&key.topic)
                 .and_then(|it| it.partitions.get(usize::try_from(key.partition).ok()?));
@@ -199,9 +204,11 @@ impl StateCollector {
                 is_excluded,
                 ..Partition::default()
             };
+
             partition.is_marked = shifts
                 .get(key)
                 .is_some_and(|brokers| brokers.iter().all(|id| throttles.owns_throttle(key, *id)));
+
             if let Some(it) = under_way.get(key) {
                 let without = |left_out: &[i32]| {
                     it.replicas
@@ -218,8 +225,10 @@ impl StateCollector {
                         .iter()
                         .all(|id| throttles.owns_throttle(key, *id));
             }
+
             partitions.push(partition);
         }
+
         let mut cluster = Cluster::new(partitions);
         for broker in registered.all() {
             let directories = directories.remove(&broker.id).map(|all| {
@@ -228,6 +237,7 @@ impl StateCollector {
                     .collect()
             });
             let rack = broker.rack.clone().filter(|_| !self.ignores_racks);
+
             cluster.add(
                 broker.id,
                 Broker {
@@ -238,10 +248,12 @@ impl StateCollector {
                 },
             );
         }
+
         if is_due {
             self.measure_traffic(admin, &cluster).await;
             self.refreshed = Some(Instant::now());
         }
+
         cluster.set_rates(&|name| self.meter.rate(name));
         Ok(cluster)
     }
@@ -263,6 +275,7 @@ impl StateCollector {
                 ))
             });
         }
+
         // Before version 3, a denied request returns an empty list without an error code.
         tasks
             .join_all()
@@ -294,6 +307,7 @@ impl StateCollector {
             REPLICA_LIST_CONFIGS[1],
         ]
         .map(str::to_owned);
+
         for (topic, configs) in admin
             .describe_configs(&unread, Some(names.as_slice()), false, false)
             .await
@@ -307,6 +321,7 @@ impl StateCollector {
                 }
                 other => other?,
             };
+
             let value = |name: &str| {
                 configs
                     .iter()
@@ -315,6 +330,7 @@ impl StateCollector {
                     .unwrap_or_default()
                     .trim()
             };
+
             let unthrottled = REPLICA_LIST_CONFIGS
                 .into_iter()
                 .any(|list| throttle_markers::is_wildcard(value(list)))
@@ -328,6 +344,7 @@ impl StateCollector {
                 },
             );
         }
+
         Ok(())
     }
 
@@ -348,6 +365,7 @@ impl StateCollector {
         let starts = written()
             .map(|it| (topic_partition(&it.name), start(it)))
             .collect_map();
+
         let ends = written()
             .map(|it| (topic_partition(&it.name), OffsetSpec::Latest))
             .collect_map();
@@ -361,6 +379,7 @@ impl StateCollector {
         let Ok((starts, ends)) = timeout(self.broker_timeout, both).await else {
             return;
         };
+
         let now = self.now();
         for it in written() {
             let key = topic_partition(&it.name);

@@ -127,6 +127,7 @@ impl BalancerLoop {
                     continue;
                 }
             };
+
             failures = 0;
             if self.balancer.is_idle() && self.balancer.awaits_deletion() {
                 // Wait, or a new run would still see full volumes and move more replicas.
@@ -143,6 +144,7 @@ impl BalancerLoop {
                 }
                 return Ok(());
             }
+
             sleep(pause).await;
         }
     }
@@ -220,6 +222,7 @@ impl BalancerLoop {
             .await
             .inspect_err(|_| self.balancer.reset_timers())?;
         self.last_round_at = self.survey.now();
+
         let RoundOutput {
             cancel,
             take_back,
@@ -228,7 +231,9 @@ impl BalancerLoop {
             events,
             has_other_moves,
         } = self.balancer.round(self.last_round_at, &cluster);
+
         drop(cluster);
+
         // A large cluster responds more slowly, so poll it less often.
         let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() {
             BUSY_INTERVAL
@@ -238,12 +243,14 @@ impl BalancerLoop {
         .max(began.elapsed());
         self.has_other_moves = has_other_moves;
         self.report_event(session, events)?;
+
         // A timed-out request may have started its move, so keep the markers for the next round.
         let moving: BTreeSet<TopicPartition> = self
             .balancer
             .running()
             .map(|(it, _)| topic_partition(&it.name))
             .collect_set();
+
         // The balancer repeats a cancellation or an election that had no effect.
         if !cancel.is_empty() {
             admin
@@ -255,6 +262,7 @@ impl BalancerLoop {
                 )
                 .await;
         }
+
         if !take_back.is_empty() {
             let order = |(name, broker_id, path)| {
                 (
@@ -269,6 +277,7 @@ impl BalancerLoop {
                 .alter_replica_log_dirs(&take_back.into_iter().map(order).collect_map())
                 .await;
         }
+
         self.start_moves(session, admin, &begin).await?;
         if !elect.is_empty() {
             let partitions: Vec<TopicPartition> = elect.iter().map(topic_partition).collect();
@@ -276,6 +285,7 @@ impl BalancerLoop {
                 .elect_leaders(ElectionType::Preferred, Some(partitions.as_slice()))
                 .await?;
         }
+
         self.show_progress(session);
         self.throttles
             .release(session, admin, &moving, has_other_moves)
@@ -300,6 +310,7 @@ impl BalancerLoop {
                 )
             })
             .collect();
+
         let mut directories = BTreeMap::new();
         let mut shifts = Vec::new();
         for (one, copy) in moves
@@ -317,6 +328,7 @@ impl BalancerLoop {
                     .then(|| replica(one, copy.broker)),
             );
         }
+
         let mut refusals: BTreeMap<TopicPartition, ClientError> = BTreeMap::new();
         if moves.iter().any(|it| !it.copies.is_empty())
             || (!self.has_set_rates && self.balancer.running().next().is_some())
@@ -340,6 +352,7 @@ impl BalancerLoop {
                     return Err(error.into());
                 }
             };
+
             let copying = moves.iter().filter(|it| !it.copies.is_empty());
             refusals.extend(copying.filter_map(|it| {
                 Some((
@@ -349,9 +362,11 @@ impl BalancerLoop {
             }));
             self.has_set_rates = true;
         }
+
         directories.retain(|replica: &TopicPartitionReplica, _| {
             !refusals.contains_key(&replica.topic_partition)
         });
+
         // A broker without the replica returns an error, but remembers the target directory.
         for (replica, result) in admin.alter_replica_log_dirs(&directories).await {
             let error = result.err().filter(|error| {
@@ -359,15 +374,18 @@ impl BalancerLoop {
             });
             refusals.extend(error.map(|error| (replica.topic_partition, error)));
         }
+
         reassigned.retain(|it| !refusals.contains_key(&it.partition));
         if !reassigned.is_empty() {
             // An operator may have started a move since the snapshot. The next round abandons ours.
             let under_way = admin.list_partition_reassignments(None).await?;
             reassigned.retain(|it| !under_way.contains_key(&it.partition));
         }
+
         if !reassigned.is_empty() {
             refusals.append(&mut start(admin, &reassigned).await);
         }
+
         for one in moves {
             match refusals.get(&topic_partition(&one.name)) {
                 None => self.log(
@@ -390,6 +408,7 @@ impl BalancerLoop {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -400,9 +419,11 @@ impl BalancerLoop {
                 given_up.entry(*cause).or_default().push(one);
             }
         }
+
         for (cause, moves) in given_up {
             self.give_up(session, &moves, cause, &show::with_advice(&cause, cause))?;
         }
+
         for event in &events {
             match event {
                 Event::GivenUp(..) => {}
@@ -457,6 +478,7 @@ impl BalancerLoop {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -470,6 +492,7 @@ impl BalancerLoop {
         let Some(first) = moves.first() else {
             return Ok(());
         };
+
         let one = |it: &&Move| json!({"topic": &*it.name.topic, "partition": it.name.partition, "cause": cause.kind(), "message": why});
         let all: Vec<Value> = moves.iter().map(one).collect();
         if !self.is_logging {
@@ -480,12 +503,14 @@ impl BalancerLoop {
                 moves.len()
             };
         }
+
         self.progress.give_up(
             &moves
                 .iter()
                 .map(|it| topic_partition(&it.name))
                 .collect_set(),
         );
+
         let others = if moves.len() > 1 {
             format!(" and {} more", moves.len() - 1)
         } else {
@@ -554,6 +579,7 @@ impl BalancerLoop {
                 );
             }
         }
+
         // The event log already has a line per move, so it needs no periodic progress lines.
         if !self.is_logging || (session.terminals.stderr && moving > 0) {
             self.progress.show(session, moving, copies);

@@ -33,6 +33,7 @@ pub(super) fn estimate_cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Co
                 .for_each(|side| *sums.entry(side).or_default() += one.size);
         }
     }
+
     let bytes = plan.moves.iter().map(Move::bytes).sum();
     let busiest = sums.into_values().max().unwrap_or(0);
     Cost {
@@ -69,6 +70,7 @@ fn moves_table(moves: &[Move]) -> Table {
         number("TO-COPY"),
         text("REASON"),
     ]);
+
     for it in moves {
         let topic = TableCell::from(&it.name.topic);
         let bytes = HumanBytes(it.bytes());
@@ -81,6 +83,7 @@ fn moves_table(moves: &[Move]) -> Table {
             it.reason.into(),
         ]);
     }
+
     table
 }
 
@@ -95,6 +98,7 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
         number("LEADERS"),
     ];
     columns.extend(has_traffic.then(|| number("WRITES/S").optional()));
+
     let mut table = Table::new(columns);
     for it in shares {
         let both = |measure: LoadMetric| {
@@ -111,6 +115,7 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
                     .join(" -> "),
             )
         };
+
         let mut row = vec![
             TableCell::from(it.broker),
             both(LoadMetric::Bytes),
@@ -120,6 +125,7 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
         row.extend(has_traffic.then(|| both(LoadMetric::Traffic)));
         table.row(row);
     }
+
     table
 }
 
@@ -133,6 +139,7 @@ pub(super) fn preview(
     if session.format() == Format::Json {
         return print_json(session, &json(plan, cost, true));
     }
+
     if plan.moves.is_empty() {
         writeln!(
             session.out,
@@ -150,6 +157,7 @@ pub(super) fn preview(
         }
         writeln!(session.out, "{}", cost.line())?;
     }
+
     Ok(plan.problems.iter().try_for_each(|it| {
         writeln!(
             session.out,
@@ -197,6 +205,7 @@ pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
         });
         json!({"nodeId": it.broker, "before": before, "after": after})
     };
+
     json!({
         "dryRun": is_dry_run,
         "plan": {

@@ -167,6 +167,7 @@ mod tests {
             members_plain(&group, true),
             "\nGROUP           CONSUMER-ID     HOST            CLIENT-ID       #PARTITIONS     CURRENT-EPOCH   CURRENT-ASSIGNMENT   TARGET-EPOCH    TARGET-ASSIGNMENT   \n"
         );
+
         group.members.push(Member {
             consumer_id: "console-consumer-1".into(),
             host: "/127.0.0.1".into(),
@@ -180,6 +181,7 @@ mod tests {
                 "g               console-consumer-1 /127.0.0.1      console-consumer 2               -               t:0,1                -               -                   "
             )
         );
+
         group.members[0].group_instance_id = Some("static".into());
         assert_eq!(
             members_plain(&group, false),

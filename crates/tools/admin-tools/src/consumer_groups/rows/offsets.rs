@@ -102,6 +102,7 @@ pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> Stri
             .map(|row| value(row).unwrap_or(MISSING));
         max_width(cells, 15)
     };
+
     let widths = [
         Some(max_width([group.group], 15)),
         Some(width_of(|row| Some(row.topic))),
@@ -114,6 +115,7 @@ pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> Stri
         Some(width_of(|row| row.host)),
         Some(0),
     ];
+
     let line = |cells: [&str; 10]| format!("\n{}", pad_columns(&cells, &widths));
 
     let mut lines = line([
@@ -128,6 +130,7 @@ pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> Stri
         "HOST",
         "CLIENT-ID",
     ]);
+
     for row in &group.partitions {
         lines.push_str(&line([
             group.group,
@@ -142,6 +145,7 @@ pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> Stri
             row.client_id.unwrap_or(MISSING),
         ]));
     }
+
     lines.push('\n');
     lines
 }
@@ -348,6 +352,7 @@ mod tests {
             "console-consumer-6ae64fdb-5cd4-4b25-8ab3-2222",
             &[1],
         );
+
         let shown = table(&group, Some(80));
         let lines: Vec<&str> = shown.lines().collect();
         assert!(

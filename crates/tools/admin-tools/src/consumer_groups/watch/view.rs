@@ -312,12 +312,14 @@ mod tests {
             !shown.contains("caught up in 0s") && shown.contains("\n1 group has caught up"),
             "{shown}"
         );
+
         let mut view = View::default();
         view.update("NOW".to_owned(), 0, groups);
         assert!(
             view.block(false)
                 .contains("# a: Stable, lag -, - consumed/s, - produced/s, caught up in -\n")
         );
+
         let tick = serde_json::to_value(view.json()).unwrap();
         assert_eq!(
             (

@@ -53,8 +53,10 @@ impl Export {
             .parent()
             .filter(|folder| !folder.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
+
         // Check the directory first, so that the error does not name the temporary file.
         folder.metadata()?;
+
         // Preserve the permissions of the file being replaced.
         let mode = path
             .metadata()
@@ -119,6 +121,7 @@ async fn write(
             },
         }
     };
+
     let left = |unread: &Ranges| {
         unread
             .values()
@@ -131,21 +134,25 @@ async fn write(
     };
     let mut lines = Vec::new();
     let mut first_id = None;
+
     loop {
         unread.retain(|_, range| !range.is_empty());
         tally.read = tally.total - left(&unread);
         reporter.report(Report::Advanced(tally));
+
         if unread.is_empty() {
             return file
                 .write_all(&lines)
                 .and_then(|()| file.sync_all())
                 .map_err(|error| error.to_string());
         }
+
         let wanted = unread.iter().map(|(&partition, range)| PeekRequest {
             partition,
             offset: range.start,
             max_bytes: FETCH_BYTES,
         });
+
         let fetched = match source
             .fetch(&wanted.take(PARTITIONS_PER_FETCH).collect::<Vec<_>>())
             .await
@@ -159,6 +166,7 @@ async fn write(
                 continue;
             }
         };
+
         if source
             .topic_id()
             .await
@@ -166,6 +174,7 @@ async fn write(
         {
             return Err("the topic was deleted and created again".to_owned());
         }
+
         for mut peeked in fetched {
             let Some(range) = unread.get_mut(&peeked.partition()) else {
                 continue;
@@ -176,21 +185,26 @@ async fn write(
                 if !range.contains(&record.offset) {
                     continue;
                 }
+
                 // The export keeps the raw bytes, so only a search needs the schemas.
                 if source.scope.search.is_none() || source.matches_search(&record).await {
                     write_line(&mut lines, &(&record).into());
                     tally.written += 1;
                 }
+
                 if let Some(outage) = source.lens.outage() {
                     return Err(format!("the search needs the schema registry: {outage}"));
                 }
+
                 if lines.len() >= 1 << 16 {
                     file.write_all(&lines).map_err(|error| error.to_string())?;
                     lines.clear();
                 }
             }
+
             range.start = peeked.position().clamp(range.start, range.end);
         }
+
         if let Some(failure) = source
             .damage
             .take()

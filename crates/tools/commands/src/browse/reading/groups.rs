@@ -54,6 +54,7 @@ pub(in crate::browse) async fn watch(
                 }
             }
         }
+
         let problem = if names.is_empty() {
             None
         } else {
@@ -61,9 +62,11 @@ pub(in crate::browse) async fn watch(
                 .await_response(describe(&context.admin, &mut tracker, &names, &reporter))
                 .await
         };
+
         if let Some(problem) = problem.as_ref().or(unlisted.as_ref()) {
             reporter.report_error(problem);
         }
+
         pause = round
             .elapsed()
             .saturating_mul(4)

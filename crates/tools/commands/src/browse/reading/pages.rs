@@ -83,6 +83,7 @@ pub(in crate::browse) async fn page(
     let mut rows = Vec::new();
     let mut taken = 0;
     let mut reported = None::<Instant>;
+
     loop {
         let is_last = is_full(&scan, &source, taken);
         if is_last || reported.is_none_or(|at| at.elapsed() >= UPDATE_INTERVAL) {
@@ -100,9 +101,11 @@ pub(in crate::browse) async fn page(
             });
             reported = Some(Instant::now());
         }
+
         if is_last {
             return;
         }
+
         while let Err(problem) = scan.read(&mut source).await {
             reporter.report_and_wait(problem).await;
             // Refresh the offset bounds, because retention may have deleted the requested offsets.
@@ -110,9 +113,11 @@ pub(in crate::browse) async fn page(
                 scan.confine(&bounds);
             }
         }
+
         if let Some(failure) = source.lens.failure() {
             return reporter.give_up(failure);
         }
+
         let before = rows.len();
         rows.extend(std::iter::from_fn(|| scan.take()).take(MAX_PAGE_ROWS - taken));
         taken += rows.len() - before;
@@ -135,6 +140,7 @@ async fn start_scan(
     source.forget_partitions();
     let bounds = source.bounds().await?;
     let topic_id = source.topic_id().await?;
+
     let by_time = match origin {
         Origin::Time(ms) => source.offsets(OffsetSpec::Timestamp(*ms.max(&0))).await?,
         _ => Offsets::new(),
@@ -155,6 +161,7 @@ async fn start_scan(
                 .copied()
                 .unwrap_or(bounds.start),
         };
+
         let at = at.clamp(bounds.start, bounds.end);
         (
             *partition,
@@ -165,6 +172,7 @@ async fn start_scan(
             },
         )
     });
+
     Ok((
         Scan::new(direction, ranges.collect_map()),
         extent(topic_id, &bounds),
@@ -199,12 +207,14 @@ pub(in crate::browse) async fn follow(
     let began = Instant::now();
     let mut meter_at = began;
     let mut partitions_at = began + PARTITIONS_TTL;
+
     loop {
         let now = Instant::now();
         if now >= partitions_at {
             source.forget_partitions();
             partitions_at = now + PARTITIONS_TTL;
         }
+
         let mut fresh = match poll_new(&mut source, &seen, &reporter).await {
             Ok(fresh) => fresh,
             Err(problem) => {
@@ -212,9 +222,11 @@ pub(in crate::browse) async fn follow(
                 continue;
             }
         };
+
         if let Some(failure) = source.lens.failure() {
             return reporter.give_up(failure);
         }
+
         if now >= meter_at {
             let ends = fresh
                 .ends
@@ -223,6 +235,7 @@ pub(in crate::browse) async fn follow(
             meter.add((now - began).as_millis() as u64, ends.collect_map());
             meter_at = now + IDLE_POLL_INTERVAL;
         }
+
         fresh.per_second = meter.per_second();
         let pause = if fresh.ends == seen {
             IDLE_POLL_INTERVAL
@@ -256,8 +269,10 @@ async fn poll_new(
     if fresh.ends == *seen {
         return Ok(fresh);
     }
+
     let mut ranges = source.bounds_up_to(&fresh.ends).await?;
     fresh.extent = Some(extent(topic_id, &ranges));
+
     // After a log truncation, new rows are not contiguous with those on the screen.
     let has_shrunk = seen
         .iter()
@@ -265,6 +280,7 @@ async fn poll_new(
     for (partition, range) in ranges.iter_mut().filter(|_| !has_shrunk) {
         range.start = range.start.max(seen.get(partition).copied().unwrap_or(0));
     }
+
     let mut scan = Scan::new(Direction::Older, ranges);
     while !is_full(&scan, source, fresh.rows.len()) {
         scan.read(source).await?;
@@ -273,6 +289,7 @@ async fn poll_new(
             .rows
             .extend(std::iter::from_fn(|| scan.take()).take(room));
     }
+
     fresh.gap = (has_shrunk || scan.left() > 0).then(|| scan.boundary_offsets());
     fresh.incomplete_reason = source.incomplete_reason();
     Ok(fresh)
@@ -294,6 +311,7 @@ pub(in crate::browse) async fn record(
             search: None,
         },
     );
+
     loop {
         let mut peeked = match source
             .fetch(&[PeekRequest {
@@ -310,6 +328,7 @@ pub(in crate::browse) async fn record(
                 continue;
             }
         };
+
         while let Some(Ok(Some(record))) = peeked.first_mut().map(|peeked| source.next(peeked)) {
             if record.offset == offset && source.matches_search(&record).await {
                 return reporter.report(Some(Row::new_full(&record, &source.lens)));

@@ -83,6 +83,7 @@ impl Row {
                 decoded,
             })
         });
+
         let header = |it: &RecordHeader| RecordHeader {
             key: keep(&it.key, 2),
             value: it.value.as_ref().map(|value| keep(value, 2)),

@@ -85,6 +85,7 @@ impl Scan {
                 .count()
                 .max(1))
         .clamp(1, MAX_PAGE_ROWS);
+
         let lane = |(partition, unread)| PartitionScan {
             partition,
             unread,
@@ -95,6 +96,7 @@ impl Scan {
             span: 1,
             chunk: None,
         };
+
         Scan {
             direction,
             lanes: ranges.into_iter().map(lane).collect(),
@@ -162,6 +164,7 @@ impl Scan {
             .filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty())
             .collect();
         hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));
+
         let mut wanted = Vec::new();
         let mut asked = 0;
         for lane in &hungry {
@@ -181,6 +184,7 @@ impl Scan {
                 break;
             }
         }
+
         let largest_chunk = if source.scope.search.is_some() {
             MAX_SEARCH_CHUNK_SIZE
         } else {
@@ -190,6 +194,7 @@ impl Scan {
             .fetch(&wanted)
             .await
             .map_err(|error| source.explain(&error))?;
+
         for mut peeked in fetched {
             let Some(lane) = hungry
                 .iter_mut()
@@ -205,6 +210,7 @@ impl Scan {
             }
             self.bytes_read += peeked.bytes_read();
         }
+
         Ok(())
     }
 }
@@ -230,20 +236,25 @@ impl PartitionScan {
                 self.unread.start = peeked.position().clamp(self.unread.start, self.unread.end);
                 break;
             };
+
             if record.offset < self.unread.start {
                 continue;
             }
+
             self.unread.start = record.offset + 1;
             self.frontier = Direction::Newer.rank(record.timestamp);
+
             if source.matches_search(&record).await {
                 self.rows
                     .push_back(Row::new_truncated(&record, &source.lens));
             }
+
             if self.rows.len() >= self.keep {
                 self.keep = (self.keep * 4).min(MAX_PAGE_ROWS);
                 break;
             }
         }
+
         Ok(())
     }
 
@@ -254,11 +265,13 @@ impl PartitionScan {
     ) -> Result<(), String> {
         let from = self.chunk_start();
         let end = self.unread.end;
+
         // Extend a new chunk back to the start of its first batch, which was fetched anyway.
         let floor = self
             .chunk
             .as_ref()
             .map_or(self.unread.start, |chunk| chunk.at);
+
         let new = || Chunk {
             from,
             at: from,
@@ -267,6 +280,7 @@ impl PartitionScan {
             rows: VecDeque::new(),
             has_dropped_rows: false,
         };
+
         let mut chunk = self.chunk.take().unwrap_or_else(new);
         while peeked.position() < end
             && let Some(record) = source.next(peeked)?
@@ -284,9 +298,11 @@ impl PartitionScan {
                     .push_front(Row::new_truncated(&record, &source.lens));
             }
         }
+
         let advanced = peeked.position() - chunk.at;
         let remaining = end - peeked.position();
         (chunk.at, chunk.bytes) = (peeked.position(), chunk.bytes + peeked.bytes_read());
+
         if remaining <= 0 {
             self.finish(chunk);
         } else if remaining / 8 > advanced {
@@ -295,6 +311,7 @@ impl PartitionScan {
         } else {
             self.chunk = Some(chunk);
         }
+
         Ok(())
     }
 

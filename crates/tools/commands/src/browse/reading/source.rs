@@ -90,6 +90,7 @@ impl Source {
             .await
             .map_err(|error| self.explain(&error))?;
         let mut specs = BTreeMap::new();
+
         for partition in topic
             .partitions
             .iter()
@@ -103,6 +104,7 @@ impl Source {
             }
             specs.insert(TopicPartition::new(name, partition.partition), spec);
         }
+
         if specs.is_empty() {
             self.forget_partitions();
             return Err(format!(
@@ -110,6 +112,7 @@ impl Source {
                 chosen.unwrap_or(0)
             ));
         }
+
         let mut offsets = Offsets::new();
         for (partition, listed) in admin.list_offsets(&specs, self.context.isolation).await {
             offsets.insert(
@@ -117,6 +120,7 @@ impl Source {
                 listed.map_err(|error| self.explain(&error))?.offset,
             );
         }
+
         Ok(offsets)
     }
 

@@ -62,6 +62,7 @@ pub(in crate::browse) async fn watch(
     let began = Instant::now();
     let mut list_at = began;
     let mut pause = Duration::ZERO;
+
     loop {
         let names = wait_for_needed_names(&mut wanted, pause).await;
         let round = Instant::now();
@@ -80,6 +81,7 @@ pub(in crate::browse) async fn watch(
                 }
             }
         }
+
         if !names.is_empty() {
             let figures = reporter
                 .await_response(measure(
@@ -92,6 +94,7 @@ pub(in crate::browse) async fn watch(
                 .await;
             reporter.report(Report::Figures(figures));
         }
+
         pause = round
             .elapsed()
             .saturating_mul(4)
@@ -113,6 +116,7 @@ async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, ListedTopic
         .await?;
     let mut names = Vec::with_capacity(response.topics.len());
     let mut listing = HashMap::with_capacity(response.topics.len());
+
     for topic in response.topics {
         let Some(name) = topic.name else { continue };
         let leaders = topic
@@ -134,6 +138,7 @@ async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, ListedTopic
             },
         );
     }
+
     names.shared_sort();
     let (internal, mut names): (Vec<String>, Vec<String>) =
         names.into_iter().partition(|name| is_internal(name));
@@ -156,6 +161,7 @@ async fn measure(
         .iter()
         .filter_map(|name| listing.get_key_value(name))
         .collect();
+
     // Skip leaderless partitions, which the client would retry until it times out.
     let mut led: Vec<(TopicPartition, i32)> = Vec::new();
     for (name, listed) in &topics {
@@ -167,6 +173,7 @@ async fn measure(
                 .map(|&(number, leader)| (TopicPartition::new(name.as_str(), number), leader)),
         );
     }
+
     let specs = |spec| {
         led.iter()
             .map(|(partition, _)| (partition.clone(), spec))
@@ -185,18 +192,21 @@ async fn measure(
     let lacks_size =
         |measured: &TopicMeter| measured.size.is_none_or(|(at, _)| now - at >= SIZES_TTL);
     led.retain(|(partition, _)| measured.get(&partition.topic).is_some_and(lacks_size));
+
     let sizes = ottla_admin_tools::tiered::partition_sizes(admin, &led).await;
     let mut all = Vec::new();
     for (name, listed) in topics {
         let Some(measured) = measured.get_mut(name) else {
             continue;
         };
+
         let partitions: Vec<TopicPartition> = listed
             .leaders
             .iter()
             .map(|&(number, _)| TopicPartition::new(name, number))
             .collect();
         let end = |partition: &TopicPartition| Some(ends.get(partition)?.as_ref().ok()?.offset);
+
         // Skip samples that are too close together for a rate, as happens while scrolling.
         if measured
             .metered
@@ -211,6 +221,7 @@ async fn measure(
             );
             measured.metered = Some(now);
         }
+
         if lacks_size(measured) {
             measured.size = Some((
                 now,
@@ -220,6 +231,7 @@ async fn measure(
                     .sum(),
             ));
         }
+
         let offline = listed.leaders.iter().filter(|it| it.1 < 0).count();
         let warning = match partitions
             .iter()
@@ -231,6 +243,7 @@ async fn measure(
             Some(_) => "no answer".to_owned(),
             None => String::new(),
         };
+
         let figures = TopicStats {
             partitions: partitions.len(),
             records: partitions
@@ -243,5 +256,6 @@ async fn measure(
         };
         all.push((name.clone(), figures));
     }
+
     all
 }

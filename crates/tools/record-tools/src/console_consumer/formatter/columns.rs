@@ -317,6 +317,7 @@ impl Columns {
                 }
             }
         }
+
         Ok(())
     }
 

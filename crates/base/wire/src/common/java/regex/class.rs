@@ -16,12 +16,14 @@ pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
     let mut translation = String::from(if is_negated { "[^" } else { "[" });
     let mut is_empty = true;
     let mut is_intersection = false;
+
     // After `&&` and only nested classes, Java treats a single `&` as the end of the operand.
     let mut has_plain_member = false;
     loop {
         let Some(next) = reader.peek() else {
             return syntax_error(UNCLOSED_CLASS_ERROR);
         };
+
         let is_operator = reader.eat("&&");
         let is_open_operand = is_intersection && !has_plain_member;
         if (is_empty && (is_operator || (next == ']' && is_intersection)))
@@ -29,6 +31,7 @@ pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
         {
             return syntax_error("&& in a character class needs a set on each side");
         }
+
         if is_operator {
             translation.push_str("&&");
             is_empty = true;
@@ -36,11 +39,13 @@ pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
             has_plain_member = false;
             continue;
         }
+
         // At the start of a class, `]` is a literal.
         if !is_empty && reader.eat("]") {
             reader.ascend();
             return Ok(translation + "]");
         }
+
         refuse_posix_name(reader)?;
         let members = if reader.eat("[") {
             parse_class(reader)?

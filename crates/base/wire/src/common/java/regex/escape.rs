@@ -20,6 +20,7 @@ pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
     let Some(letter) = reader.next_raw() else {
         return syntax_error("the expression ends with a backslash");
     };
+
     let is_unicode = reader.flags.unicode_character_class;
     let set = |members: &str| {
         Ok(Escaped::Set(format!(
@@ -27,6 +28,7 @@ pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
             if letter.is_ascii_uppercase() { "^" } else { "" }
         )))
     };
+
     let code_point = match letter {
         'd' | 'D' => return set(if is_unicode { r"\d" } else { "0-9" }),
         's' | 'S' => return set(if is_unicode { r"\s" } else { r"\t-\r\x20" }),
@@ -52,6 +54,7 @@ pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
         _ if letter.is_ascii_alphanumeric() => None,
         _ => Some(u32::from(letter)),
     };
+
     match code_point.filter(|code_point| *code_point <= u32::from(char::MAX)) {
         Some(code_point) => Ok(Escaped::CodePoint(code_point)),
         None => syntax_error(format!(r"invalid escape sequence \{letter}")),

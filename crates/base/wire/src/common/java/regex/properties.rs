@@ -42,14 +42,17 @@ fn java_property(name: &str, flags: Flags) -> Option<String> {
             _ => None,
         };
     }
+
     if let Some(name) = name.strip_prefix("In") {
         return block(name);
     }
+
     if let Some(name) = name.strip_prefix("Is") {
         return binary_property(name, any_case)
             .or_else(|| category(name, any_case))
             .or_else(|| script(name));
     }
+
     unicode_posix(name, any_case)
         .filter(|_| flags.unicode_character_class)
         .or_else(|| category(name, any_case))
@@ -108,6 +111,7 @@ fn category(name: &str, any_case: bool) -> Option<String> {
         "javaWhitespace" => r"\t-\r\x1c-\x1f[\p{Z}&&[^\x{a0}\x{2007}\x{202f}]]",
         _ => return None,
     };
+
     Some(members.to_owned())
 }
 

@@ -173,5 +173,6 @@ fn expand_quoted_literals(expression: &str) -> Vec<char> {
             _ => plain.push(character),
         }
     }
+
     plain
 }

@@ -46,6 +46,7 @@ impl Regex {
                 _ => Piece::Literal(character.into()),
             });
         }
+
         Ok(Replacement(pieces))
     }
 

@@ -19,6 +19,7 @@ fn matches_and_replacements_are_those_of_java() {
             String,
             String,
         ) = serde_json::from_str(line).unwrap();
+
         let regex = Regex::new(&expression).unwrap_or_else(|error| panic!("{line}: {error}"));
         let replacement = regex
             .replacement(&replacement, MissingGroup::Refused)
@@ -136,6 +137,7 @@ fn anchors_need_no_backtracking() {
             "{expression}"
         );
     }
+
     assert_eq!(
         Regex::new(r"(a|aa)+\1b").unwrap().matches(&word),
         Err(TooSlow)
@@ -168,6 +170,7 @@ fn bytes_that_are_not_utf8_are_searched() {
             "{expression}"
         );
     }
+
     assert_eq!(
         Regex::new("")
             .unwrap()
@@ -191,11 +194,13 @@ fn every_accepted_pattern_can_be_matched() {
             .wrapping_add(1_442_695_040_888_963_407);
         tokens[(state >> 33) as usize % tokens.len()]
     };
+
     for round in 0..1500 {
         let expression: String = (0..=round % 7).map(|_| token()).collect();
         let Ok(regex) = Regex::new(&expression) else {
             continue;
         };
+
         for text in ["", "aé", "a\u{301}\u{2028}a\r\n"] {
             let places: Vec<_> = regex
                 .find_all(text)

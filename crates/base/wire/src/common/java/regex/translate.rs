@@ -74,6 +74,7 @@ pub(super) fn translate(
         highest_reference: 0,
         costly_escapes: 0,
     };
+
     let whole = translator.alternatives()?;
     if translator.reader.peek().is_some() {
         return syntax_error("unopened group");
@@ -81,12 +82,14 @@ pub(super) fn translate(
     if translator.costly_escapes > MAX_COSTLY_ESCAPES {
         return syntax_error(TOO_LARGE);
     }
+
     if translator.highest_reference > translator.facts.group_count {
         return syntax_error(format!(
             "there is no group {} to refer to",
             translator.highest_reference
         ));
     }
+
     Ok((whole.text, translator.facts))
 }
 
@@ -164,12 +167,14 @@ impl Translator {
             let _ = self.reader.eat("?") || self.reader.eat("+");
             return Ok(None);
         }
+
         if let Some(assertion) = FOREIGN_ASSERTIONS
             .into_iter()
             .find(|assertion| self.reader.eat(assertion))
         {
             return Ok(Some(Fragment::maybe_empty(assertion)));
         }
+
         let flags = self.reader.flags;
         let precision = self.precision;
         let anchors = &mut self.facts.blind_spots;
@@ -200,10 +205,12 @@ impl Translator {
         if max.is_some_and(|max| max < min) || max.unwrap_or(min) > i32::MAX.unsigned_abs() {
             return syntax_error("invalid repetition count");
         }
+
         let is_loop = max.is_none_or(|max| max > 1);
         let is_empty_loop = is_loop && atom.can_be_empty;
         let has_choices = atom.has_choices || max != Some(min);
         self.facts.repeats_empty_text |= is_empty_loop;
+
         let body = match atom.text.as_str() {
             LINE_BREAK => REPEATED_LINE_BREAK.to_owned(),
             // Java does not backtrack into a deterministic loop body, and treats `\R` as one.
@@ -218,6 +225,7 @@ impl Translator {
             text if atom.can_be_empty => format!("(?:{text}|{EMPTY_CLASS})"),
             _ => atom.text,
         };
+
         let mode = ["?", "+"]
             .into_iter()
             .find(|mode| self.reader.eat(mode))
@@ -226,6 +234,7 @@ impl Translator {
             // Avoid `{0}`, which can make the engine misnumber later groups.
             return Ok(Fragment::maybe_empty(format!("(?:{EMPTY_CLASS}{body})?")));
         }
+
         let max = max.map(|max| max.to_string()).unwrap_or_default();
         Ok(Fragment {
             text: format!("{body}{{{min},{max}}}{mode}"),
@@ -266,11 +275,13 @@ impl Translator {
             self.facts.group_count += 1;
             ""
         };
+
         self.reader.descend()?;
         let inner = self.alternatives()?;
         if !self.reader.eat(")") {
             return syntax_error(UNCLOSED_GROUP);
         }
+
         self.reader.ascend();
         self.reader.flags = outer_flags;
         let can_be_empty = inner.can_be_empty || look_around.is_some() || opening.starts_with("?(");
@@ -297,6 +308,7 @@ impl Translator {
             let Some(letter) = self.reader.next() else {
                 return syntax_error(UNCLOSED_GROUP);
             };
+
             let flags = &mut self.reader.flags;
             match letter {
                 ')' | ':' => return Ok(letter),
@@ -348,6 +360,7 @@ impl Translator {
     fn escape(&mut self) -> Result<Fragment, InvalidRegex> {
         let flags = self.reader.flags;
         let precision = self.precision;
+
         let Some(letter @ ('1'..='9' | 'A' | 'B' | 'G' | 'R' | 'X' | 'Z' | 'b' | 'k' | 'z')) =
             self.reader.peek_raw(0)
         else {
@@ -356,11 +369,13 @@ impl Translator {
                 Escaped::Set(set) => set,
             }));
         };
+
         self.reader.next_raw();
         self.facts.continues_last_match |= letter == 'G';
         self.costly_escapes += usize::from(
             letter == 'X' || (matches!(letter, 'b' | 'B') && precision == Precision::Exact),
         );
+
         Ok(match letter {
             // Wrap a nested `\G`, whose failure would end the search even in an optional group.
             'G' if self.reader.is_nested() => Fragment::maybe_empty(r"(?!(?!\G))"),

@@ -46,6 +46,7 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
             .expect("an assignment"),
     );
     h.advance(1_000);
+
     // The new member waits, because the first one still has all partitions.
     let response = h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     assert_eq!(
@@ -58,6 +59,7 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
         h.consumer_group().member("b").expect("a member").state,
         MemberState::UnreleasedPartitions
     );
+
     let response = h.heartbeat_ok(member_heartbeat("a", 2, &all));
     let kept = to_topic_partitions(response.assignment.expect("an assignment"));
     assert_eq!((response.member_epoch, count_partitions(&kept)), (2, 3));
@@ -73,10 +75,12 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
         )),
         0
     );
+
     // The member reports only the partitions that it keeps. It moves to the new epoch, and the
     // other member gets the rest.
     let response = h.heartbeat_ok(member_heartbeat("a", 2, &kept));
     assert_eq!((response.member_epoch, response.assignment), (3, None));
+
     let response = h.heartbeat_ok(member_heartbeat("b", 3, &TopicPartitions::new()));
     assert_eq!(
         count_partitions(&to_topic_partitions(
@@ -161,11 +165,13 @@ fn unknown_member_and_wrong_epoch_are_rejected() {
         error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))),
         ErrorCode::GroupIdNotFound
     );
+
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
     assert_eq!(
         error(&h.beat(member_heartbeat("b", 1, &TopicPartitions::new()))),
         ErrorCode::UnknownMemberId
     );
+
     let response = h.beat(member_heartbeat("a", 7, &TopicPartitions::new()));
     assert_eq!(error(&response), ErrorCode::FencedMemberEpoch);
     assert_eq!(
@@ -190,6 +196,7 @@ fn previous_epoch_is_accepted_after_a_lost_response() {
             .expect("an assignment"),
     );
     h.advance(1_000);
+
     let more = ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: Some(vec!["foo".to_owned(), "bar".to_owned()]),
         ..member_heartbeat("a", 2, &all)
@@ -200,6 +207,7 @@ fn previous_epoch_is_accepted_after_a_lost_response() {
         3,
         "epoch 2 is its previous one"
     );
+
     let foreign = TopicPartitions::from([(Uuid::from_u128(99), [0].into())]);
     assert_eq!(
         error(&h.beat(member_heartbeat("a", 2, &foreign))),
@@ -258,6 +266,7 @@ fn session_timeout_override_is_clamped_to_broker_limits() {
             .expect("a record that fits");
     };
     set("consumer.session.timeout.ms", "50000");
+
     set("consumer.heartbeat.interval.ms", "99000");
     let image = delta.apply(h.shard.topics().image().provenance);
     h.shard
@@ -267,6 +276,7 @@ fn session_timeout_override_is_clamped_to_broker_limits() {
             .heartbeat_interval_ms,
         15_000
     );
+
     h.advance(49_999);
     assert!(!h.consumer_group().is_empty());
     h.advance(1);
@@ -282,6 +292,7 @@ fn rejoining_static_member_keeps_its_partitions() {
         error(&h.beat(with_instance(join_heartbeat("b", &["foo"]), "i"))),
         ErrorCode::UnreleasedInstanceId
     );
+
     let left = h.heartbeat_ok(with_instance(leave_heartbeat("a", -2), "i"));
     assert_eq!(left.member_epoch, -2);
     let epoch = h.consumer_group().common().group_epoch();
@@ -371,8 +382,10 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
         ..join_heartbeat(id, &[])
     };
     h.heartbeat_ok(by_regex("a", "fo+"));
+
     let members = h.settle(&["a"]);
     assert_eq!(members["a"].1.keys().collect::<Vec<_>>(), [&FOO]);
+
     h.set_topics(
         2,
         &[
@@ -382,22 +395,26 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
             ("foobar", Uuid::from_u128(4), 2),
         ],
     );
+
     h.advance(11_000);
     assert_eq!(
         count_partitions(&h.settle(&["a"])["a"].1),
         8,
         "the whole name has to match"
     );
+
     let restarted = h.restarted();
     assert_eq!(
         restarted.consumer_group().resolved_regexes,
         h.consumer_group().resolved_regexes
     );
+
     let response = h.beat(by_regex("b", "foo("));
     assert_eq!(error(&response), ErrorCode::InvalidRegularExpression);
     assert!(response.error_message.is_some_and(|message| {
         message.starts_with("SubscribedTopicRegex `foo(` is not a valid regular expression: ")
     }));
+
     h.heartbeat_ok(leave_heartbeat("a", -1));
     assert!(h.consumer_group().resolved_regexes.is_empty());
     assert!(h.consumer_group().common().subscribed_topics().is_empty());
@@ -431,6 +448,7 @@ fn invalid_heartbeats_are_rejected() {
         ),
         Ok(())
     );
+
     let invalid = [
         ConsumerGroupHeartbeatRequest {
             member_id: String::new(),
@@ -463,6 +481,7 @@ fn invalid_heartbeats_are_rejected() {
         leave_heartbeat("a", -2),
         leave_heartbeat("a", -3),
     ];
+
     for request in invalid {
         assert_eq!(
             check(request.clone(), 1),
@@ -470,6 +489,7 @@ fn invalid_heartbeats_are_rejected() {
             "{request:?}"
         );
     }
+
     let other = ConsumerGroupHeartbeatRequest {
         server_assignor: Some("sticky".to_owned()),
         ..join()
@@ -498,6 +518,7 @@ fn commits_are_validated_by_member_and_assignment_epoch() {
         Err(ErrorCode::UnknownMemberId),
         "the group has members"
     );
+
     h.advance(1_000);
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     h.heartbeat_ok(member_heartbeat("a", 2, &all));
@@ -519,6 +540,7 @@ fn commits_are_validated_by_member_and_assignment_epoch() {
         Err(ErrorCode::StaleMemberEpoch),
         "it got the partition later"
     );
+
     h.api_version = 8;
     assert_eq!(
         commit(&mut h, "a", 3, of_a),
@@ -530,6 +552,7 @@ fn commits_are_validated_by_member_and_assignment_epoch() {
 fn offset_fetch_validates_member_id_and_epoch() {
     let mut h = harness();
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+
     let fetch = |h: &Harness, member: Option<&str>, epoch: i32| {
         let request = OffsetFetchRequestGroup {
             group_id: "g".to_owned(),
@@ -571,6 +594,7 @@ fn only_empty_groups_can_be_deleted() {
 fn list_and_describe_report_a_consumer_group() {
     let mut h = harness();
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+
     let listed = |states: &[&str], types: &[&str]| {
         let owned = |names: &[&str]| {
             names
@@ -588,6 +612,7 @@ fn list_and_describe_report_a_consumer_group() {
         ),
         (1, 0, 0)
     );
+
     let described = h.shard.describe_consumer_group("g");
     assert_eq!(
         (
@@ -597,6 +622,7 @@ fn list_and_describe_report_a_consumer_group() {
         ),
         ("Stable", 2, 2)
     );
+
     let member = &described.members[0];
     assert_eq!(
         (
@@ -607,6 +633,7 @@ fn list_and_describe_report_a_consumer_group() {
         (2, 1, "foo")
     );
     assert_eq!(h.shard.describe_group("g", 5).group_state, "Dead");
+
     let described = h.shard.describe_group("g", 6);
     assert_eq!(
         ErrorCode::from_code(described.error_code),
@@ -692,6 +719,7 @@ fn group_state_survives_coordinator_restart() {
         3,
         "the metadata hash is the same"
     );
+
     restarted.advance(45_000);
     assert!(
         restarted.consumer_group().is_empty(),
@@ -711,6 +739,7 @@ fn new_group_has_an_assignment_at_the_initial_epoch() {
         .shard
         .consumer_group_heartbeat(h.now, &h.client(), expression);
     assert_eq!((response.error_code, response.member_epoch), (0, 1));
+
     // No target assignment is computed until the regex is resolved.
     let is_target = |record: &&GroupRecord| {
         matches!(
@@ -720,6 +749,7 @@ fn new_group_has_an_assignment_at_the_initial_epoch() {
         )
     };
     assert_eq!(effects.records.iter().filter(is_target).count(), 0);
+
     h.apply(effects);
     assert_eq!(
         (
@@ -728,6 +758,7 @@ fn new_group_has_an_assignment_at_the_initial_epoch() {
         ),
         (1, 1)
     );
+
     h.resolve_all_regexes();
     let members = h.settle(&["a"]);
     assert_eq!((members["a"].0, count_partitions(&members["a"].1)), (2, 6));

@@ -20,6 +20,7 @@ pub(super) fn one_owner_per_partition(group: &ConsumerGroup, seed: u64) {
             }
         }
     }
+
     let mut targets: BTreeMap<(Uuid, i32), &str> = BTreeMap::new();
     for (member_id, topics) in group.common().target() {
         for (&topic, partitions) in topics {
@@ -39,14 +40,17 @@ pub(super) fn derived_state_matches_members(group: &ConsumerGroup, seed: u64) {
     for member in group.members() {
         again.put_member(member.clone());
     }
+
     for (regex, resolved) in &group.resolved_regexes {
         again.put_resolved_regex(regex, resolved.clone());
     }
+
     for (member_id, partitions) in group.common().target() {
         again
             .common
             .put_target_assignment(member_id, partitions.clone());
     }
+
     assert_eq!(again.static_members, group.static_members, "seed {seed}");
     assert_eq!(
         again.server_assignors, group.server_assignors,
@@ -75,6 +79,7 @@ pub(super) fn derived_state_matches_members(group: &ConsumerGroup, seed: u64) {
         group.common().inverted_target(),
         "seed {seed}"
     );
+
     for regex in group.resolved_regexes.keys() {
         assert!(
             group.regex_subscribers(regex) > 0,

@@ -31,6 +31,7 @@ impl Harness {
             assignment,
             ..SyncGroupRequestAssignment::default()
         };
+
         let request = SyncGroupRequest {
             group_id: "g".to_owned(),
             member_id: member_id.to_owned(),
@@ -40,8 +41,10 @@ impl Harness {
             assignments: assignments.into_iter().map(assignment).collect(),
             ..SyncGroupRequest::default()
         };
+
         let effects = self.shard.sync_group(self.now, request, waiter);
         self.apply(effects);
+
         match self.answers.remove(&waiter) {
             Some(ParkedResponse::Sync(response)) => response,
             other => panic!("a SyncGroup response wanted, got {other:?}"),
@@ -123,6 +126,7 @@ fn first_consumer_protocol_member_upgrades_the_group() {
         (h.consumer_group().common().group_epoch(), new_epoch),
         (epoch + 1, epoch + 1)
     );
+
     let member = h.consumer_group().member(&old).expect("it is still there");
     assert!(member.uses_classic_protocol());
     assert_eq!(h.restarted().consumer_group().members().count(), 2);
@@ -132,6 +136,7 @@ fn first_consumer_protocol_member_upgrades_the_group() {
         h.classic_heartbeat(&old, epoch),
         ErrorCode::RebalanceInProgress
     );
+
     let waiter = h.send_join(classic_join(&old, &["foo"]));
     let joined = h.take_join_response(waiter);
     assert_eq!(
@@ -142,12 +147,14 @@ fn first_consumer_protocol_member_upgrades_the_group() {
         ),
         (0, "", Some("range"))
     );
+
     let synced = h.sync_classic(&old, joined.generation_id, Vec::new());
     assert_eq!(decode_partitions(&synced.assignment).len(), 3);
     assert_eq!(
         h.classic_heartbeat(&old, joined.generation_id),
         ErrorCode::None
     );
+
     let new = h.heartbeat_ok(member_heartbeat("new", new_epoch, &TopicPartitions::new()));
     assert_eq!(
         count_partitions(&to_topic_partitions(new.assignment.expect("an assignment"))),
@@ -226,6 +233,7 @@ fn migration_policy_is_enforced() {
             ..GroupCoordinatorConfig::default()
         });
         h.classic_member();
+
         let response = h.beat(join_heartbeat("new", &["foo"]));
         let expected = if upgrades {
             ErrorCode::None
@@ -237,6 +245,7 @@ fn migration_policy_is_enforced() {
             expected,
             "{policy:?}"
         );
+
         if upgrades {
             h.heartbeat_ok(leave_heartbeat("new", -1));
             assert_eq!(h.group_type(), GroupType::Consumer, "it may not go back");
@@ -253,6 +262,7 @@ fn an_empty_group_changes_its_protocol_whatever_the_policy() {
     let mut h = harness_with(config);
     assert_eq!(h.commit(&h.commit_request("", -1, "foo", 0, 7)), Ok(0));
     assert_eq!(h.group_type(), GroupType::Classic);
+
     h.heartbeat_ok(join_heartbeat("new", &["foo"]));
     assert_eq!(h.group_type(), GroupType::Consumer);
     assert_eq!(
@@ -263,6 +273,7 @@ fn an_empty_group_changes_its_protocol_whatever_the_policy() {
         Some(7),
         "offsets stay"
     );
+
     h.heartbeat_ok(leave_heartbeat("new", -1));
     h.classic_member();
     assert_eq!(h.group_type(), GroupType::Classic);
@@ -303,6 +314,7 @@ fn invalid_requests_of_classic_members_get_specific_errors() {
         "it is not a classic member"
     );
     assert_eq!(h.classic_heartbeat("nobody", 2), ErrorCode::UnknownMemberId);
+
     let waiter = h.send_join(classic_join("", &["foo"]));
     let id = h.take_join_response(waiter).member_id;
     let waiter = h.send_join(JoinGroupRequest {
@@ -313,6 +325,7 @@ fn invalid_requests_of_classic_members_get_specific_errors() {
         ErrorCode::from_code(h.take_join_response(waiter).error_code),
         ErrorCode::InconsistentGroupProtocol
     );
+
     let waiter = h.send_join(classic_join(&id, &["foo"]));
     let joined = h.take_join_response(waiter);
     assert_eq!(
@@ -323,6 +336,7 @@ fn invalid_requests_of_classic_members_get_specific_errors() {
         ErrorCode::from_code(h.sync_classic(&id, 99, Vec::new()).error_code),
         ErrorCode::IllegalGeneration
     );
+
     let mut request = LeaveGroupRequest {
         group_id: "g".to_owned(),
         ..LeaveGroupRequest::default()
@@ -333,6 +347,7 @@ fn invalid_requests_of_classic_members_get_specific_errors() {
             ..MemberIdentity::default()
         });
     }
+
     let (response, effects) = h.shard.leave_group(h.now, &request);
     h.apply(effects);
     let errors: Vec<ErrorCode> = response
@@ -375,9 +390,11 @@ fn classic_join_can_trigger_a_regex_refresh() {
         ..join_heartbeat("a", &[])
     };
     h.heartbeat_ok(expression);
+
     let waiter = h.send_join(classic_join("", &["bar"]));
     let id = h.take_join_response(waiter).member_id;
     h.advance(11_000);
+
     h.set_topics(
         2,
         &[
@@ -386,6 +403,7 @@ fn classic_join_can_trigger_a_regex_refresh() {
             ("fox", Uuid::from_u128(0xf0), 1),
         ],
     );
+
     let waiter = h.send_join(classic_join(&id, &["bar"]));
     assert_eq!(h.take_join_response(waiter).error_code, 0);
     let resolution = h

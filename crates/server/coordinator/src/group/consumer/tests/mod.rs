@@ -133,6 +133,7 @@ impl Harness {
                 ),
             );
         }
+
         for round in 0..10 {
             self.advance(1_000);
             let mut changed = false;
@@ -144,11 +145,13 @@ impl Harness {
                     *owned = to_topic_partitions(assignment);
                 }
             }
+
             // Run an extra round, since resolved regexes only take effect on the next heartbeat.
             if !changed && round > 1 {
                 break;
             }
         }
+
         known
     }
 }

@@ -121,6 +121,7 @@ impl Sim {
             },
             ..GroupCoordinatorConfig::default()
         };
+
         let mut sim = Sim {
             seed,
             h: Harness::with_config(config),
@@ -138,16 +139,20 @@ impl Sim {
             steps: 0,
             random,
         };
+
         for _ in 0..2 + sim.random.below(if Sim::is_long(seed) { 4 } else { 2 }) {
             let client = sim.new_client();
             sim.clients.push(client);
         }
+
         sim.change_topics();
+
         // Start each run with every client either in the group or joining it.
         for at in 0..sim.clients.len() {
             sim.step_client(at);
             sim.deliver_responses();
         }
+
         sim
     }
 
@@ -167,6 +172,7 @@ impl Sim {
         } else {
             TOPICS.iter().map(|&topic| topic.to_owned()).collect()
         };
+
         Client {
             protocol,
             instance: self.random.one_in(4).then(|| format!("i{}", self.ids % 3)),
@@ -223,8 +229,10 @@ impl Sim {
                 self.step_client(at);
             }
         }
+
         self.deliver_responses();
         self.check();
+
         match self.h.shard.group("g") {
             Some(Group::Consumer(group)) if group.classic_members > 0 => self.seen.mixed += 1,
             Some(Group::Consumer(_)) => self.seen.consumer += 1,
@@ -264,6 +272,7 @@ impl Sim {
     fn stop_faults(&mut self) {
         self.is_calm = true;
         self.commit_the_log();
+
         // Two clients with the same instance id would fence each other for ever.
         let mut instances = BTreeSet::new();
         for client in self
@@ -277,6 +286,7 @@ impl Sim {
                 .as_ref()
                 .is_some_and(|instance| !instances.insert(instance.clone()));
         }
+
         for round in 0..60 {
             self.resolve();
             for at in 0..self.clients.len() {
@@ -290,6 +300,7 @@ impl Sim {
             self.h.advance(5_000);
             self.deliver_responses();
         }
+
         let states: Vec<_> = self
             .clients
             .iter()
@@ -318,6 +329,7 @@ impl Sim {
         if self.clients[at].doing == ClientState::Nothing {
             return self.heartbeat(at, true);
         }
+
         if !self.is_calm {
             match self.random.below(14) {
                 0 => return self.leave_consumer(at),
@@ -334,6 +346,7 @@ impl Sim {
                 _ => {}
             }
         }
+
         // The client revokes partitions before it takes new ones, maybe with a heartbeat between.
         if let Some(told) = self.clients[at].told.clone() {
             let client = &mut self.clients[at];
@@ -341,6 +354,7 @@ impl Sim {
                 .owned
                 .iter()
                 .any(|(topic, owned)| !told.get(topic).is_some_and(|told| owned.is_subset(told)));
+
             if gives_up {
                 client.owned.retain(|topic, owned| {
                     owned.retain(|partition| {
@@ -352,10 +366,12 @@ impl Sim {
                     return self.heartbeat(at, false);
                 }
             }
+
             let client = &mut self.clients[at];
             client.owned = told;
             client.told = None;
         }
+
         self.heartbeat(at, false);
     }
 
@@ -363,15 +379,18 @@ impl Sim {
         let client = self.clients[at].clone();
         let mut request = member_heartbeat(&client.member_id, client.epoch, &client.owned);
         request.instance_id.clone_from(&client.instance);
+
         if join {
             request.member_epoch = 0;
             request.topic_partitions = Some(Vec::new());
         }
+
         if join || client.subscription_changed {
             request.rebalance_timeout_ms = 30_000;
             request.subscribed_topic_names = Some(client.topics.clone());
             request.subscribed_topic_regex.clone_from(&client.regex);
         }
+
         let (response, effects) =
             self.h
                 .shard
@@ -379,6 +398,7 @@ impl Sim {
         while let Some(resolution) = self.h.shard.take_regex_resolution() {
             self.resolutions.push(resolution);
         }
+
         if self.apply_or_fail(effects)
             || self.uncommitted_from.is_some()
             || (!self.is_calm && self.random.one_in(15))
@@ -388,6 +408,7 @@ impl Sim {
             self.clients[at].subscription_changed = true;
             return;
         }
+
         let client = &mut self.clients[at];
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
@@ -448,6 +469,7 @@ impl Sim {
         if self.random.one_in(2) {
             self.heartbeat(at, true);
         }
+
         let late = member_heartbeat(&left.member_id, left.epoch, &left.owned);
         let request = ConsumerGroupHeartbeatRequest {
             instance_id: left.instance.clone(),
@@ -458,6 +480,7 @@ impl Sim {
                 .shard
                 .consumer_group_heartbeat(self.h.now, &self.h.client(), request);
         let is_refused = response.error_code != ErrorCode::None.code();
+
         // A leave that did not reach the log has no effect.
         assert!(
             is_refused
@@ -544,6 +567,7 @@ impl Sim {
         if self.uncommitted_from.is_some() {
             return;
         }
+
         for at in 0..self.clients.len() {
             let ClientState::Joining(waiter) = self.clients[at].doing else {
                 continue;
@@ -551,6 +575,7 @@ impl Sim {
             let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter) else {
                 continue;
             };
+
             match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => {
                     let client = &mut self.clients[at];
@@ -565,6 +590,7 @@ impl Sim {
                     } else {
                         Vec::new()
                     };
+
                     client.member_id = response.member_id;
                     client.epoch = response.generation_id;
                     client.doing = ClientState::Joined;
@@ -638,6 +664,7 @@ impl Sim {
                 .filter(|(_, metadata)| reads(metadata))
                 .map(|(id, _)| id.as_str())
                 .collect();
+
             for partition in 0..partitions {
                 if let Some(reader) = readers.get(partition as usize % readers.len().max(1)) {
                     given
@@ -649,6 +676,7 @@ impl Sim {
                 }
             }
         }
+
         let encode = |(member_id, topics): (&str, BTreeMap<&str, Vec<i32>>)| {
             let topic = |(topic, partitions): (&str, Vec<i32>)| {
                 ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition {
@@ -657,6 +685,7 @@ impl Sim {
                     ..Default::default()
                 }
             };
+
             let assignment = ConsumerProtocolAssignment {
                 assigned_partitions: topics.into_iter().map(topic).collect(),
                 ..Default::default()
@@ -667,6 +696,7 @@ impl Sim {
                 ..Default::default()
             }
         };
+
         given.into_iter().map(encode).collect()
     }
 
@@ -701,9 +731,11 @@ impl Sim {
         else {
             return;
         };
+
         if client.has_crashed || client.doing != ClientState::Working {
             return;
         }
+
         self.next_offset += 1;
         let offset = self.next_offset;
         let is_transactional = self.uncommitted_from.is_none() && self.random.one_in(3);
@@ -720,10 +752,12 @@ impl Sim {
         if !is_accepted {
             return;
         }
+
         self.seen.commits += 1;
         let who = (client.member_id.as_str(), client.instance.as_deref());
         self.acknowledged
             .accepted(self.seed, who, client.epoch, (&topic, partition));
+
         match self.uncommitted_from {
             _ if is_transactional => {}
             None => self.acknowledged.heard(&topic, partition, offset),
@@ -738,6 +772,7 @@ impl Sim {
             committed_offset: self.next_offset,
             ..TxnOffsetCommitRequestPartition::default()
         }];
+
         let request = TxnOffsetCommitRequest {
             group_id: "g".to_owned(),
             producer_id,
@@ -751,6 +786,7 @@ impl Sim {
             }],
             ..TxnOffsetCommitRequest::default()
         };
+
         let Ok((response, effects)) = self
             .h
             .shard
@@ -758,12 +794,14 @@ impl Sim {
         else {
             return false;
         };
+
         self.h.apply_in_transaction(Some(producer_id), effects);
         let is_accepted = response.topics[0].partitions[0].error_code == 0;
         if is_accepted {
             self.acknowledged
                 .in_transaction(producer_id, topic, partition, self.next_offset);
         }
+
         is_accepted
     }
 
@@ -786,6 +824,7 @@ impl Sim {
             self.h.apply(effects);
             return false;
         }
+
         let Effects {
             completed,
             after_commit,
@@ -795,6 +834,7 @@ impl Sim {
             completed,
             ..Effects::default()
         });
+
         let failed = |after: AfterCommit, h: &mut Harness| {
             h.shard
                 .committed(after, Err(ErrorCode::NotEnoughReplicas), h.now)
@@ -803,6 +843,7 @@ impl Sim {
             let effects = failed(after, &mut self.h);
             self.h.apply(effects);
         }
+
         true
     }
 
@@ -845,6 +886,7 @@ impl Sim {
                 _ => {}
             }
         }
+
         let topics: Vec<(&str, Uuid, i32)> = self
             .topics
             .iter()
@@ -874,6 +916,7 @@ impl Sim {
             self.h
                 .truncate_log(if kept == 0 { committed } else { ends[kept - 1] });
         }
+
         let waiters = self.h.waiters;
         self.h = self.h.restarted();
         self.h.waiters = waiters;
@@ -881,6 +924,7 @@ impl Sim {
         self.acknowledged.settle(&self.h.shard);
         self.resolutions.clear();
         self.group_epoch = 0;
+
         for client in self
             .clients
             .iter_mut()
@@ -896,6 +940,7 @@ impl Sim {
             .iter()
             .filter(|client| !client.has_crashed)
             .collect();
+
         match self.h.shard.group("g") {
             group if living.is_empty() => group.is_none_or(Group::is_empty),
             _ if living
@@ -921,11 +966,14 @@ impl Sim {
             if self.steps.is_multiple_of(4) {
                 derived_state_matches_members(group, self.seed);
             }
+
             assert_epochs_ordered(group, self.seed);
+
             // A classic member's session timer only starts once its join is committed.
             if self.uncommitted_from.is_none() {
                 every_member_has_a_session(&self.h, group, self.seed);
             }
+
             assert!(
                 group.common().group_epoch() >= self.group_epoch,
                 "seed {}: the group epoch went back",
@@ -935,9 +983,11 @@ impl Sim {
         } else {
             self.group_epoch = 0;
         }
+
         if self.h.shard.group("g").is_none_or(Group::is_empty) {
             self.acknowledged.group_is_empty();
         }
+
         self.no_two_clients_own_a_partition();
         self.acknowledged
             .committed_offsets_never_go_back(&self.h.shard, self.seed);
@@ -963,6 +1013,7 @@ impl Sim {
             if epoch != Some(client.epoch) {
                 continue;
             }
+
             for (&topic, partitions) in &client.owned {
                 for &partition in partitions {
                     let other = owners.insert((topic, partition), &client.member_id);
@@ -990,6 +1041,7 @@ impl Sim {
             if self.clients.iter().filter(reads).count() == 0 {
                 continue;
             }
+
             for partition in 0..partitions {
                 let owned = self.clients.iter().any(|client| {
                     client
@@ -997,6 +1049,7 @@ impl Sim {
                         .get(&id)
                         .is_some_and(|owned| owned.contains(&partition))
                 });
+
                 // A classic leader learns of new partitions from its own metadata, which this test
                 // does not simulate. A group that was just migrated keeps the assignment of its
                 // last leader.
@@ -1022,6 +1075,7 @@ impl Sim {
             "seed {}",
             self.seed
         );
+
         match (self.h.shard.group("g"), restarted.shard.group("g")) {
             (Some(Group::Consumer(live)), Some(Group::Consumer(loaded))) => {
                 let mut live = live.clone();
@@ -1050,9 +1104,11 @@ fn mixed_protocol_histories_keep_invariants_and_converge() {
         for _ in 0..STEPS_PER_RUN[usize::from(is_long)] {
             sim.step();
         }
+
         if seed.is_multiple_of(4) {
             sim.replay_gives_the_live_state();
         }
+
         if is_long {
             sim.stop_faults();
             sim.every_partition_that_is_read_has_an_owner();
@@ -1060,6 +1116,7 @@ fn mixed_protocol_histories_keep_invariants_and_converge() {
         }
         seen.add(&sim.seen);
     });
+
     // Check that the random runs covered every kind of event.
     let is_rich = seen.consumer.min(seen.classic).min(seen.mixed) > 2_000
         && seen.restarts > 300

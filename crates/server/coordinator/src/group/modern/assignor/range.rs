@@ -63,6 +63,7 @@ impl PartitionAssignor for RangeAssignor {
                 }
             }
         }
+
         // Sort static members first, by instance id, so they keep their partitions across restarts.
         let mut members: Vec<_> = group.members.iter().collect();
         members.shared_sort_by_key(|(id, member)| {
@@ -71,6 +72,7 @@ impl PartitionAssignor for RangeAssignor {
                 member.instance_id.as_ref().unwrap_or(id),
             )
         });
+
         let mut assignment = BTreeMap::new();
         for (id, member) in members {
             let mut partitions = TopicPartitions::new();
@@ -85,6 +87,7 @@ impl PartitionAssignor for RangeAssignor {
             }
             assignment.insert(id.clone(), partitions);
         }
+
         Ok(assignment)
     }
 }

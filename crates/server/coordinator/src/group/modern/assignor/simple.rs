@@ -32,6 +32,7 @@ impl PartitionAssignor for SimpleAssignor {
             .flat_map(|member| member.subscribed_topics.iter().copied())
             .collect();
         let mut targets: BTreeMap<Uuid, Vec<(Uuid, i32)>> = BTreeMap::new();
+
         for &topic in &topics {
             let partitions = 0..group.partition_count(topic)?;
             let assignable =
@@ -41,6 +42,7 @@ impl PartitionAssignor for SimpleAssignor {
                 assignable.map(|partition| (topic, partition)).collect(),
             );
         }
+
         let mut assigned: Vec<BTreeSet<(Uuid, i32)>> = group
             .members
             .values()
@@ -56,6 +58,7 @@ impl PartitionAssignor for SimpleAssignor {
                     .collect()
             })
             .collect();
+
         if group.subscription_type == SubscriptionType::Homogeneous {
             let all: Vec<usize> = (0..assigned.len()).collect();
             let targets: Vec<(Uuid, i32)> = targets.into_values().flatten().collect();
@@ -71,6 +74,7 @@ impl PartitionAssignor for SimpleAssignor {
                 balance(&targets, &members, &mut assigned);
             }
         }
+
         let assignment = |partitions: BTreeSet<(Uuid, i32)>| {
             let mut topics = TopicPartitions::new();
             for (topic, partition) in partitions {
@@ -78,6 +82,7 @@ impl PartitionAssignor for SimpleAssignor {
             }
             topics
         };
+
         Ok(group
             .members
             .keys()
@@ -92,7 +97,9 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
     if targets.is_empty() || members.is_empty() {
         return;
     }
+
     let sharing = members.len().div_ceil(targets.len());
+
     // Each partition goes to `sharing` members. The remainder is spread over the members.
     let total = sharing * targets.len();
     let desired: Vec<usize> = (0..members.len())
@@ -100,6 +107,7 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
         .collect();
     let scope: BTreeSet<(Uuid, i32)> = targets.iter().copied().collect();
     let mut counts = Vec::with_capacity(members.len());
+
     for (&member, &desired) in members.iter().zip(&desired) {
         let held: Vec<(Uuid, i32)> = assigned[member].intersection(&scope).copied().collect();
         let surplus = held.len().saturating_sub(desired);
@@ -108,6 +116,7 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
         });
         counts.push(held.len() - surplus);
     }
+
     let mut holders: BTreeMap<(Uuid, i32), BTreeSet<usize>> = targets
         .iter()
         .map(|&target| (target, BTreeSet::new()))
@@ -119,6 +128,7 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
             }
         }
     }
+
     for (target, holders) in &mut holders {
         while holders.len() > sharing
             && let Some(at) = holders.pop_first()
@@ -127,6 +137,7 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
             counts[at] -= 1;
         }
     }
+
     let mut unfilled: VecDeque<usize> = (0..members.len())
         .filter(|&at| counts[at] < desired[at])
         .collect();
@@ -141,6 +152,7 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
                 passed_over += 1;
                 continue;
             }
+
             passed_over = 0;
             assigned[members[at]].insert(*target);
             counts[at] += 1;
@@ -179,6 +191,7 @@ mod tests {
                     .into(),
                 )
                 .expect("a topic");
+
             for partition_id in 0..partitions {
                 delta
                     .replay(
@@ -192,6 +205,7 @@ mod tests {
                     .expect("a partition");
             }
         }
+
         delta.apply(Provenance::default())
     }
 
@@ -213,6 +227,7 @@ mod tests {
                 },
             )
         });
+
         let inverted = BTreeMap::new();
         let group = GroupSpec {
             members: members.collect(),
@@ -250,6 +265,7 @@ mod tests {
             vec![("a", vec![T1], TopicPartitions::new())],
         );
         assert_eq!(alone["a"], partitions(T1, 0..4));
+
         let two = assign(
             &image,
             Homogeneous,
@@ -260,6 +276,7 @@ mod tests {
         );
         assert_eq!((two["a"][&T1].len(), two["b"][&T1].len()), (2, 2));
         assert!(two["a"][&T1].is_disjoint(&two["b"][&T1]));
+
         let again = assign(
             &image,
             Homogeneous,
@@ -269,6 +286,7 @@ mod tests {
             ],
         );
         assert_eq!(again, two);
+
         let back = assign(&image, Homogeneous, vec![("a", vec![T1], two["a"].clone())]);
         assert_eq!(back["a"], partitions(T1, 0..4));
     }
@@ -286,6 +304,7 @@ mod tests {
                     .map(|id| (id.as_str(), vec![T1], TopicPartitions::new()))
                     .collect(),
             );
+
             let had: BTreeSet<i32> = assigned
                 .values()
                 .filter_map(|it| it.get(&T1))

@@ -56,12 +56,14 @@ impl TestGroup {
             assignable: None,
             image: &self.image,
         };
+
         let mut assignment = assignor.assign(&group).expect("every topic exists");
         assignment
             .values_mut()
             .for_each(|topics| topics.retain(|_, partitions| !partitions.is_empty()));
         self.every_partition_has_one_subscribed_owner(&assignment);
         self.inverted.clear();
+
         for (id, member) in &mut self.members {
             member.assignment = assignment.get(id).cloned().unwrap_or_default();
             for (&topic, partitions) in &member.assignment {
@@ -71,6 +73,7 @@ impl TestGroup {
                     .extend(partitions.iter().map(|&partition| (partition, id.clone())));
             }
         }
+
         assignment
     }
 
@@ -101,6 +104,7 @@ impl TestGroup {
                 }
             }
         }
+
         for topic in self.image.topics.iter().filter(|t| {
             self.members
                 .values()
@@ -186,6 +190,7 @@ fn uniform_moves_no_more_than_it_has_to() {
     for id in ["m1", "m2"] {
         case.member(id, &[A]);
     }
+
     let before = case.assign(&UniformAssignor);
     case.member("m3", &[A]);
     let after = case.assign(&UniformAssignor);
@@ -195,6 +200,7 @@ fn uniform_moves_no_more_than_it_has_to() {
         4,
         "only what the newcomer gets"
     );
+
     case.remove("m2");
     let last = case.assign(&UniformAssignor);
     assert_eq!(
@@ -250,6 +256,7 @@ fn every_assignor_assigns_all_partitions_of_random_groups() {
                 )
             })
             .collect();
+
         let mut case = TestGroup::new(&topics);
         let assignor: &dyn PartitionAssignor = if random.one_in(3) {
             &RangeAssignor
@@ -257,6 +264,7 @@ fn every_assignor_assigns_all_partitions_of_random_groups() {
             &UniformAssignor
         };
         let same = random.one_in(2);
+
         for _ in 0..6 {
             let id = format!("m{}", random.below(6));
             if random.one_in(3) {
@@ -269,6 +277,7 @@ fn every_assignor_assigns_all_partitions_of_random_groups() {
                     .collect();
                 case.member(&id, &read);
             }
+
             if !case.members.is_empty() {
                 let loads = assignment_sizes(&case.assign(assignor));
                 if same && assignor.name() == "uniform" {

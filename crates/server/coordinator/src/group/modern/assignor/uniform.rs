@@ -45,9 +45,11 @@ fn assign_homogeneous(
     else {
         return Ok(BTreeMap::new());
     };
+
     if topics.is_empty() {
         return Ok(BTreeMap::new());
     }
+
     let mut unassigned: Vec<(Uuid, i32)> = Vec::new();
     let mut total = 0usize;
     for &topic in topics.iter() {
@@ -59,18 +61,21 @@ fn assign_homogeneous(
         );
         total += usize::try_from(partitions).unwrap_or(0);
     }
+
     let members = group.members.len();
     let quota = total / members;
     let mut larger_left = total % members;
 
     let mut assignment = BTreeMap::new();
     let mut wanting: Vec<(&String, usize)> = Vec::new();
+
     for (index, (id, member)) in group.members.iter().enumerate() {
         // Each member in turn may claim one of the extra partitions (the division's remainder). An
         // extra is consumed if the member takes it, or if all remaining members need one.
         let mut left = quota;
         let mut extra = larger_left > 0;
         left += usize::from(extra);
+
         let mut kept = TopicPartitions::new();
         for (&topic, partitions) in &member.assignment {
             if !topics.contains(&topic) {
@@ -85,16 +90,20 @@ fn assign_homogeneous(
                 }
             }
         }
+
         if left > 0 && extra && members - index > larger_left {
             left -= 1;
             extra = false;
         }
+
         if left > 0 {
             wanting.push((id, left));
         }
+
         larger_left -= usize::from(extra);
         assignment.insert(id.clone(), kept);
     }
+
     let mut unassigned = unassigned.into_iter();
     for (id, left) in wanting {
         let Some(partitions) = assignment.get_mut(id) else {
@@ -104,10 +113,12 @@ fn assign_homogeneous(
             partitions.entry(topic).or_default().insert(partition);
         }
     }
+
     if unassigned.next().is_some() {
         return Err(PartitionAssignorError(
             "Partitions were left unassigned".to_owned(),
         ));
     }
+
     Ok(assignment)
 }

@@ -45,9 +45,11 @@ pub(super) fn assign(
             topic.subscribers.push(index);
         }
     }
+
     if topics.is_empty() {
         return Ok(BTreeMap::new());
     }
+
     let mut loads = vec![0usize; group.members.len()];
     for (index, member) in group.members.values().enumerate() {
         for (topic, partitions) in member
@@ -69,11 +71,13 @@ pub(super) fn assign(
             }
         }
     }
+
     let mut topics: Vec<Topic> = topics.into_values().collect();
     topics.shared_sort_by(assignment_order);
     for topic in &mut topics {
         place_unassigned(topic, &mut loads);
     }
+
     balance(&mut topics, &mut loads);
     Ok(build_assignment(group, &topics))
 }
@@ -130,6 +134,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
             .or_default()
             .push(partition);
     }
+
     let mut least = std::collections::BTreeSet::new();
     least.extend(
         topic
@@ -137,6 +142,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
             .iter()
             .map(|&member| (loads[member], member)),
     );
+
     let mut most: std::collections::BTreeSet<(usize, usize)> = topic
         .subscribers
         .iter()
@@ -144,17 +150,21 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
         .map(|&member| (loads[member], member))
         .collect_set();
     let mut moved = 0;
+
     while let (Some(&(high, from)), Some(&(low, to))) = (most.last(), least.first()) {
         if high <= low + 1 {
             break;
         }
+
         let Some(partition) = partitions_of.get_mut(&from).and_then(Vec::pop) else {
             // This member owns no more partitions of this topic, so skip it.
             most.pop_last();
             continue;
         };
+
         topic.owners[partition] = Some(to);
         partitions_of.entry(to).or_default().push(partition);
+
         for (member, load) in [(from, high - 1), (to, low + 1)] {
             least.remove(&(loads[member], member));
             most.remove(&(loads[member], member));
@@ -164,6 +174,7 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
         }
         moved += 1;
     }
+
     moved
 }
 

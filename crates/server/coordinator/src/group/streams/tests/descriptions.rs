@@ -42,6 +42,7 @@ fn each_coordinator_requests_the_description_with_backoff() {
         heartbeat_once(h, &mut a).topology_description_required
     };
     assert!(!asks(&mut h), "no plug-in");
+
     h.shard.streams_settings.keeps_descriptions = true;
     h.api_version = 0;
     assert!(!asks(&mut h), "version 0");
@@ -55,6 +56,7 @@ fn each_coordinator_requests_the_description_with_backoff() {
         ([(); 5].map(|()| asks(&mut h)), status(&h)),
         ([false; 5], 3)
     );
+
     let mut h = h.restarted();
     h.shard.streams_settings.keeps_descriptions = true;
     assert_eq!((asks(&mut h), status(&h)), (true, 1));
@@ -64,6 +66,7 @@ fn each_coordinator_requests_the_description_with_backoff() {
 fn invalid_description_is_not_stored() {
     let mut h = harness(0);
     heartbeat_once(&mut h, &mut Client::new("a", "p"));
+
     for (request, code) in [
         (
             Update {
@@ -112,6 +115,7 @@ fn description_epochs_written_by_kafka_are_preserved() {
     );
     heartbeat_once(&mut h, &mut a);
     send(&mut h, a.leaving(-1));
+
     let h = h.restarted();
     let loaded = group(&h.shard);
     assert_eq!(

@@ -79,6 +79,7 @@ impl Client {
             };
             Some(tasks.iter().map(id).collect())
         };
+
         let is_joining = self.epoch == 0;
         StreamsGroupHeartbeatRequest {
             group_id: "g".to_owned(),
@@ -120,6 +121,7 @@ impl Client {
             self.owned = Tasks::default();
             return;
         }
+
         self.epoch = response.member_epoch;
         let sets = |tasks: &Option<Vec<heartbeat_response::TaskIds>>| -> Option<TaskSets> {
             let tasks = tasks.as_ref()?.iter();
@@ -134,6 +136,7 @@ impl Client {
                     .collect(),
             )
         };
+
         if let (Some(active), Some(standby)) =
             (sets(&response.active_tasks), sets(&response.standby_tasks))
         {
@@ -288,6 +291,7 @@ fn new_member_gets_tasks_after_revocation() {
     let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     assert_eq!(a.owned.active, tasks(&[0, 1, 2, 3]));
+
     heartbeat_once(&mut h, &mut b);
     assert!(b.owned.active.is_empty());
     let before = a.epoch;
@@ -296,6 +300,7 @@ fn new_member_gets_tasks_after_revocation() {
         (revoking.member_epoch, a.owned.active.clone()),
         (before, tasks(&[0, 1]))
     );
+
     // The coordinator has not yet seen the revocation.
     heartbeat_once(&mut h, &mut b);
     assert!(b.owned.active.is_empty());
@@ -306,6 +311,7 @@ fn new_member_gets_tasks_after_revocation() {
         (tasks(&[2, 3]), 3, 3)
     );
     assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
+
     // Nothing has changed, so the response contains nothing.
     let quiet = heartbeat_once(&mut h, &mut a);
     assert_eq!((quiet.active_tasks, quiet.status), (None, Some(Vec::new())));
@@ -343,6 +349,7 @@ fn members_are_removed_on_session_timeout_or_leave() {
     heartbeat_once(&mut h, &mut b);
     h.advance(1);
     assert_eq!(group(&h.shard).members().keys().collect::<Vec<_>>(), ["b"]);
+
     let leave = StreamsGroupHeartbeatRequest {
         member_epoch: -1,
         topology: None,
@@ -395,11 +402,14 @@ fn wrong_member_epochs_are_fenced() {
         error(&send(&mut h, ahead).response),
         (ErrorCode::FencedMemberEpoch, text)
     );
+
     heartbeat_once(&mut h, &mut b);
     for _ in 0..2 {
         heartbeat_once(&mut h, &mut a);
     }
+
     assert_eq!(a.epoch, 3);
+
     // The member claims tasks of the previous epoch.
     let text = "The streams group member has a smaller member epoch (2) than the one known by the \
                 group coordinator (3). The member must abandon all its partitions and rejoin.";
@@ -407,6 +417,7 @@ fn wrong_member_epochs_are_fenced() {
         error(&send(&mut h, old).response),
         (ErrorCode::FencedMemberEpoch, text)
     );
+
     // Simulate a lost response: the member sends its old epoch but owns only assigned tasks.
     let lost = StreamsGroupHeartbeatRequest {
         member_epoch: 2,
@@ -482,16 +493,20 @@ fn standby_replicas_are_given_when_the_group_asks_for_them() {
         heartbeat_once(&mut h, &mut a);
         heartbeat_once(&mut h, &mut b);
     }
+
     assert!(a.owned.standby.is_empty() && b.owned.standby.is_empty());
     h.shard.config.streams_num_standby_replicas.default = 1;
+
     for _ in 0..3 {
         heartbeat_once(&mut h, &mut a);
         heartbeat_once(&mut h, &mut b);
     }
+
     assert_eq!(
         (a.owned.standby.clone(), b.owned.standby.clone()),
         (b.owned.active.clone(), a.owned.active.clone())
     );
+
     let configs = &group(&h.shard).last_assignment_configs;
     assert_eq!(
         configs.get("num.standby.replicas").map(String::as_str),
@@ -507,6 +522,7 @@ fn assignment_interval_is_respected() {
         min: 0,
         max: 1_000,
     };
+
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
@@ -516,12 +532,14 @@ fn assignment_interval_is_respected() {
         delayed.status.unwrap_or_default()[0].status_detail,
         "Assignment delayed due to the configured assignment interval."
     );
+
     h.advance(1_000);
     assert_eq!(statuses(&heartbeat_once(&mut h, &mut b)), [0i8; 0]);
     assert_eq!(
         group(&h.shard).assignment_epoch,
         group(&h.shard).group_epoch
     );
+
     // A backward clock jump must not delay the assignment.
     h.now.wall_ms -= 3_600_000;
     assert_eq!(
@@ -541,6 +559,7 @@ fn a_shutdown_reaches_every_member_until_all_are_gone() {
     let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
+
     let leave = |client: &Client| StreamsGroupHeartbeatRequest {
         member_epoch: -1,
         topology: None,
@@ -554,11 +573,13 @@ fn a_shutdown_reaches_every_member_until_all_are_gone() {
             ..leave(&a)
         },
     );
+
     let told = heartbeat_once(&mut h, &mut b);
     assert_eq!(statuses(&told), [4]);
     let detail = "Streams group member a encountered a fatal error and requested a shutdown for \
                   the entire application.";
     assert_eq!(told.status.unwrap_or_default()[0].status_detail, detail);
+
     send(&mut h, leave(&b));
     assert_eq!(
         statuses(&heartbeat_once(&mut h, &mut Client::new("c", "p"))),
@@ -572,6 +593,7 @@ fn response_lists_partitions_by_endpoint() {
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut b);
+
     let endpoint = Some(Endpoint {
         host: "host".to_owned(),
         port: 7,
@@ -587,6 +609,7 @@ fn response_lists_partitions_by_endpoint() {
     .response;
     a.follow(&joined);
     heartbeat_once(&mut h, &mut b);
+
     heartbeat_once(&mut h, &mut b);
     let given = heartbeat_once(&mut h, &mut a);
     assert_eq!(given.endpoint_information_epoch, 2);
@@ -597,6 +620,7 @@ fn response_lists_partitions_by_endpoint() {
     let [by_endpoint] = told.as_slice() else {
         panic!("one endpoint: {told:?}")
     };
+
     assert_eq!(
         (
             by_endpoint.user_endpoint.host.as_str(),
@@ -604,6 +628,7 @@ fn response_lists_partitions_by_endpoint() {
         ),
         ("host", 7)
     );
+
     let [topic] = by_endpoint.active_partitions.as_slice() else {
         panic!("one topic")
     };
@@ -614,6 +639,7 @@ fn response_lists_partitions_by_endpoint() {
             a.owned.active["0"].iter().copied().collect::<Vec<_>>()
         )
     );
+
     let known = StreamsGroupHeartbeatRequest {
         endpoint_information_epoch: 2,
         ..b.request()
@@ -674,6 +700,7 @@ fn invalid_heartbeats_are_rejected() {
         }
         .request()
     };
+
     let text =
         |request: StreamsGroupHeartbeatRequest| match validate_streams_group_heartbeat(&request) {
             Ok(()) => String::new(),
@@ -685,7 +712,9 @@ fn invalid_heartbeats_are_rejected() {
         };
     assert_eq!(text(joining()), "");
     assert_eq!(text(living()), "");
+
     type Change = fn(&mut StreamsGroupHeartbeatRequest);
+
     let refused: &[(bool, Change, &str)] = &[
         (
             true,
@@ -754,16 +783,19 @@ fn invalid_heartbeats_are_rejected() {
             "Topology can only be provided when (re-)joining.",
         ),
     ];
+
     for (is_joining, change, expected) in refused {
         let mut request = if *is_joining { joining() } else { living() };
         change(&mut request);
         assert_eq!(text(request), format!("INVALID_REQUEST: {expected}"));
     }
+
     let mut counted = joining();
     counted
         .topology
         .iter_mut()
         .for_each(|topology| topology.subtopologies[0].state_changelog_topics[0].partitions = 2);
+
     let expected = "Changelog topic app-store-changelog must have an undefined partition count, \
                     but it is set to 2.";
     assert_eq!(
@@ -791,6 +823,7 @@ fn only_empty_groups_change_their_type() {
         .1,
         "Streams group g not found."
     );
+
     // The offsets of a simple consumer create an empty classic group.
     commit(&mut h, "", -1, 0).expect("nobody is there");
     assert!(matches!(h.shard.group("g"), Some(Group::Classic(_))));
@@ -811,6 +844,7 @@ fn only_empty_groups_change_their_type() {
         group_instance_id: Some("i".to_owned()),
         ..h.join_request("")
     });
+
     let refused = heartbeat_once(&mut h, &mut Client::new("a", "p"));
     assert_eq!(
         error(&refused),
@@ -833,11 +867,14 @@ fn commits_are_validated_by_task_assignment_epoch() {
     let mut b = Client::new("b", "q");
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
+
     for _ in 0..2 {
         heartbeat_once(&mut h, &mut a);
         heartbeat_once(&mut h, &mut b);
     }
+
     assert_eq!((a.epoch, b.epoch), (3, 3));
+
     // Member a has had task 0 since epoch 2, and member b task 2 since epoch 3.
     assert_eq!(commit(&mut h, "a", 3, 0), Ok(()));
     assert_eq!(commit(&mut h, "a", 2, 0), Ok(()));
@@ -846,11 +883,13 @@ fn commits_are_validated_by_task_assignment_epoch() {
     assert_eq!(commit(&mut h, "a", 2, 2), Err(ErrorCode::StaleMemberEpoch));
     assert_eq!(commit(&mut h, "b", 2, 2), Err(ErrorCode::StaleMemberEpoch));
     assert_eq!(commit(&mut h, "c", 3, 0), Err(ErrorCode::UnknownMemberId));
+
     h.api_version = 8;
     assert_eq!(
         commit(&mut h, "a", 3, 0),
         Err(ErrorCode::UnsupportedVersion)
     );
+
     let group = group(&h.shard);
     assert_eq!(group.validate_offset_fetch(None, -1), Ok(()));
     assert_eq!(group.validate_offset_fetch(Some("a"), 3), Ok(()));
@@ -874,6 +913,7 @@ fn group_can_be_described_and_deleted_when_empty() {
         value: "z".to_owned(),
         ..Default::default()
     }]);
+
     let joined = send(
         &mut h,
         StreamsGroupHeartbeatRequest {
@@ -883,6 +923,7 @@ fn group_can_be_described_and_deleted_when_empty() {
     )
     .response;
     a.follow(&joined);
+
     // As in Kafka, a new group is not configured before its next heartbeat.
     heartbeat_once(&mut h, &mut a);
     commit(&mut h, "a", a.epoch, 0).expect("a member");
@@ -895,6 +936,7 @@ fn group_can_be_described_and_deleted_when_empty() {
         ),
         ("Stable", 2, 2)
     );
+
     let topology = described.topology.expect("a topology");
     let subtopology = &topology.subtopologies.expect("configured")[0];
     assert_eq!(
@@ -904,6 +946,7 @@ fn group_can_be_described_and_deleted_when_empty() {
         ),
         (vec![SOURCE.to_owned()], TASKS)
     );
+
     let member = &described.members[0];
     assert_eq!(
         (
@@ -920,6 +963,7 @@ fn group_can_be_described_and_deleted_when_empty() {
         ),
         ([0, 1, 2, 3].as_slice(), &member.target_assignment)
     );
+
     let unknown = h.shard.describe_streams_group("x");
     assert_eq!(
         (unknown.error_code, unknown.error_message.as_deref()),
@@ -928,6 +972,7 @@ fn group_can_be_described_and_deleted_when_empty() {
             Some("Group x not found.")
         )
     );
+
     let listed = h.shard.list_groups(&[], &["streams".to_owned()]);
     let shown: Vec<_> = listed
         .iter()
@@ -947,6 +992,7 @@ fn group_can_be_described_and_deleted_when_empty() {
         ErrorCode::from_code(results[0].error_code)
     };
     assert_eq!(delete(&mut h), ErrorCode::NonEmptyGroup);
+
     send(
         &mut h,
         StreamsGroupHeartbeatRequest {
@@ -969,11 +1015,13 @@ fn replay_restores_the_group() {
     heartbeat_once(&mut h, &mut a);
     heartbeat_once(&mut h, &mut b);
     heartbeat_once(&mut h, &mut a);
+
     let types: Vec<i16> = h
         .log
         .iter()
         .map(|(key, _)| i16::from_be_bytes([key[0], key[1]]))
         .collect();
+
     // Member a's join writes these records: member, topology, group, target, target epoch, current
     // assignment. Then come the records for b's join and for a's task revocation.
     assert_eq!(types, [19, 23, 17, 21, 20, 22, 19, 17, 21, 21, 20, 22, 22]);
@@ -982,6 +1030,7 @@ fn replay_restores_the_group() {
         without_soft_state(group(&again.shard)),
         without_soft_state(group(&h.shard))
     );
+
     // A compacted log may have records in any order, and tombstones for unknown keys.
     let mut shard = GroupShard::new(
         GroupCoordinatorConfig::default(),
@@ -992,22 +1041,26 @@ fn replay_restores_the_group() {
     for (key, value) in &h.log {
         latest.insert(key.clone(), value.clone());
     }
+
     for (key, value) in latest.into_iter().rev() {
         let record = GroupRecord::decode(key, value)
             .expect("readable")
             .expect("known");
         shard.replay_record(0, None, record);
     }
+
     assert_eq!(
         without_soft_state(group(&shard)),
         without_soft_state(group(&h.shard))
     );
+
     for record in records::remove_group(&StreamsGroup::new("nowhere"))
         .into_iter()
         .chain(records::remove_member("g", "nobody"))
     {
         shard.replay_record(0, None, record);
     }
+
     assert_eq!(
         without_soft_state(group(&shard)),
         without_soft_state(group(&h.shard))

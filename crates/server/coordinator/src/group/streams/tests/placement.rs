@@ -29,6 +29,7 @@ fn tasks_go_to_the_newest_state_on_disk() {
             },
         );
     }
+
     h.advance(3_000);
     run_until_stable(&mut h, &mut clients);
     assert_eq!(
@@ -49,6 +50,7 @@ fn offsets_are_described_until_their_member_leaves() {
             ..a.request()
         },
     );
+
     send(
         &mut h,
         StreamsGroupHeartbeatRequest {
@@ -56,6 +58,7 @@ fn offsets_are_described_until_their_member_leaves() {
             ..a.request()
         },
     );
+
     let twice = send(
         &mut h,
         StreamsGroupHeartbeatRequest {
@@ -71,6 +74,7 @@ fn offsets_are_described_until_their_member_leaves() {
             "Task offsets contain a duplicate entry for subtopology 0 and partition 1."
         )
     );
+
     let member = h.shard.describe_streams_group("g").members.remove(0);
     assert_eq!(
         (
@@ -79,6 +83,7 @@ fn offsets_are_described_until_their_member_leaves() {
         ),
         (5, 8)
     );
+
     send(&mut h, a.leaving(-1));
     assert!(group(&h.shard).task_offsets.is_empty());
 }
@@ -105,6 +110,7 @@ fn standbys_move_to_another_rack() {
         run_until_stable(&mut h, &mut clients);
         h.shard.streams_settings.rack_tags = vec!["zone".to_owned()];
         run_until_stable(&mut h, &mut clients);
+
         for task in 0..TASKS {
             let holds = |client: &&Client| {
                 client
@@ -164,11 +170,13 @@ fn a_task_changes_its_role_in_one_response() {
         (&a.owned.active, &a.owned.standby),
         (&tasks(&[0, 1]), &tasks(&[2, 3]))
     );
+
     heartbeat_once(&mut h, &mut b);
     assert!(
         b.owned.active.is_empty(),
         "a has not reported its demotion yet"
     );
+
     send(&mut h, a.leaving(-1));
     heartbeat_once(&mut h, &mut b);
     assert_eq!(

@@ -24,12 +24,14 @@ fn a_static_member_returns_to_its_tasks_without_a_rebalance() {
     let mut h = h.restarted();
     h.shard.config.streams_max_size = 2;
     assert_eq!(heartbeat_once(&mut h, &mut b).active_tasks, None);
+
     let mut next = static_client("next");
     let endpoint = Some(Endpoint {
         host: "elsewhere".to_owned(),
         port: 7,
         ..Default::default()
     });
+
     next.follow(
         &send(
             &mut h,
@@ -49,6 +51,7 @@ fn a_static_member_returns_to_its_tasks_without_a_rebalance() {
         ["b", "next"]
     );
     assert_eq!(group(&h.shard).target("next"), a.owned);
+
     let fenced = (
         ErrorCode::FencedInstanceId,
         "Static member a with instance id i was fenced by member next.",

@@ -82,6 +82,7 @@ impl Simulation {
             renew_enabled: true,
             has_dead_letter_queue: random.below(2) == 0,
         };
+
         let mut world = Simulation {
             random,
             seed,
@@ -104,6 +105,7 @@ impl Simulation {
             rejected: BTreeSet::new(),
             dead_letters: BTreeSet::new(),
         };
+
         let effects = world
             .shard
             .initialize_and_fence(world.now(), key(), 0, 0, true)
@@ -191,9 +193,11 @@ impl Simulation {
             self.partition
                 .advance_log_start_offset(&self.settings, self.log_start_offset);
         }
+
         if !self.partition.can_acquire(&self.settings) {
             return;
         }
+
         let fetch_offset = self.partition.next_fetch_offset();
         let max_records = 1 + self.random.below(30) as i64;
         let mut batches: Vec<LogBatch> = self
@@ -203,6 +207,7 @@ impl Simulation {
             .cloned()
             .collect();
         batches.truncate(1 + self.random.below(5) as usize);
+
         let mode = if self.random.below(2) == 0 {
             AcquireMode::BatchOptimized
         } else {
@@ -217,6 +222,7 @@ impl Simulation {
             max_records,
             fetch_offset,
         };
+
         let acquired = self
             .partition
             .acquire(self.now_ms, &self.settings, &params, &batches);
@@ -227,6 +233,7 @@ impl Simulation {
             "seed {}: no progress from {fetch_offset}",
             self.seed
         );
+
         let total: i64 = acquired
             .iter()
             .map(|it| it.last_offset - it.first_offset + 1)
@@ -243,6 +250,7 @@ impl Simulation {
             "seed {}",
             self.seed
         );
+
         let records: BTreeSet<i64> = batches.iter().flat_map(records_of).collect();
         for it in acquired {
             self.delivery_count_is_bounded(it);
@@ -266,6 +274,7 @@ impl Simulation {
         let Some((&first, &(name, _))) = self.held.iter().nth(at) else {
             return;
         };
+
         let mut last = first;
         while self.random.below(6) != 0
             && self
@@ -275,6 +284,7 @@ impl Simulation {
         {
             last += 1;
         }
+
         let kind = |random: &mut Random| {
             [ACCEPT, ACCEPT, ACCEPT, RELEASE, REJECT, GAP, RENEW][random.below(7) as usize]
         };
@@ -289,17 +299,20 @@ impl Simulation {
                 types[(offset - first) as usize]
             }
         };
+
         let batch = AcknowledgementBatch {
             first_offset: first,
             last_offset: last,
             acknowledge_types: types.clone(),
         };
+
         let Ok(change) = self
             .partition
             .acknowledge(self.now_ms, &self.settings, name, &[batch])
         else {
             return;
         };
+
         for offset in first..=last {
             if type_of(offset) == RENEW {
                 self.held
@@ -308,6 +321,7 @@ impl Simulation {
                 self.held.remove(&offset);
             }
         }
+
         if let Some(change) = change {
             let start_offset = self.partition.start_offset();
             let accepted = (first..=last)
@@ -356,6 +370,7 @@ impl Simulation {
         if together == 0 {
             return;
         }
+
         let changes: Vec<StateChange> = self.writes.drain(..together).collect();
         let outcome = self.random.below(10);
         if outcome != 0 {
@@ -366,6 +381,7 @@ impl Simulation {
                     .collect(),
             );
         }
+
         let persisted = outcome > 1;
         for change in changes {
             let accepted = self
@@ -543,11 +559,14 @@ impl Simulation {
             if !states.is_empty() {
                 self.write(states);
             }
+
             while !self.writes.is_empty() {
                 self.persist();
             }
+
             self.write_dead_letters();
             self.fetch();
+
             while let Some((first, (name, _))) = self.held.pop_first() {
                 let batch = AcknowledgementBatch {
                     first_offset: first,
@@ -562,6 +581,7 @@ impl Simulation {
                 }
             }
         }
+
         self.rejected_records_get_a_dead_letter();
         let end = self.log.last().map_or(0, |batch| batch.last_offset + 1);
         assert!(

@@ -48,6 +48,7 @@ pub(super) fn infer_lost_markers(
     let mut markers = BTreeMap::new();
     let mut open = BTreeMap::new();
     let mut commits = Vec::new();
+
     for (offset, fact) in collect_evidence(dir, segments)? {
         let mut commit = |(producer_id, (after, producer_epoch)): (i64, (i64, i16))| {
             commits.push((
@@ -59,6 +60,7 @@ pub(super) fn infer_lost_markers(
                 },
             ));
         };
+
         match fact {
             TxnEvidence::Snapshot(others) => open
                 .extract_if(.., |producer_id, _| !others.contains(producer_id))
@@ -88,6 +90,7 @@ pub(super) fn infer_lost_markers(
             }
         }
     }
+
     // The commits are sorted by range end, so greedy assignment finds an offset for each.
     for (between, marker) in commits {
         let mut places = lost
@@ -97,6 +100,7 @@ pub(super) fn infer_lost_markers(
             markers.insert(offset, marker);
         }
     }
+
     Ok(markers)
 }
 
@@ -113,6 +117,7 @@ fn collect_evidence(
                 "the segment's .txnindex is lost too, so aborted transactions cannot be determined",
             ));
         }
+
         segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
         segment.visit_headers(0, |header, control_batch| {
             let offset = header.base_offset;
@@ -123,6 +128,7 @@ fn collect_evidence(
                 TxnEvidence::IsOpen(producer_id, header.producer_epoch)
             };
             facts.extend(header.is_transactional().then_some((offset, fact)));
+
             // An unindexed abort means that the transaction has no records in this log.
             let is_abort = control_batch
                 .and_then(end_txn_marker)
@@ -134,24 +140,29 @@ fn collect_evidence(
             {
                 facts.push((offset, TxnEvidence::Begins(producer_id)));
             }
+
             Ok(true)
         })?;
     }
+
     for abort in aborted {
         facts.extend([
             (abort.first_offset, TxnEvidence::Begins(abort.producer_id)),
             (abort.last_offset, TxnEvidence::Aborts(abort.producer_id)),
         ]);
     }
+
     for path in fs::list(dir)? {
         let Some(offset) = ProducerState::snapshot_offset(&path) else {
             continue;
         };
+
         // Startup also skips a corrupt snapshot.
         let Ok(producers) = snapshot_producers(&fs::empty_if_unreadable(|| fs::read(&path))?)
         else {
             continue;
         };
+
         let mut open = BTreeSet::new();
         for (first_offset, it) in producers
             .iter()
@@ -168,6 +179,7 @@ fn collect_evidence(
         }
         facts.push((offset, TxnEvidence::Snapshot(open)));
     }
+
     facts.sort_unstable();
     Ok(facts)
 }

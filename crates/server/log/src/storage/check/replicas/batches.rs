@@ -48,6 +48,7 @@ impl<'a> ReplicaBatches<'a> {
                 .parse()
                 .ok()
         };
+
         let segments = fs::list(&replica.log.dir)?
             .into_iter()
             .filter_map(base)
@@ -139,10 +140,12 @@ impl<'a> ReplicaBatches<'a> {
                 return Ok(true);
             }
         }
+
         self.open = None;
         let Some(base) = self.segments.pop_front() else {
             return Ok(false);
         };
+
         let path = segment_path(&self.log().dir, base, LOG_SUFFIX, "");
         let file = fs::open(&path)?;
         let size = fs::size(&path)?.unwrap_or(0);

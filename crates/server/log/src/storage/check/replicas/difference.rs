@@ -34,6 +34,7 @@ impl Difference {
         else {
             unreachable!("only replicas with a batch are compared")
         };
+
         let offset = batch.base_offset.min(winner.base_offset);
         let epoch = batch.partition_leader_epoch;
         let newest = winner.partition_leader_epoch;
@@ -41,6 +42,7 @@ impl Difference {
             .iter()
             .any(|replica| replica.log().high_watermark > offset);
         let there = format_nodes(winners);
+
         let (is_fault, what) = if epoch >= newest {
             (
                 true,
@@ -68,6 +70,7 @@ impl Difference {
                 ),
             )
         };
+
         Difference::new(is_fault, offset, replicas, winners, &what)
     }
 

@@ -158,6 +158,7 @@ fn a_differing_record_is_reported_with_its_position() {
         [1],
         "two equal replicas are more likely to be right"
     );
+
     let third = Node::with_batches(&[(0, "a"), (0, "b"), (1, "y")]);
     assert_eq!(
         compare_nodes(&[&one, &other, &third]).len(),
@@ -323,9 +324,11 @@ fn a_copy_of_a_compacted_log_is_not_reported() {
         }
         Node::from_stopped_log(fixture, &log)
     };
+
     let whole = copy_of(&compacted_node("value"));
     let cleaned = run_compaction(compacted_node("value"));
     assert_eq!(compare_nodes(&[&cleaned, &whole, &copy_of(&cleaned)]), []);
+
     // Lacking a batch that survived compaction is a fault.
     let lacking = copy_of(&cleaned);
     lacking.damage(0, |content| {

@@ -21,17 +21,20 @@ fn build_dirty_log() -> (Fixture, Log) {
             &[("a", Some("1")), ("b", Some("1")), ("gone", Some("1"))],
         ),
     );
+
     produce(&log, &batch(1, 3, false, &[("gone", None)]));
     log.roll().expect("rolled");
     produce(&log, &batch(2, 0, false, &[("x", Some("y"))]));
     clean(&log, &fixture.clock);
     fixture.clock.advance(DAY_MS);
+
     for n in 1..4 {
         produce(
             &log,
             &batch(2, n, false, &[("a", Some(format!("{n}").as_str()))]),
         );
     }
+
     produce(
         &log,
         &batch(
@@ -41,6 +44,7 @@ fn build_dirty_log() -> (Fixture, Log) {
             &[("a", Some("aborted")), ("c", Some("aborted"))],
         ),
     );
+
     end_transaction(&log, 7, false);
     produce(&log, &batch(7, 2, true, &[("d", Some("committed"))]));
     end_transaction(&log, 7, true);
@@ -48,6 +52,7 @@ fn build_dirty_log() -> (Fixture, Log) {
     for n in 0..3 {
         produce(&log, &batch(3, n, false, &[("tail", Some("replaced"))]));
     }
+
     log.roll().expect("rolled");
     produce(&log, &batch(3, 3, false, &[("tail", Some("last"))]));
     (fixture, log)
@@ -84,6 +89,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
         (before, offsets(&log), values)
     };
     assert!(after.len() < before.len());
+
     let expected: Vec<(String, String)> = values
         .into_iter()
         .filter_map(|(key, value)| Some((key, value?)))
@@ -95,6 +101,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
         let done = clean_within(&log, &fixture.clock, 1 << 20).is_ok();
         fs::faults::clear();
         drop(log);
+
         // The recovery may be interrupted at any point too.
         if !done {
             fs::faults::fail_after(operations % 37);
@@ -104,6 +111,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
             }));
             fs::faults::clear();
         }
+
         let log = reopen(&fixture);
         let found = offsets(&log);
         assert!(
@@ -112,11 +120,13 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
         );
         assert_eq!(log.log_end_offset(), end, "{operations} operations");
         assert_eq!(log.last_stable_offset(), end, "{operations} operations");
+
         let now: Vec<(String, String)> = super::last_values(committed(&log, 300))
             .into_iter()
             .filter_map(|(key, value)| Some((key, value?)))
             .collect();
         assert_eq!(now, expected, "{operations} operations");
+
         let names: Vec<String> = fs::list(&log.dir())
             .expect("listed")
             .iter()
@@ -128,6 +138,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
                 .all(|name| !name.ends_with(".swap") && !name.ends_with(".cleaned")),
             "{names:?}"
         );
+
         // Cleaning it again leads to the same result as without the crash.
         clean(&log, &fixture.clock);
         assert_eq!(offsets(&log), after, "{operations} operations");
@@ -143,6 +154,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
 fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
     for seed in 0..40 {
         let disk = fs::faults::SimulatedDisk::new();
+
         // Use small segments, so that compaction does not merge them.
         let fixture = compacted(200);
         let options = || LogOptions {
@@ -157,6 +169,7 @@ fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
         );
         log.roll().expect("rolled");
         log.flush().expect("flushed");
+
         let recovery_point = log.recovery_point();
         produce(
             &log,
@@ -165,6 +178,7 @@ fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
         log.roll().expect("rolled");
         produce(&log, &batch(1, 2, false, &[("other", Some("value"))]));
         fs::faults::fail_after(seed * 2);
+
         let _ = clean_within(&log, &fixture.clock, 1 << 20);
         fs::faults::clear();
         drop(log);
@@ -292,6 +306,7 @@ fn an_interrupted_recovery_is_finished_by_the_next() {
         if done {
             break;
         }
+
         // Find crash points at which the new segment coexists with some old segments.
         let names = fs::list(&fixture.options().dir).expect("listed");
         if !names
@@ -300,6 +315,7 @@ fn an_interrupted_recovery_is_finished_by_the_next() {
         {
             continue;
         }
+
         seen += 1;
         for recovery_operations in (operations % 7..).step_by(7) {
             let fixture = copy_fixture(&fixture);
@@ -310,6 +326,7 @@ fn an_interrupted_recovery_is_finished_by_the_next() {
             })
             .is_ok();
             fs::faults::clear();
+
             let log = reopen(&fixture);
             let values = super::last_values(committed(&log, 300));
             assert_eq!(
@@ -326,10 +343,12 @@ fn an_interrupted_recovery_is_finished_by_the_next() {
                 "{operations}, {recovery_operations}"
             );
             assert_eq!(log.last_stable_offset(), log.log_end_offset());
+
             if opened {
                 break;
             }
         }
     }
+
     assert!(seen > 3, "{seen}");
 }

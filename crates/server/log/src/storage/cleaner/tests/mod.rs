@@ -140,6 +140,7 @@ pub(super) fn batches(log: &Log) -> Vec<Vec<u8>> {
                 .records,
         );
         let before = offset;
+
         for batch in Batches::new(&bytes).map_while(Result::ok) {
             batch.verify_crc().expect("whole");
             assert!(
@@ -149,10 +150,12 @@ pub(super) fn batches(log: &Log) -> Vec<Vec<u8>> {
             offset = batch.header().next_offset();
             found.push(batch.bytes().to_vec());
         }
+
         if offset == before {
             break;
         }
     }
+
     found
 }
 
@@ -200,11 +203,13 @@ pub(in crate::storage) fn committed(log: &Log, max_bytes: usize) -> Content {
                 FetchIsolation::TransactionCommitted,
             )
             .expect("read");
+
         let bytes = bytes_of(&read.records);
         let mut aborted = read.aborted_transactions.expect("asked for");
         aborted.shared_sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         let mut producers = std::collections::BTreeSet::new();
         let before = offset;
+
         for batch in Batches::new(&bytes).map_while(Result::ok) {
             let header = batch.header();
             while aborted
@@ -213,6 +218,7 @@ pub(in crate::storage) fn committed(log: &Log, max_bytes: usize) -> Content {
             {
                 producers.extend(aborted.pop().map(|txn| txn.producer_id));
             }
+
             if header.is_control() {
                 let record = batch.records().next().and_then(Result::ok);
                 if record.and_then(|record| ControlRecordType::parse(record.key.as_ref()?))
@@ -228,6 +234,7 @@ pub(in crate::storage) fn committed(log: &Log, max_bytes: usize) -> Content {
             }
             offset = header.next_offset();
         }
+
         if offset == before {
             return found;
         }
@@ -272,6 +279,7 @@ fn the_last_record_of_each_key_stays_at_its_offset() {
             ],
         );
     }
+
     let before = last_values(contents(&log));
     let segments_before = log.segment_paths().len();
     let clean_to = clean(&log, &fixture.clock);
@@ -286,17 +294,21 @@ fn the_last_record_of_each_key_stays_at_its_offset() {
             == 40
     );
     assert_eq!(log.log_end_offset(), 80);
+
     // The next round joins the segments that the first one shrank.
     log.cleaning().set_cleaned_to(None);
     clean(&log, &fixture.clock);
     assert!(log.segment_paths().len() < segments_before);
     assert_eq!(last_values(contents(&log)), before);
+
     let after = contents(&log);
+
     // The old segments are all marked for deletion, and a restart loads the same log.
     drop(log);
     let log = fixture.open();
     assert_eq!(contents(&log), after);
     assert_eq!(log.active_producers()[0].last_sequence, 79);
+
     log.cleaning().set_cleaned_to(Some(clean_to));
     assert_eq!(clean(&log, &fixture.clock), clean_to);
 }
@@ -311,16 +323,19 @@ fn tombstones_are_removed_after_delete_retention() {
     append_keyed(&log, 3, &[("other", Some("value"))]);
     clean(&log, &fixture.clock);
     assert_eq!(offsets(&log), [1, 2, 3]);
+
     let horizon = BatchView::parse(&batches(&log)[1])
         .expect("a batch")
         .header()
         .delete_horizon_ms();
     assert_eq!(horizon, Some(START_MS + DAY_MS));
+
     fixture.clock.advance(DAY_MS - 1);
     log.roll().expect("rolled");
     append_keyed(&log, 4, &[("more", Some("value"))]);
     clean(&log, &fixture.clock);
     assert!(last_values(contents(&log)).contains_key("gone"));
+
     fixture.clock.advance(1);
     log.roll().expect("rolled");
     append_keyed(&log, 5, &[("yet more", Some("value"))]);
@@ -345,6 +360,7 @@ fn a_delete_horizon_leaves_the_timestamps_as_they_are() {
                 &[("a", None), ("b", Some("value")), ("a", None)],
             ),
         );
+
         log.roll().expect("rolled");
         append_keyed(&log, 3, &[("other", Some("value"))]);
         clean(&log, &fixture.clock);
@@ -354,6 +370,7 @@ fn a_delete_horizon_leaves_the_timestamps_as_they_are() {
             .map(|record| (record.offset, record.timestamp))
             .collect();
         assert_eq!(found, [(1, START_MS + 8), (2, START_MS + 9), (3, START_MS)]);
+
         let first = &batches(&log)[0];
         let header = *BatchView::parse(first).expect("a batch").header();
         assert_eq!(
@@ -369,6 +386,7 @@ fn a_delete_horizon_leaves_the_timestamps_as_they_are() {
             (compression, START_MS + DAY_MS)
         );
         assert_eq!(header.timestamp_type(), TimestampType::CreateTime);
+
         // The record is found by timestamp through the new indexes.
         let found = log
             .offset_for_timestamp(START_MS + 9)
@@ -405,6 +423,7 @@ fn a_retry_is_not_appended_again_after_compaction_and_restart() {
         let mut log = fixture.open();
         (0..12).for_each(|sequence| append_keyed(&log, sequence, &[("k", Some("v"))]));
         log.roll().expect("rolled");
+
         for restarts in [restarts_first, !restarts_first] {
             if restarts {
                 log.flush().and_then(|()| log.close()).expect("closed");
@@ -415,7 +434,9 @@ fn a_retry_is_not_appended_again_after_compaction_and_restart() {
                 clean(&log, &fixture.clock);
             }
         }
+
         assert_eq!(contents(&log).len(), 1);
+
         // As in Kafka, only the last batch is still known to be a duplicate.
         append_keyed(&log, 11, &[("k", Some("v"))]);
         assert!(
@@ -517,6 +538,7 @@ fn aborted_records_are_removed_first_and_their_marker_after_the_delete_horizon()
     let fixture = compacted(4000);
     let log = fixture.open();
     append_keyed(&log, 0, &[("k", Some("committed"))]);
+
     produce(
         &log,
         &batch(
@@ -526,7 +548,9 @@ fn aborted_records_are_removed_first_and_their_marker_after_the_delete_horizon()
             &[("k", Some("aborted")), ("only", Some("aborted"))],
         ),
     );
+
     end_transaction(&log, 7, false);
+
     // Another transaction, so that the cleaned batch is not its producer's last.
     produce(&log, &batch(7, 2, true, &[("later", Some("committed"))]));
     end_transaction(&log, 7, true);
@@ -537,6 +561,7 @@ fn aborted_records_are_removed_first_and_their_marker_after_the_delete_horizon()
         sequence += 1;
         clean(&log, &fixture.clock);
     };
+
     let markers = || {
         let of = |bytes: &Vec<u8>| *BatchView::parse(bytes).expect("a batch").header();
         batches(&log)
@@ -546,6 +571,7 @@ fn aborted_records_are_removed_first_and_their_marker_after_the_delete_horizon()
             .map(|header| header.base_offset)
             .collect::<Vec<_>>()
     };
+
     let expected = last_values(committed(&log, 1 << 20));
     next_round();
     assert_eq!(
@@ -562,23 +588,28 @@ fn aborted_records_are_removed_first_and_their_marker_after_the_delete_horizon()
             .any(|(_, _, value)| value.as_deref() == Some("aborted"))
     );
     assert_eq!(markers(), [3, 5]);
+
     // The aborted transaction has no data left, so its marker gets a horizon.
     next_round();
     assert_eq!(markers(), [3, 5]);
     fixture.clock.advance(DAY_MS - 1);
     next_round();
     assert_eq!(markers(), [3, 5]);
+
     fixture.clock.advance(1);
     next_round();
+
     // The committed transaction still has data.
     assert_eq!(markers(), [5]);
     for (key, value) in expected {
         assert_eq!(last_values(committed(&log, 50)).get(&key), Some(&value));
     }
+
     remove_snapshots(&log);
     drop(log);
     let log = fixture.open();
     assert_eq!(log.last_stable_offset(), log.log_start_offset());
+
     log.update_high_watermark(log.log_end_offset());
     assert_eq!(log.last_stable_offset(), log.log_end_offset());
 }
@@ -594,7 +625,9 @@ fn a_map_that_is_too_small_takes_several_rounds() {
             &[(&format!("k{}", n % 200), Some(&format!("v{n}")))],
         );
     }
+
     let before = last_values(contents(&log));
+
     // The offset map holds 36 keys.
     let mut rounds = 0;
     let mut clean_to = 0;
@@ -608,6 +641,7 @@ fn a_map_that_is_too_small_takes_several_rounds() {
         rounds = rounds + 1;
         clean_to = round.end_offset;
     }
+
     assert!(rounds > 5, "{rounds}");
     assert_eq!(
         contents(&log).len() as i64,
@@ -632,6 +666,7 @@ fn a_batch_with_more_keys_than_the_map_does_not_stop_the_cleaner() {
         );
         log.roll().expect("rolled");
     }
+
     let first = clean_within(&log, &fixture.clock, 10 * 24)
         .expect("cleaned")
         .end_offset;
@@ -649,11 +684,13 @@ fn an_unreadable_batch_is_never_rewritten() {
     append_keyed(&log, 2, &[("k", Some("1"))]);
     log.roll().expect("rolled");
     append_keyed(&log, 3, &[("k", Some("2"))]);
+
     let path = log.segment_paths()[0].clone();
     let mut content = fs::read(&path).expect("read");
     let last = content.len() - 2;
     content[last] ^= 1;
     fs::write(&path, &content).expect("written");
+
     let failed = clean_within(&log, &fixture.clock, 1 << 20);
     assert!(
         matches!(failed, Err(CleanError::Storage(ref error)) if error.is_damage()),
@@ -701,6 +738,7 @@ fn each_group_fits_into_one_segment() {
         append_keyed(&log, n, &[("k", Some("some value or other"))]);
         log.roll().expect("rolled");
     }
+
     let segments = log.all_segments();
     let inactive = &segments[..segments.len() - 1];
     for group in group_segments(inactive, 300, u64::MAX, 20) {
@@ -713,7 +751,9 @@ fn each_group_fits_into_one_segment() {
                 && group.len() > 1
         );
     }
+
     assert_eq!(group_segments(inactive, u64::MAX, u64::MAX, 20).len(), 1);
+
     // The index size limit also splits groups.
     assert!(group_segments(inactive, u64::MAX, 0, 20).len() <= 20);
     assert_eq!(
@@ -742,6 +782,7 @@ fn throttling_does_not_delay_an_abort() {
     append_keyed(&log, 0, &[("k", Some("0"))]);
     log.roll().expect("rolled");
     append_keyed(&log, 1, &[("k", Some("1"))]);
+
     let config = CleanerConfig {
         io_max_bytes_per_second: 0.001,
         ..CleanerConfig::default()
@@ -755,6 +796,7 @@ fn throttling_does_not_delay_an_abort() {
     };
     let found = cleanable(&log, START_MS).expect("looked at");
     let running = log.cleaning().begin().expect("idle");
+
     std::thread::scope(|scope| {
         let cleaning = scope.spawn(|| {
             let result = cleaner.clean(&log, &found);

@@ -31,6 +31,7 @@ fn readers_in_the_middle_of_a_swap_see_consistent_data() {
                 ],
             ),
         );
+
         sequence += 2;
         if n % 10 == 0 {
             produce(
@@ -40,9 +41,11 @@ fn readers_in_the_middle_of_a_swap_see_consistent_data() {
             end_transaction(&log, 9, false);
         }
     }
+
     // An open transaction starts here, inside a segment that is being cleaned.
     produce(&log, &batch(8, 0, true, &[("open", Some("undecided"))]));
     let stable = log.last_stable_offset();
+
     for n in 0..100 {
         produce(
             &log,
@@ -54,6 +57,7 @@ fn readers_in_the_middle_of_a_swap_see_consistent_data() {
             ),
         );
     }
+
     let high_watermark = log.high_watermark();
     produce(
         &log,
@@ -64,6 +68,7 @@ fn readers_in_the_middle_of_a_swap_see_consistent_data() {
             &[("beyond", Some("unreplicated"))],
         ),
     );
+
     log.update_high_watermark(high_watermark);
     let stop = AtomicBool::new(false);
     let log = Arc::new(log);
@@ -83,6 +88,7 @@ fn readers_in_the_middle_of_a_swap_see_consistent_data() {
                                 && !keys.contains("beyond")
                         );
                         assert!((0..300).all(|n| keys.contains(&format!("unique{n}"))));
+
                         for (isolation, end) in [
                             (FetchIsolation::HighWatermark, high_watermark),
                             (FetchIsolation::TransactionCommitted, stable),
@@ -92,6 +98,7 @@ fn readers_in_the_middle_of_a_swap_see_consistent_data() {
                                 let read = log.read(offset, 2000, true, isolation).expect("read");
                                 let bytes = bytes_of(&read.records);
                                 let before = offset;
+
                                 for batch in Batches::new(&bytes).map_while(Result::ok) {
                                     batch.verify_crc().expect("whole");
                                     let BatchHeader { base_offset, .. } = *batch.header();
@@ -100,20 +107,24 @@ fn readers_in_the_middle_of_a_swap_see_consistent_data() {
                                     );
                                     offset = batch.header().next_offset();
                                 }
+
                                 if offset == before {
                                     break;
                                 }
                             }
                         }
+
                         passes += 1;
                     }
                 })
             })
             .collect();
+
         for _ in 0..30 {
             log.cleaning().set_cleaned_to(None);
             clean(&log, &fixture.clock);
         }
+
         stop.store(true, Ordering::Relaxed);
         readers
             .into_iter()

@@ -116,6 +116,7 @@ fn a_power_cut_loses_no_committed_record() {
         let mut random = Random::new(seed);
         let (log, _) = with_syncer(open_log_on(&disk, flush_every(1)));
         append(&log);
+
         for _ in 0..random.below(40) {
             match random.below(10) {
                 0..3 => log.sync_if_due().expect("synced"),
@@ -126,12 +127,14 @@ fn a_power_cut_loses_no_committed_record() {
                 _ => drop(append(&log)),
             }
         }
+
         let committed = commit(&log);
         let written = log.log_end_offset();
         let left = count_after_power_cut(&disk, log, &mut random);
         assert!(left >= committed, "seed {seed}: {left} of {committed}");
         lost_others += u32::from(left < written);
     }
+
     assert!(lost_others > 10, "{lost_others}");
 }
 
@@ -165,6 +168,7 @@ fn a_sync_that_fails_at_any_step_commits_nothing() {
         if synced.is_ok() {
             break;
         }
+
         assert!(
             log.sync_if_due().is_err(),
             "a second sync would succeed without the lost data"
@@ -175,6 +179,7 @@ fn a_sync_that_fails_at_any_step_commits_nothing() {
         );
         failures += 1;
     }
+
     assert_eq!(
         failures, 4,
         "the records, the topic's id, the partition's directory and the one that holds it"

@@ -23,24 +23,29 @@ fn deleted_segments_stay_readable_without_holding_descriptors() {
         ..LogConfig::default()
     });
     let log = fixture.open();
+
     for _ in 0..30 {
         produce(&log, &plain_batch(START_MS, &["a"]));
         log.roll().expect("rolled");
     }
+
     let held = log.all_segments();
     assert_eq!(log.delete_old_segments().expect("deleted"), 30);
     log.remove_deleted_files().expect("removed");
+
     for segment in &held[..30] {
         assert_eq!(
             segment.read_next_offset().expect("read"),
             segment.base_offset() + 1
         );
     }
+
     #[cfg(target_os = "linux")]
     {
         let open = count_open_fds_in(fixture.dir.path());
         assert!(open < 15, "{open} files are open");
     }
+
     drop(held);
     log.remove_deleted_files().expect("removed");
     assert!(
@@ -73,6 +78,7 @@ fn a_lost_transaction_index_is_rebuilt() {
         if is_rolled {
             log.roll().expect("rolled");
         }
+
         produce(&log, &batch(2, 0, false, &[("key", Some("valid"))]));
         log.flush()
             .and_then(|()| if is_clean { log.close() } else { Ok(()) })
@@ -84,6 +90,7 @@ fn a_lost_transaction_index_is_rebuilt() {
             fs::remove_file(&path)
         }
         .expect("lost");
+
         let log = Log::open(LogOptions {
             recovery_point: 3,
             had_clean_shutdown: is_clean,
@@ -105,6 +112,7 @@ fn a_stale_txn_index_list_does_not_reopen_transactions() {
     let log = fixture.open();
     let large = "x".repeat(600);
     produce(&log, &batch(1, 0, true, &[("key", Some("aborted"))]));
+
     // Add a batch after the marker, because compaction keeps a segment's last batch.
     produce(&log, &batch(2, 0, false, &[("first", Some(&large))]));
     log.roll().expect("rolled");
@@ -112,8 +120,10 @@ fn a_stale_txn_index_list_does_not_reopen_transactions() {
     produce(&log, &batch(2, 1, false, &[("second", Some(&large))]));
     log.roll().expect("rolled");
     log.flush().expect("flushed");
+
     let list = log.dir().join(TXN_INDEX_LIST);
     let stale = fs::read(&list).expect("read");
+
     // The rounds remove the aborted record, and then its marker.
     for round in 0..3 {
         fixture.clock.advance(2 * DAY_MS);
@@ -125,7 +135,9 @@ fn a_stale_txn_index_list_does_not_reopen_transactions() {
         log.roll().expect("rolled");
         clean_within(&log, &fixture.clock, 1 << 20).expect("cleaned");
     }
+
     log.flush().and_then(|()| log.close()).expect("closed");
+
     // Simulate Apache Kafka, which compacts without updating the transaction index list.
     fs::write(&list, &stale).expect("written");
     let end = log.log_end_offset();

@@ -46,6 +46,7 @@ fn open(dir: &tempfile::TempDir, had_clean_shutdown: bool) -> Log {
         index_interval_bytes: 1000,
         ..LogConfig::default()
     };
+
     // Set the clock to just after the last record, so that no producer has expired.
     let last = fs::read(&golden_dir().join("00000000000000000541.timeindex")).expect("read");
     let timestamp = i64::from_be_bytes(
@@ -87,17 +88,20 @@ fn kafkas_partition_is_served() {
         ),
         (0, END_OFFSET, END_OFFSET)
     );
+
     log.update_high_watermark(END_OFFSET);
     assert_eq!(log.last_stable_offset(), END_OFFSET);
     assert_eq!(log.end_offset_for_epoch(0), Some((0, 513)));
     assert_eq!(log.latest_epoch(), Some(2));
     assert!(log.topic_id().is_some());
+
     for max_bytes in [1, 4000, 1 << 20] {
         let records = records_from(&log, 0, max_bytes, FetchIsolation::TransactionCommitted);
         assert!(records.iter().map(|record| record.offset).eq(0..END_OFFSET));
         assert_eq!(records[813].key.as_deref(), Some(&b"k1"[..]));
         assert_eq!(records[814].value.as_deref(), Some(&b"v2"[..]));
     }
+
     let at = |timestamp| {
         log.offset_for_timestamp(timestamp)
             .expect("searched")
@@ -117,6 +121,7 @@ fn kafkas_partition_is_served() {
         ),
         (END_OFFSET, 2)
     );
+
     let records = records_from(&log, 0, 1 << 20, FetchIsolation::LogEnd);
     let newest = records
         .iter()
@@ -131,6 +136,7 @@ fn kafkas_partition_is_served() {
         (at(MAX_TIMESTAMP).timestamp, at(MAX_TIMESTAMP).offset),
         (newest, first_newest.offset)
     );
+
     for record in records.iter().step_by(37) {
         let first = records
             .iter()

@@ -167,14 +167,17 @@ fn appends_are_read_back_from_any_offset() {
             (n * 2, n * 2 + 1, -1)
         );
     }
+
     assert!(log.segment_paths().len() > 3);
     assert_eq!((log.log_end_offset(), log.high_watermark()), (40, 40));
+
     for offset in 0..40 {
         for max_bytes in [1, 100, 10_000] {
             let records = records_from(&log, offset, max_bytes, FetchIsolation::HighWatermark);
             assert!(records.iter().map(|record| record.offset).eq(offset..40));
         }
     }
+
     let beyond = log.read(41, 10, true, FetchIsolation::LogEnd);
     assert!(
         matches!(beyond, Err(ReadError::OffsetOutOfRange { .. })),
@@ -200,6 +203,7 @@ fn consumers_see_nothing_above_the_high_watermark() {
         )
         .expect("appended");
     }
+
     assert!(records_from(&log, 0, 1000, FetchIsolation::HighWatermark).is_empty());
     for high_watermark in 1..=10 {
         assert!(log.maybe_increment_high_watermark(high_watermark));
@@ -212,6 +216,7 @@ fn consumers_see_nothing_above_the_high_watermark() {
             10
         );
     }
+
     assert!(!log.maybe_increment_high_watermark(9));
     assert!(!log.maybe_increment_high_watermark(99));
 }
@@ -248,6 +253,7 @@ fn a_retried_batch_gets_its_original_offsets() {
     assert!(again.duplicate && !first.duplicate);
     assert_eq!((again.first_offset, again.last_offset), (0, 1));
     assert_eq!(log.log_end_offset(), 2);
+
     let gap = log.append_as_leader(
         &idempotent_batch(9, 3, false, &["d"]),
         0,
@@ -257,6 +263,7 @@ fn a_retried_batch_gets_its_original_offsets() {
         matches!(gap, Err(AppendError::OutOfOrderSequence(_))),
         "{gap:?}"
     );
+
     drop(log);
     let reopened = fixture.open();
     assert!(produce(&reopened, &idempotent_batch(9, 0, false, &["a", "b"])).duplicate);
@@ -272,6 +279,7 @@ fn read_committed_stops_at_the_open_transaction_and_names_the_aborted() {
     produce(&log, &plain_batch(START_MS, &["x"]));
     assert_eq!((log.last_stable_offset(), log.high_watermark()), (0, 2));
     assert!(records_from(&log, 0, 1000, FetchIsolation::TransactionCommitted).is_empty());
+
     log.append_as_leader(&marker(1, false), 0, AppendOrigin::Coordinator)
         .expect("appended");
     assert_eq!(
@@ -279,6 +287,7 @@ fn read_committed_stops_at_the_open_transaction_and_names_the_aborted() {
         0,
         "the marker is not replicated yet"
     );
+
     log.maybe_increment_high_watermark(3);
     assert_eq!(log.last_stable_offset(), 3);
     let read = log
@@ -291,13 +300,16 @@ fn read_committed_stops_at_the_open_transaction_and_names_the_aborted() {
             first_offset: 0
         }])
     );
+
     for n in 0..20 {
         produce(&log, &plain_batch(START_MS, &[&n.to_string()]));
     }
+
     let read = log
         .read(10, 1000, true, FetchIsolation::TransactionCommitted)
         .expect("read");
     assert_eq!(read.aborted_transactions, Some(vec![]));
+
     drop(log);
     let reopened = fixture.open();
     reopened.update_high_watermark(23);
@@ -357,9 +369,11 @@ fn offsets_are_found_by_timestamp() {
     let log = fixture.open();
     let none = log.offset_for_timestamp(MAX_TIMESTAMP).expect("searched");
     assert_eq!(none, None);
+
     for n in 0..30 {
         produce(&log, &plain_batch(START_MS + n * 10, &["a", "b"]));
     }
+
     let at = |timestamp| {
         log.offset_for_timestamp(timestamp)
             .expect("searched")
@@ -371,6 +385,7 @@ fn offsets_are_found_by_timestamp() {
     assert_eq!(at(LATEST_TIERED_TIMESTAMP), Some((-1, -1, -1)));
     assert_eq!(at(MAX_TIMESTAMP), Some((START_MS + 290, 58, 0)));
     assert_eq!(at(0), Some((START_MS, 0, 0)));
+
     for n in 0..30 {
         assert_eq!(at(START_MS + n * 10), Some((START_MS + n * 10, n * 2, 0)));
         assert_eq!(
@@ -378,6 +393,7 @@ fn offsets_are_found_by_timestamp() {
             Some((START_MS + n * 10, n * 2, 0))
         );
     }
+
     assert_eq!(at(START_MS + 291), None);
     log.delete_records_before(31).expect("deleted");
     assert_eq!(at(0), Some((START_MS + 150, 31, 0)));
@@ -394,12 +410,15 @@ fn retention_deletes_whole_old_segments_and_unlinks_them_later() {
     for n in 0..20 {
         produce(&log, &plain_batch(START_MS + n * 1000, &["0123456789"]));
     }
+
     fixture.clock.advance(19_000);
     assert!(log.delete_old_segments().expect("deleted") > 0);
     let start = log.log_start_offset();
     assert!((1..=9).contains(&start), "{start}");
+
     let oldest = records_from(&log, start, 1000, FetchIsolation::HighWatermark);
     assert_eq!(oldest.len() as i64, 20 - start);
+
     let deleted_files = || {
         let paths = fs::list(&fixture.dir.path().join("t-0")).expect("listed");
         paths
@@ -411,11 +430,13 @@ fn retention_deletes_whole_old_segments_and_unlinks_them_later() {
             .count()
     };
     assert!(deleted_files() > 0);
+
     log.remove_deleted_files().expect("removed");
     assert!(deleted_files() > 0, "the delay is not over");
     fixture.clock.advance(60_000);
     log.remove_deleted_files().expect("removed");
     assert_eq!(deleted_files(), 0);
+
     fixture.clock.advance(1_000_000);
     log.delete_old_segments().expect("deleted");
     assert_eq!(
@@ -426,6 +447,7 @@ fn retention_deletes_whole_old_segments_and_unlinks_them_later() {
         ),
         (20, 20, 0)
     );
+
     produce(&log, &plain_batch(START_MS, &["more"]));
     assert_eq!(log.log_end_offset(), 21);
 }
@@ -433,6 +455,7 @@ fn retention_deletes_whole_old_segments_and_unlinks_them_later() {
 #[test]
 fn timestamp_lookup_and_retention_survive_clock_jumps() {
     const HOUR_MS: i64 = 60 * 60 * 1000;
+
     let fixture = Fixture::new(LogConfig {
         message_timestamp_type: TimestampType::LogAppendTime,
         retention_ms: 10 * HOUR_MS,
@@ -440,6 +463,7 @@ fn timestamp_lookup_and_retention_survive_clock_jumps() {
     });
     let mut log = fixture.open();
     let mut stamps = Vec::new();
+
     for (n, jump_hours) in [0, 6, -6, -3, 20, -20, 0, 3].into_iter().enumerate() {
         fixture.clock.jump(jump_hours * HOUR_MS);
         for _ in 0..5 {
@@ -448,11 +472,13 @@ fn timestamp_lookup_and_retention_survive_clock_jumps() {
             assert_eq!(info.log_append_time_ms, fixture.clock.now_ms());
             stamps.extend([info.log_append_time_ms; 2]);
         }
+
         if n % 2 == 1 {
             drop(log);
             log = fixture.open();
             log.maybe_increment_high_watermark(log.log_end_offset());
         }
+
         for target in stamps
             .iter()
             .flat_map(|stamp| [stamp - 5, *stamp, stamp + 5])
@@ -471,6 +497,7 @@ fn timestamp_lookup_and_retention_survive_clock_jumps() {
             );
         }
     }
+
     let last = stamps
         .iter()
         .max()
@@ -487,6 +514,7 @@ fn timestamp_lookup_and_retention_survive_clock_jumps() {
         0,
         "all are of the last hours, or of hours to come"
     );
+
     fixture.clock.jump(11 * HOUR_MS);
     assert!(log.delete_old_segments().expect("deleted") > 0);
     let start = log.log_start_offset();
@@ -494,6 +522,7 @@ fn timestamp_lookup_and_retention_survive_clock_jumps() {
         (1..=10).contains(&start),
         "{start}: up to what was stamped six hours ahead"
     );
+
     fixture.clock.jump(-30 * HOUR_MS);
     assert_eq!(
         (
@@ -512,6 +541,7 @@ fn retention_by_size_and_never_above_the_high_watermark() {
         ..small_segments()
     });
     let log = fixture.open();
+
     for _ in 0..20 {
         log.append_as_leader(
             &plain_batch(START_MS, &["0123456789"]),
@@ -520,6 +550,7 @@ fn retention_by_size_and_never_above_the_high_watermark() {
         )
         .expect("appended");
     }
+
     assert_eq!(log.delete_old_segments().expect("deleted"), 0);
     log.maybe_increment_high_watermark(20);
     assert!(log.delete_old_segments().expect("deleted") > 0);
@@ -528,6 +559,7 @@ fn retention_by_size_and_never_above_the_high_watermark() {
         "{}",
         log.size_bytes()
     );
+
     log.update_config(Arc::new(LogConfig {
         retention_bytes: 0,
         cleanup_policy: CleanupPolicy {
@@ -550,6 +582,7 @@ fn delete_records_advances_and_checkpoints_the_log_start() {
     for n in 0..20 {
         produce(&log, &plain_batch(START_MS, &[&n.to_string(), "x"]));
     }
+
     assert_eq!(log.delete_records_before(13).expect("deleted"), 13);
     assert!(matches!(
         log.delete_records_before(41),
@@ -561,6 +594,7 @@ fn delete_records_advances_and_checkpoints_the_log_start() {
         Err(ReadError::OffsetOutOfRange { .. })
     ));
     assert_eq!(values(&log)[0], "x");
+
     log.delete_old_segments().expect("deleted");
     assert!(log.first_segment_base_offset() <= 13);
     drop(log);
@@ -584,17 +618,20 @@ fn truncation_removes_records_epochs_and_producer_state() {
         log.append_as_leader(&batch, n / 10, AppendOrigin::Client)
             .expect("appended");
     }
+
     assert_eq!(
         (log.latest_epoch(), log.end_offset_for_epoch(0)),
         (Some(1), Some((0, 20)))
     );
     assert!(!log.truncate_to(40).expect("nothing to cut"));
     assert!(log.truncate_to(11).expect("cut"));
+
     // As in Kafka, the whole batch that holds offset 11 is removed, but the log ends at the
     // requested offset.
     assert_eq!((log.log_end_offset(), log.latest_epoch()), (11, Some(0)));
     assert_eq!(log.active_producers()[0].last_sequence, 9);
     assert!(log.truncate_to(10).expect("cut"));
+
     log.append_as_leader(
         &idempotent_batch(5, 10, false, &["c"]),
         2,
@@ -602,6 +639,7 @@ fn truncation_removes_records_epochs_and_producer_state() {
     )
     .expect("appended");
     assert_eq!(values(&log).len(), 11);
+
     log.truncate_fully_and_start_at(100).expect("emptied");
     assert_eq!(
         (
@@ -612,6 +650,7 @@ fn truncation_removes_records_epochs_and_producer_state() {
         (100, 100, 100)
     );
     assert_eq!((log.size_bytes(), log.latest_epoch()), (0, None));
+
     produce(&log, &plain_batch(START_MS, &["z"]));
     drop(log);
     assert_eq!(values(&fixture.open()), ["z"]);
@@ -633,6 +672,7 @@ fn a_follower_that_copied_several_transactions_at_once_names_each_aborted_one() 
     produce(&leader, &idempotent_batch(1, 1, true, &["aborted"]));
     produce(&leader, &idempotent_batch(2, 0, true, &["open"]));
     abort();
+
     follower
         .append_as_follower(&bytes_of(
             &leader
@@ -641,6 +681,7 @@ fn a_follower_that_copied_several_transactions_at_once_names_each_aborted_one() 
                 .records,
         ))
         .expect("copied");
+
     follower.update_high_watermark(5);
     let read = follower
         .read(
@@ -650,6 +691,7 @@ fn a_follower_that_copied_several_transactions_at_once_names_each_aborted_one() 
             FetchIsolation::TransactionCommitted,
         )
         .expect("read");
+
     let aborted = [0, 2].map(|first_offset| AbortedTransaction {
         producer_id: 1,
         first_offset,
@@ -663,6 +705,7 @@ fn a_follower_keeps_offsets_and_epochs() {
     let follower = Fixture::new(small_segments());
     let leader_log = leader.open();
     let follower_log = follower.open();
+
     for n in 0..10 {
         leader_log
             .append_as_leader(
@@ -672,6 +715,7 @@ fn a_follower_keeps_offsets_and_epochs() {
             )
             .expect("appended");
     }
+
     let mut offset = 0;
     while offset < 10 {
         let read = leader_log
@@ -682,6 +726,7 @@ fn a_follower_keeps_offsets_and_epochs() {
             .expect("appended");
         offset = info.last_offset + 1;
     }
+
     assert_eq!(values(&follower_log), values(&leader_log));
     assert_eq!(follower_log.latest_epoch(), Some(2));
     assert_eq!(follower_log.end_offset_for_epoch(1), Some((1, 8)));
@@ -705,6 +750,7 @@ fn a_clean_stop_leaves_nothing_to_recover() {
     for n in 0..50 {
         produce(&log, &idempotent_batch(5, n, false, &["value"]));
     }
+
     log.flush().expect("flushed");
     assert_eq!(log.recovery_point(), 50);
     log.close().expect("closed");
@@ -712,6 +758,7 @@ fn a_clean_stop_leaves_nothing_to_recover() {
         log.append_as_leader(&plain_batch(START_MS, &["late"]), 0, AppendOrigin::Client)
             .is_err()
     );
+
     drop(log);
     let before = files(&fixture);
     let reopened = Log::open(LogOptions {
@@ -771,13 +818,16 @@ fn a_full_disk_postpones_a_reset_without_changing_the_log() {
     let batch = plain_batch(START_MS, &["value"]);
     let source_fixture = Fixture::new(LogConfig::default());
     let source = source_fixture.open();
+
     type Change<'a> = &'a dyn Fn() -> Result<(), StorageError>;
+
     let changes: [(Change<'_>, i64); 4] = [
         (&|| log.truncate_to(2).map(drop), 2),
         (&|| log.truncate_fully_and_start_at(20), 20),
         (&|| log.truncate_to(10).map(drop), 10),
         (&|| log.begin_as_copy_of(&source), 0),
     ];
+
     for (change, new_end) in changes {
         for _ in 0..3 {
             produce(&log, &batch);
@@ -802,6 +852,7 @@ fn crash_recovery_needs_no_free_space() {
     let log = fixture.open();
     let batch = |n| idempotent_batch(5, n, false, &["value"]);
     (0..12).for_each(|n| _ = produce(&log, &batch(n)));
+
     // The records of epoch 3 were not synced.
     std::fs::write(
         log.dir().join(checkpoint::LEADER_EPOCH_CHECKPOINT),
@@ -810,11 +861,13 @@ fn crash_recovery_needs_no_free_space() {
     .expect("written");
     drop(log);
     fs::faults::set_free_space(0);
+
     let log = fixture.open();
     fs::faults::clear();
     assert!(produce(&log, &batch(11)).duplicate);
     (12..15).for_each(|n| _ = produce(&log, &batch(n)));
     assert_eq!(values(&log).len(), 15);
+
     drop(log);
     assert_eq!(fixture.open().latest_epoch(), Some(0));
 }
@@ -862,14 +915,17 @@ fn a_torn_tail_is_cut_wherever_the_write_stopped() {
         ..LogConfig::default()
     });
     let log = fixture.open();
+
     for n in 0..5 {
         produce(
             &log,
             &idempotent_batch(5, n, false, &[&format!("value {n}")]),
         );
     }
+
     let path = log.segment_paths()[0].clone();
     drop(log);
+
     let whole = fs::read(&path).expect("read");
     let batch = whole.len() / 5;
     for len in whole.len() - batch..=whole.len() {
@@ -883,6 +939,7 @@ fn a_torn_tail_is_cut_wherever_the_write_stopped() {
         );
         assert_eq!(values(&log).len() as i64, expected);
         assert_eq!(log.active_producers()[0].last_sequence as i64, expected - 1);
+
         let appended = produce(
             &log,
             &idempotent_batch(5, expected as i32, false, &["again"]),
@@ -898,6 +955,7 @@ fn recovery_truncates_at_the_first_corruption() {
     for n in 0..20 {
         produce(&log, &plain_batch(START_MS, &[&format!("value {n}")]));
     }
+
     let paths = log.segment_paths();
     drop(log);
     let victim = &paths[paths.len() / 2];
@@ -905,6 +963,7 @@ fn recovery_truncates_at_the_first_corruption() {
     let last = content.len() - 1;
     content[last] ^= 0xff;
     fs::write(victim, &content).expect("written");
+
     let log = fixture.open();
     assert_eq!(log.segment_paths().len(), paths.len() / 2 + 1);
     let survivors = values(&log);
@@ -915,6 +974,7 @@ fn recovery_truncates_at_the_first_corruption() {
             .all(|(n, value)| *value == format!("value {n}"))
     );
     assert_eq!(log.log_end_offset(), survivors.len() as i64);
+
     produce(&log, &plain_batch(START_MS, &["on it goes"]));
     assert_eq!(values(&log).len(), survivors.len() + 1);
 }
@@ -930,10 +990,12 @@ fn lost_and_zeroed_indexes_are_rebuilt() {
     for n in 0..60 {
         produce(&log, &plain_batch(START_MS + n, &[&format!("value {n}")]));
     }
+
     let expected = values(&log);
     log.flush().expect("flushed");
     log.close().expect("closed");
     drop(log);
+
     let before = files(&fixture);
     for (n, (path, content)) in before.iter().enumerate() {
         if path
@@ -947,12 +1009,14 @@ fn lost_and_zeroed_indexes_are_rebuilt() {
             }
         }
     }
+
     let log = Log::open(LogOptions {
         had_clean_shutdown: true,
         ..fixture.options()
     })
     .expect("opened");
     assert_eq!(values(&log), expected);
+
     drop(log);
     let after = files(&fixture);
     for file in before.iter().filter(|(path, _)| {
@@ -970,11 +1034,13 @@ fn interrupted_swaps_are_finished_or_undone() {
     for n in 0..10 {
         produce(&log, &plain_batch(START_MS, &[&format!("value {n}")]));
     }
+
     let first = log.segment_paths()[0].clone();
     let expected = values(&log);
     log.flush().expect("flushed");
     log.close().expect("closed");
     drop(log);
+
     let clean = || {
         Log::open(LogOptions {
             had_clean_shutdown: true,
@@ -982,11 +1048,13 @@ fn interrupted_swaps_are_finished_or_undone() {
         })
         .expect("opened")
     };
+
     // A complete `.swap` file is installed, whether or not the original still exists.
     let swap = fs::with_suffix(&first, ".swap");
     fs::rename(&first, &swap).expect("renamed");
     assert_eq!(values(&clean()), expected);
     assert!(!fs::exists(&swap) && fs::exists(&first));
+
     // A leftover `.cleaned` file is deleted.
     fs::write(&fs::with_suffix(&first, ".cleaned"), b"half").expect("written");
     fs::write(&fs::with_suffix(&first, ".deleted"), b"old").expect("written");
@@ -1004,6 +1072,7 @@ fn an_io_error_takes_the_directory_offline_and_loses_nothing_acknowledged() {
         let log = fixture.open();
         let mut acknowledged = 0;
         fs::faults::fail_with(40 + failing, std::io::ErrorKind::Other);
+
         while acknowledged < 1000 {
             let batch = plain_batch(START_MS, &[&acknowledged.to_string()]);
             match log.append_as_leader(&batch, 0, AppendOrigin::Client) {
@@ -1014,6 +1083,7 @@ fn an_io_error_takes_the_directory_offline_and_loses_nothing_acknowledged() {
                 }
             }
         }
+
         fs::faults::clear();
         assert!(
             log.append_as_leader(&plain_batch(START_MS, &["more"]), 0, AppendOrigin::Client)
@@ -1021,6 +1091,7 @@ fn an_io_error_takes_the_directory_offline_and_loses_nothing_acknowledged() {
             "offline for good"
         );
         assert!(log.read(0, 10, true, FetchIsolation::LogEnd).is_err());
+
         drop(log);
         let reopened = values(&fixture.open());
         assert!(
@@ -1048,6 +1119,7 @@ fn the_topic_id_is_durable_with_the_first_record_or_flush() {
         })
         .expect("opened");
         assert_eq!(log.topic_id(), Some(id));
+
         log.assign_epoch_start_offset(3, 0).expect("assigned");
         match with_record {
             true => drop(
@@ -1056,6 +1128,7 @@ fn the_topic_id_is_durable_with_the_first_record_or_flush() {
             ),
             false => log.flush().expect("flushed"),
         }
+
         assert!(!log.has_unsynced_id());
         let dir = log.dir();
         drop(log);
@@ -1079,6 +1152,7 @@ fn malformed_leader_epochs_are_rebuilt_from_the_log() {
             log.append_as_leader(&plain_batch(START_MS, &["a"]), epoch, AppendOrigin::Client)
                 .expect("appended");
         }
+
         log.close().expect("closed");
         let path = log.dir().join(checkpoint::LEADER_EPOCH_CHECKPOINT);
         drop(log);
@@ -1090,6 +1164,7 @@ fn malformed_leader_epochs_are_rebuilt_from_the_log() {
         })
         .expect("opened");
         assert_eq!(log.end_offset_for_epoch(2), Some((2, 2)));
+
         // Simulate becoming leader.
         log.assign_epoch_start_offset(7, 3).expect("assigned");
         log.flush().expect("flushed");
@@ -1110,12 +1185,14 @@ fn leader_epochs_are_restored_when_deleted_records_reappear() {
             log.append_as_leader(&plain_batch(START_MS, &["a"]), epoch, AppendOrigin::Client)
                 .expect("appended");
         }
+
         log.update_high_watermark(4);
         log.maybe_increment_log_start_offset(deleted_below)
             .expect("moved");
         log.close().expect("closed");
         let path = log.dir().join(checkpoint::LEADER_EPOCH_CHECKPOINT);
         drop(log);
+
         // The checkpoint with the new start was never written.
         let log = Log::open(LogOptions {
             had_clean_shutdown,
@@ -1229,6 +1306,7 @@ fn reads_run_concurrently_with_writes() {
         retention_bytes: 50_000,
         ..LogConfig::default()
     };
+
     let fixture = Fixture::new(config);
     let log = Arc::new(fixture.open());
     std::thread::scope(|scope| {
@@ -1244,6 +1322,7 @@ fn reads_run_concurrently_with_writes() {
                 }
             }
         });
+
         for _ in 0..2 {
             let reader = log.clone();
             scope.spawn(move || {

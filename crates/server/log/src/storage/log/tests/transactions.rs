@@ -92,6 +92,7 @@ pub(super) fn read_committed(log: &Log) -> Vec<String> {
         let read = log
             .read(offset, 150, true, FetchIsolation::TransactionCommitted)
             .expect("read");
+
         // Each response must list all overlapping aborted transactions, even if they began earlier.
         let found = read.aborted_transactions.expect("asked for");
         let mut aborted: BTreeSet<(i64, i64)> = found
@@ -100,11 +101,13 @@ pub(super) fn read_committed(log: &Log) -> Vec<String> {
             .collect();
         let mut skipping = BTreeSet::new();
         let before = offset;
+
         for batch in Batches::new(&bytes_of(&read.records)).map_while(Result::ok) {
             let header = batch.header();
             if header.base_offset < before {
                 continue;
             }
+
             while let Some(&(first, producer_id)) = aborted
                 .first()
                 .filter(|(first, _)| *first <= header.last_offset())
@@ -112,6 +115,7 @@ pub(super) fn read_committed(log: &Log) -> Vec<String> {
                 aborted.remove(&(first, producer_id));
                 skipping.insert(producer_id);
             }
+
             if header.is_control() {
                 skipping.remove(&header.producer_id);
             } else if !skipping.contains(&header.producer_id) {
@@ -124,6 +128,7 @@ pub(super) fn read_committed(log: &Log) -> Vec<String> {
             }
             offset = header.next_offset();
         }
+
         if offset == before {
             return values;
         }
@@ -138,6 +143,7 @@ fn starting_a_transaction_requires_its_verification_guard() {
         produce(&log, &txn_batch(1, 0, 0, "a"), None),
         Err(AppendError::InvalidTxnState(_))
     ));
+
     let guard = log.maybe_begin_verification(1, 0, 0, false).expect("begun");
     assert!(guard.is_some());
     assert!(matches!(
@@ -148,6 +154,7 @@ fn starting_a_transaction_requires_its_verification_guard() {
         produce(&log, &txn_batch(1, 0, 0, "a"), guard).expect("appended"),
         0
     );
+
     // The transaction is open now, and its guard is used up.
     assert_eq!(
         log.maybe_begin_verification(1, 0, 1, false).expect("open"),
@@ -161,6 +168,7 @@ fn starting_a_transaction_requires_its_verification_guard() {
         produce(&log, &txn_batch(1, 0, 1, "b"), None).expect("a duplicate"),
         1
     );
+
     // A marker arrives during the verification.
     let guard = log.maybe_begin_verification(2, 0, 0, false).expect("begun");
     append_end_marker(&log, &marker(2, 0, 1, false), 0).expect("a marker without data");
@@ -168,6 +176,7 @@ fn starting_a_transaction_requires_its_verification_guard() {
         produce(&log, &txn_batch(2, 0, 0, "c"), guard),
         Err(AppendError::InvalidTxnState(_))
     ));
+
     // A marker with the transaction's own epoch ends it.
     append_end_marker(&log, &marker(1, 0, 1, true), 0).expect("marker");
     assert!(matches!(
@@ -254,6 +263,7 @@ fn a_late_marker_is_distinguished_from_a_retried_one() {
         ),
         "of the transaction before"
     );
+
     append_end_marker(&log, &marker(1, 5, 1, true), 2).expect("marker");
     append_end_marker(&log, &marker(1, 5, 1, true), 2).expect("nobody heard of the first");
     let guard = log.maybe_begin_verification(1, 5, 0, true).expect("begun");
@@ -261,6 +271,7 @@ fn a_late_marker_is_distinguished_from_a_retried_one() {
     produce(&log, &txn_batch(1, 5, 0, "b"), guard)
         .expect("the next transaction has been verified all the same");
     assert_eq!(read_committed(&log), ["a"]);
+
     // Before transaction.version 2 the marker has the epoch of the data.
     append_end_marker(&log, &marker(1, 5, 1, true), 0).expect("marker");
     assert_eq!(read_committed(&log), ["a", "b"]);
@@ -292,6 +303,7 @@ fn expected_committed_view(written: &[WrittenBatch]) -> (Vec<String>, i64) {
             }
         }
     }
+
     let last_stable = open
         .values()
         .flatten()
@@ -322,6 +334,7 @@ fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() 
             });
             let mut log = fixture.open();
             let mut written: Vec<WrittenBatch> = Vec::new();
+
             // The sequence numbers of each producer continue where the log ends.
             let next_sequence = |log: &Log, producer_id: i64| {
                 let active = log.active_producers();
@@ -330,6 +343,7 @@ fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() 
                     .find(|it| it.producer_id == producer_id)
                     .map_or(0, |it| it.last_sequence + 1)
             };
+
             for step in 0..80 {
                 let producer_id = random.below(4) as i64;
                 match random.below(20) {
@@ -369,6 +383,7 @@ fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() 
                         written.push(WrittenBatch::Data { producer_id, value });
                     }
                 }
+
                 log.maybe_increment_high_watermark(log.log_end_offset());
                 let (values, last_stable_offset) = expected_committed_view(&written);
                 assert_eq!(

@@ -74,6 +74,7 @@ pub(in crate::node::serve) fn choose(
 ) -> Result<Vec<ChosenService>, String> {
     let (host, node_port) = listen.rsplit_once(':').unwrap_or(("localhost", ""));
     let host = if host == "*" { "" } else { host };
+
     let mut places: BTreeMap<&str, &str> = BTreeMap::new();
     for word in words {
         match word.split_once('=').unwrap_or((word.as_str(), "")) {
@@ -91,16 +92,19 @@ pub(in crate::node::serve) fn choose(
             }
         }
     }
+
     let mut chosen = Vec::new();
     for colocated in known {
         let Some(&place) = places.get(colocated.name) else {
             continue;
         };
+
         let host = if colocated.stays_on_localhost && !host.starts_with("127.") && host != "[::1]" {
             "localhost"
         } else {
             host
         };
+
         let listen = match place {
             "" => format!(
                 "{host}:{}",
@@ -113,6 +117,7 @@ pub(in crate::node::serve) fn choose(
             port if !port.contains(':') => format!("{host}:{port}"),
             address => address.to_owned(),
         };
+
         if listen.contains("://")
             || listen
                 .rsplit(':')
@@ -124,6 +129,7 @@ pub(in crate::node::serve) fn choose(
                 colocated.name
             ));
         }
+
         let prefix = format!("{}.", colocated.name);
         let own = overrides.extract_if(.., |(key, _)| key.starts_with(&prefix));
         let properties = own
@@ -140,6 +146,7 @@ pub(in crate::node::serve) fn choose(
             properties,
         });
     }
+
     Ok(chosen)
 }
 
@@ -217,6 +224,7 @@ impl ChosenService {
         let has_own_port =
             self.properties.contains_key("listeners") || self.properties.contains_key("port");
         let taken = (!has_own_port && addresses.iter().any(is_taken)).then_some(port);
+
         // In a container, "localhost" binds all addresses, which `--with all` must not imply.
         let host = if in_container && self.colocated.stays_on_localhost && host == "localhost" {
             "127.0.0.1"
@@ -256,12 +264,14 @@ pub(in crate::node::serve) fn take_from_file(
                 _ => idle.push(key),
             }
         }
+
         // Reject near-miss prefixes: a misspelled security key would only warn and leave the port
         // unsecured.
         let alike = [
             service.colocated.name.replace('-', "."),
             service.colocated.name.replace("sql", "ksql"),
         ];
+
         let login = |key: &str| {
             Some(
                 alike
@@ -271,6 +281,7 @@ pub(in crate::node::serve) fn take_from_file(
                     .to_owned(),
             )
         };
+
         if let Some((key, rest)) = file
             .properties
             .keys()
@@ -278,6 +289,7 @@ pub(in crate::node::serve) fn take_from_file(
         {
             anyhow::bail!("{key} would secure nothing; write {prefix}authentication.{rest}");
         }
+
         if !idle.is_empty() {
             file.warnings.push(format!(
                 "{}: no effect in the node's file; set each with --override KEY=VALUE, or list the \
@@ -285,9 +297,11 @@ pub(in crate::node::serve) fn take_from_file(
                 idle.join(", ")
             ));
         }
+
         securing::overlay(&mut own, std::mem::take(&mut service.properties))?;
         service.properties = own;
     }
+
     Ok(())
 }
 

@@ -158,6 +158,7 @@ impl Supervisor {
         self.bound = Some(bound);
         self.ready_line = Some(ready_line);
         self.process = Process::start(self.name, self.format).ok();
+
         let keeping = async {
             if let Ok(context) = context.await {
                 self.keep(context).await;
@@ -232,6 +233,7 @@ impl Supervisor {
             Ok(process) => self.process.insert(process),
             Err(error) => return format!("cannot start its process: {error}"),
         };
+
         let mut levels: Levels = loggers().changes();
         process.tell(ServiceCommand::Levels(levels.borrow_and_update().clone()));
         process.tell(ServiceCommand::Start(Box::new(context.clone())));
@@ -240,6 +242,7 @@ impl Supervisor {
         let mut failure = None;
         let mut pinged = 0;
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             let report = tokio::select! {
                 biased;
@@ -267,6 +270,7 @@ impl Supervisor {
                     continue;
                 }
             };
+
             if std::mem::take(&mut unanswered) > SILENT_AFTER_PINGS
                 && report.is_some()
                 && self.ready_at.is_some()
@@ -274,6 +278,7 @@ impl Supervisor {
                 info!("the service {name} answers again");
                 service_states::set_state(name, State::Running);
             }
+
             match report {
                 Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
                 Some(Report::FailedConnectors(names)) => service_states::set_failed(name, &names),
