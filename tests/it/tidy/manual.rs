@@ -18,7 +18,7 @@ const WORD_BUDGETS: [(&str, usize); 9] = [
     ("Connect", 17_300),
     ("SQL", 5_700),
     ("Rust", 2_600),
-    ("Reference", 17_400),
+    ("Reference", 17_000),
 ];
 
 fn pages_for_users() -> Vec<PathBuf> {
