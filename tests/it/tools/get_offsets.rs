@@ -2,7 +2,7 @@
 
 use test_support::broker::Broker;
 
-use super::{produce, session};
+use super::{call_at, run_ok, session};
 
 #[tokio::test]
 async fn offsets_are_chosen_by_place_time_and_partition() {
@@ -16,7 +16,7 @@ async fn offsets_are_chosen_by_place_time_and_partition() {
     )
     .await;
 
-    produce(&broker, "a", "1\n2\n3\n").await;
+    run_ok(call_at(&broker, "ottla produce a|--partition|0").input(b"1\n2\n3\n")).await;
     let transcript = session(
         &broker,
         &[
@@ -30,29 +30,26 @@ async fn offsets_are_chosen_by_place_time_and_partition() {
     )
     .await;
 
-    let end = if transcript.contains("a:0:3") { 3 } else { 0 };
     assert_eq!(
         transcript,
-        format!(
-            "$ kafka-get-offsets --topic a --time earliest\n\
-             a:0:0\n\
-             a:1:0\n\
-             $ kafka-get-offsets --topic a|b --partitions 0,10\n\
-             a:0:{end}\n\
-             b:0:0\n\
-             b:10:0\n\
-             $ kafka-get-offsets --topic-partitions b:9-,a:-1 --time -1\n\
-             a:0:{end}\n\
-             b:10:0\n\
-             b:9:0\n\
-             $ kafka-get-offsets --topic a --partitions 1 --time 4000000000000\n\
-             $ kafka-get-offsets --topic a --partitions 1 --time 2100-01-01 --quiet --output json\n\
-             [{{\"topic\":\"a\",\"partition\":1,\"offset\":null,\"timestamp\":null}}]\n\
-             $ kafka-get-offsets --topic b --partitions 9-11 --output table\n\
-             TOPIC  PARTITION  OFFSET\n\
-             b              9       0\n\
-             b             10       0\n"
-        )
+        "$ kafka-get-offsets --topic a --time earliest\n\
+         a:0:0\n\
+         a:1:0\n\
+         $ kafka-get-offsets --topic a|b --partitions 0,10\n\
+         a:0:3\n\
+         b:0:0\n\
+         b:10:0\n\
+         $ kafka-get-offsets --topic-partitions b:9-,a:-1 --time -1\n\
+         a:0:3\n\
+         b:10:0\n\
+         b:9:0\n\
+         $ kafka-get-offsets --topic a --partitions 1 --time 4000000000000\n\
+         $ kafka-get-offsets --topic a --partitions 1 --time 2100-01-01 --quiet --output json\n\
+         [{\"topic\":\"a\",\"partition\":1,\"offset\":null,\"timestamp\":null}]\n\
+         $ kafka-get-offsets --topic b --partitions 9-11 --output table\n\
+         TOPIC  PARTITION  OFFSET\n\
+         b          9       0\n\
+         b         10       0\n"
     );
 }
 

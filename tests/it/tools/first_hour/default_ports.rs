@@ -1,0 +1,197 @@
+//! Tests that commands find a broker and its services on their default ports.
+//!
+//! Each test runs again in a network namespace of its own, where those ports are free.
+
+use std::io::Write;
+use std::time::Duration;
+
+use test_support::call::call;
+use tokio::process::{Child, Command};
+
+use super::{README, TUTORIAL, User, run_examples};
+use crate::tools::screen::Screen;
+
+/// Returns true inside the namespace. Outside, it runs the calling test there and returns false.
+async fn enter_own_network() -> bool {
+    const ISOLATED_ENV_VAR: &str = "OTTLA_TEST_HAS_OWN_NETWORK";
+    if std::env::var_os(ISOLATED_ENV_VAR).is_some() {
+        return true;
+    }
+
+    let thread = std::thread::current();
+    let test = thread.name().expect("the test's name");
+    let probe = in_new_network().arg("true").output().await;
+    if !probe.is_ok_and(|output| output.status.success()) {
+        // The test harness would hide the output of `eprintln!`, and the gate lists these lines.
+        let notice = format!("\nSKIPPED {test}: needs unshare, ip and a network namespace\n");
+        std::io::stderr()
+            .write_all(notice.as_bytes())
+            .expect("written");
+        return false;
+    }
+
+    let output = in_new_network()
+        .arg(std::env::current_exe().expect("this program"))
+        .args(["--exact", test])
+        .env(ISOLATED_ENV_VAR, "1")
+        .output()
+        .await
+        .expect("it runs");
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("ok. 1 passed"), "{report}");
+    false
+}
+
+fn in_new_network() -> Command {
+    let script = r#"PATH=$PATH:/usr/sbin:/sbin ip link set lo up && exec "$@""#;
+    let mut command = Command::new("unshare");
+    command.args(["--map-root-user", "--net", "sh", "-c", script, "sh"]);
+    command
+}
+
+/// Waits for a server that has been told to stop.
+async fn stop(mut server: Child) {
+    tokio::time::timeout(Duration::from_secs(120), server.wait())
+        .await
+        .expect("it ends")
+        .expect("a status");
+}
+
+#[tokio::test]
+async fn the_readme_works_on_the_default_ports() {
+    if !enter_own_network().await {
+        return;
+    }
+    stop(run_examples(README, true).await.1).await;
+}
+
+#[tokio::test]
+async fn commands_find_the_broker_and_its_registry() {
+    if !enter_own_network().await {
+        return;
+    }
+    let (user, server) = run_examples(TUTORIAL, true).await;
+
+    assert!(
+        user.types("ottla health")
+            .await
+            .contains("1 broker running")
+    );
+    assert!(
+        user.types("ottla sql 'SELECT name FROM users' | cat")
+            .await
+            .contains("|Ada ")
+    );
+    assert_eq!(
+        user.types("ottla consume users | cat -v").await,
+        "^@^@^@^@^A^FAda\n"
+    );
+
+    for naming in [
+        "-b localhost:9092",
+        "-X schema.registry.url=",
+        "--decode never",
+    ] {
+        assert_eq!(
+            user.types(&format!("ottla consume users {naming}")).await,
+            "0x000000000106416461\n",
+            "{naming}"
+        );
+    }
+
+    Screen::start(call("ottla browse users"))
+        .shows(&[r#"{"name":"Ada"}"#])
+        .await;
+
+    stop(server).await;
+}
+
+#[tokio::test]
+async fn produce_uses_the_registry_only_for_a_named_schema() {
+    if !enter_own_network().await {
+        return;
+    }
+    let (user, server) = run_examples(TUTORIAL, true).await;
+
+    let script = r#"echo '{"name": "Bo"}' | ottla produce local --create --value-schema user.avsc
+        echo '{"name": "Cy"}' | ottla produce local --value-subject local-value | cat
+        echo '{"name": "Di"}' | ottla produce local --value-schema user.avsc | cat
+        echo Ed | ottla produce local
+        ottla consume local | cat -v"#;
+    assert_eq!(
+        user.types(script).await,
+        "^@^@^@^@^A^DBo\n^@^@^@^@^A^DCy\n^DDi\nEd\n"
+    );
+    assert!(
+        user.read("errors")
+            .contains("encodes them by subject local-value")
+    );
+
+    stop(server).await;
+}
+
+#[tokio::test]
+async fn bytes_that_only_look_like_a_schema_id_are_not_decoded() {
+    if !enter_own_network().await {
+        return;
+    }
+    let (user, server) = run_examples(TUTORIAL, true).await;
+
+    // These bytes are both a long and the name "Ad" encoded with schema id 1.
+    let long = r#"echo '{"key": {"base64": "AAAAAAEEQWQ="}, "value": "{\"a\": 1}"}' | ottla produce longs --create --input json"#;
+    user.types(long).await;
+    assert!(
+        user.types("ottla sql 'SELECT * FROM longs' | cat")
+            .await
+            .contains(&0x0104_4164.to_string())
+    );
+    assert!(
+        user.types("ottla consume longs --format '%k'")
+            .await
+            .contains(r"\u0001\u0004Ad")
+    );
+
+    // The same bytes are also left undecoded in a value, with a hint on how to decode them.
+    user.types(
+        r#"echo '{"value": {"base64": "AAAAAAEEQWQ="}}' | ottla produce users --input json"#,
+    )
+    .await;
+    assert!(
+        user.types("ottla consume users 2>&1")
+            .await
+            .contains("seems to have a schema")
+    );
+
+    // These bytes are both a windowed long key and the schema-encoded name "Ada Lovela".
+    user.types(r#"echo '{"key": {"base64": "AAAAAAEUQWRhIExvdmVsYQ=="}, "value": "1"}' | ottla produce windows --create --input json"#)
+        .await;
+    assert!(
+        user.types("ottla sql 'SELECT * FROM windows' 2>&1")
+            .await
+            .contains("give the URL of the registry")
+    );
+
+    stop(server).await;
+}
+
+#[tokio::test]
+async fn the_registry_of_another_cluster_is_not_used() {
+    if !enter_own_network().await {
+        return;
+    }
+
+    // Another cluster's registry maps the same id to a different schema.
+    let other = User::new();
+    let user = User::new();
+    let _other = other
+        .serves(
+            "ottla serve --listen localhost:0 --with schema-registry=8081",
+            2,
+        )
+        .await;
+    let _own = user.serves("ottla serve", 1).await;
+    let script = r#"echo '"string"' > a.avsc
+        echo '"Ada"' | ottla produce users --create --value-schema a.avsc --schema-registry http://localhost:8081
+        ottla consume users"#;
+    assert_eq!(user.types(script).await, "0x000000000106416461\n");
+}
