@@ -2,7 +2,7 @@
 //!
 //! `word_count_demo [PROPERTIES_FILE]` counts the words of `streams-plaintext-input` into
 //! `streams-wordcount-output` until Ctrl-C. It has the internal topics of Java's demo, so either
-//! can resume from the other's state. `tests/interop/streams_kills.py` tests this.
+//! can resume from the other's state. `tests/interop/streams/kills.py` tests this.
 
 use ottla::streams::prelude::*;
 

@@ -1,4 +1,4 @@
-//! Tests the JDBC connectors on SQLite. `tests/interop/connect_jdbc.py` covers other databases.
+//! Tests the JDBC connectors on SQLite. `tests/interop/connect/jdbc.py` covers other databases.
 
 use rusqlite::Connection;
 use rusqlite::types::Value as Cell;

@@ -19,7 +19,7 @@ OPERATIONS = {
 
 
 def random_set(dice):
-    """Yields the lines for AclJudge.java and examples/authorizer.rs, each as its fields:
+    """Yields the lines for security/AclJudge.java and security/authorizer.rs, each as its fields:
 
         new     SUPER_USERS ALLOW_EVERYONE
         add     ID RESOURCE_TYPE NAME PATTERN_TYPE PRINCIPAL HOST OPERATION PERMISSION
@@ -50,7 +50,7 @@ def rule(suite, version, *flags):
     kafka = suite.kafka(version)
     dice = random.Random(SEED)
     sets = ["".join("\t".join(fields) + "\n" for fields in random_set(dice)) for _ in range(SETS)]
-    judges = [suite.example("authorizer"), *flags], [*kafka, "program", os.path.join(HERE, "AclJudge.java")]
+    judges = [suite.example("authorizer"), *flags], [*kafka, "program", os.path.join(HERE, "security/AclJudge.java")]
     ours, apache = (sh(*judge, input="".join(sets).encode()).splitlines() for judge in judges)
     assert len(ours) == len(apache) == SETS * QUESTIONS, f"{len(ours)} and {len(apache)} answers"
     for at, (our, their) in enumerate(zip(ours, apache)):
@@ -73,7 +73,7 @@ def random_rights(dice, user):
 
 
 def requests(suite):
-    """The differential test's requests, as a user without rights and as users with random ones (examples/differential/users.rs)."""
+    """The differential test's requests, as a user without rights and as users with random ones (differential/program/users.rs)."""
     program, dice = suite.example("differential"), random.Random(SEED)
     users = ["nobody", *(f"user{number}" for number in range(6))]
     rights = [line for user in users[1:] for line in random_rights(dice, user)]

@@ -14,7 +14,7 @@ class Rule(Scratch):
         rows = [f"{second},{subject},{measure},{value_at(second / 60)}\n" for second in range(0, 60 * minutes, 15)]
         # The last line is incomplete, as in a file that is being written.
         self.write("samples.csv", "".join(["seconds,subject,measure,value\n", *rows, "7200,kafka"]))
-        done = self.attempt(sys.executable, ROOT / "tests/interop/endurance.py", "--judge", "samples.csv")
+        done = self.attempt(sys.executable, ROOT / "tests/interop/endurance/run", "--judge", "samples.csv")
         self.assertEqual((done.returncode, done.stderr), (code, ""), done.stdout)
         return done.stdout
 

@@ -87,7 +87,7 @@ class Soak(Scratch):
         self.assertIn("SKIPPED system: needs --kafka", self.said)
 
     def test_the_reference_cluster_runs_once_and_only_if_it_can_end(self):
-        self.write("tests/interop/endurance.py", SCRIPT, 0o755)
+        self.write("tests/interop/endurance/run", SCRIPT, 0o755)
         [call] = self.soak(0, "endurance", minutes="320", act="")
         self.assertIn("--minutes 120 ", call)
         self.assertEqual(self.soak(1, "endurance", minutes="125", act=""), [])

@@ -1,5 +1,5 @@
 //! Tests `ottla cluster init`, and a cluster that runs from its folders. The tests on separate
-//! machines are in `tests/interop/three_machines.py`.
+//! machines are in `tests/interop/operations/three_machines.py`.
 
 use std::fs;
 use std::path::Path;

@@ -1,8 +1,8 @@
 //! Checks that the generated protocol code is up to date.
 
-#[path = "../../../examples/protocol_generator/definition.rs"]
+#[path = "../../../.ci/protocol-generator/definition.rs"]
 mod definition;
-#[path = "../../../examples/protocol_generator/generate.rs"]
+#[path = "../../../.ci/protocol-generator/generate.rs"]
 mod generate;
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Tests of shell completion, also in a real bash. `tests/interop/completion.py` has other shells.
+//! Tests of shell completion, also in a real bash. `tests/interop/tools/completion.py` has other shells.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;

@@ -42,7 +42,7 @@ const QUICK_GROUPS: &[&str] = &[
     "group.consumer.heartbeat.interval.ms=1000",
 ];
 
-/// Parses `COMMAND [< INPUT]`, as in `distance.txt`.
+/// Parses `COMMAND [< INPUT]`, as in `tools/distance.txt`.
 fn command(server: &str, line: &str) -> Call {
     let (line, input) = line.split_once(" < ").unwrap_or((line, ""));
     let mut call = call(line).input(input.replace(';', "\n").as_bytes());
@@ -52,7 +52,7 @@ fn command(server: &str, line: &str) -> Call {
     call
 }
 
-/// Runs and checks a line in the format of `distance.txt`, and returns its output.
+/// Runs and checks a line in the format of `tools/distance.txt`, and returns its output.
 async fn step(server: &str, line: &str) -> String {
     let (line, expected) = line.split_once(" => ").unwrap_or((line, ""));
     let transcript = command(server, line).transcript().await;
@@ -72,7 +72,7 @@ async fn step(server: &str, line: &str) -> String {
 async fn run_scenarios(round_trip: Duration) -> BTreeSet<String> {
     let (proxy, _broker) = DelayingProxy::with_broker(HOST, round_trip, QUICK_GROUPS);
     let mut scenarios = JoinSet::new();
-    for scenario in include_str!("../../interop/distance.txt")
+    for scenario in include_str!("../../interop/tools/distance.txt")
         .split("\n\n# ")
         .skip(1)
     {

@@ -41,7 +41,7 @@ fn to_plain_json(data: &Data, style: Style) -> String {
     String::from_utf8(out).unwrap()
 }
 
-/// tests/interop/connect_formats.py records the expected results, with one character per byte.
+/// tests/interop/connect/formats.py records the expected results, with one character per byte.
 #[test]
 fn converter_output_and_errors_match_java() {
     let golden = std::fs::read_to_string(concat!(

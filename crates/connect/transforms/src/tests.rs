@@ -40,7 +40,7 @@ fn json_converter() -> Box<dyn HeaderConverter> {
     make(&config).unwrap()
 }
 
-/// Runs a test case in the same way as tests/interop/FormatsJudge.java.
+/// Runs a test case in the same way as tests/interop/connect/FormatsJudge.java.
 fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
     let mut json = json_converter();
     let mut data = |side: &str| {
@@ -108,7 +108,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
     Ok(parts.into())
 }
 
-/// The expected results are recorded by tests/interop/connect_formats.py.
+/// The expected results are recorded by tests/interop/connect/formats.py.
 #[test]
 fn transform_output_and_errors_match_java() {
     let golden = std::fs::read_to_string(concat!(

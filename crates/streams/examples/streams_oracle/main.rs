@@ -1,7 +1,7 @@
 //! Generates random topologies and inputs, and prints the output of `ottla::streams`.
 //!
 //! `streams_oracle FIRST COUNT` prints a line of JSON for each seed. Without arguments it reads
-//! such lines and computes their output again. tests/interop/StreamsOracle.java compares it with
+//! such lines and computes their output again. tests/interop/streams/StreamsOracle.java compares it with
 //! Java's.
 
 mod cases;

@@ -1,4 +1,4 @@
-//! Builds a case's topology. StreamsOracle.java has the same operators and closures.
+//! Builds a case's topology. streams/StreamsOracle.java has the same operators and closures.
 
 use std::collections::HashMap;
 

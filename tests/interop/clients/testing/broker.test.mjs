@@ -1,4 +1,4 @@
-// Tests of the npm package's broker. testing_guide.py runs them.
+// Tests of the npm package's broker. guides/testing_guide.py runs them.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync, writeFileSync } from "node:fs";

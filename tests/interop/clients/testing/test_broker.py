@@ -1,4 +1,4 @@
-"""Tests of the Python package's Broker, and of signals to both packages. testing_guide.py runs them."""
+"""Tests of the Python package's Broker, and of signals to both packages. guides/testing_guide.py runs them."""
 
 import json
 import multiprocessing

@@ -8,7 +8,7 @@ fn short_name(namer: &ShortNamer, principal: &str) -> Result<String, String> {
     namer.short_name(&Principal::parse(principal, None).expect("a principal"))
 }
 
-/// The test cases are generated and documented by tests/interop/KerberosRules.java.
+/// The test cases are generated and documented by tests/interop/security/KerberosRules.java.
 #[test]
 fn principals_map_to_the_same_short_names_as_in_apache_kafka() {
     let mut rows = include_str!("../../../golden/kerberos/rules.tsv")

@@ -3,7 +3,7 @@
 //! Invariant: no received data is trusted; see [`codec`].
 //!
 //! The messages are generated from `definitions/` by `cargo run --example protocol_generator`. Each
-//! API has a file there; `examples/protocol_generator/definition.rs` describes the grammar.
+//! API has a file there; `.ci/protocol-generator/definition.rs` describes the grammar.
 
 pub mod acls;
 pub mod api_key;

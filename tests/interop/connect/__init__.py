@@ -1,0 +1,1 @@
+"""Connect and its connectors, on real databases and beside Apache's worker."""

@@ -1,0 +1,1 @@
+"""The programs that the manual and `examples/` show to users."""

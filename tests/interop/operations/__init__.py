@@ -1,0 +1,1 @@
+"""Clusters of real nodes: the operator's procedures, upgrades, and mixed clusters."""

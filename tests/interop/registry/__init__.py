@@ -1,0 +1,1 @@
+"""The Schema Registry, with third-party clients and serializers."""

@@ -1,0 +1,1 @@
+"""Kerberos, Amazon MSK's signatures, and the Java judges of the security suites."""

@@ -1,0 +1,1 @@
+"""SQL, compared with DuckDB and used by ksqlDB's clients."""

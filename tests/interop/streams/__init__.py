@@ -1,0 +1,1 @@
+"""Streams applications, compared with Kafka Streams."""

@@ -1,0 +1,1 @@
+"""Tiered storage, on real object stores and beside Apache Kafka."""

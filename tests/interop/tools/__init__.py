@@ -1,0 +1,1 @@
+"""The command-line tools, in real shells, at a distance and on Apache Kafka."""
