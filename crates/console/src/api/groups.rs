@@ -1,6 +1,6 @@
 //! API routes to list groups, show a group's lag, and reset or delete offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_client::TopicPartition;
@@ -188,24 +188,7 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = call.name("group")?;
     let admin = call.admin().await?;
 
-    let (to, target) = match call.word("to", &["earliest", "latest", "offset", "shift", "time"])? {
-        "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
-        "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
-        "offset" => call
-            .offset("value")
-            .map(|offset| (ResetTo::Offset(offset), flag("to-offset", offset)))?,
-        "shift" => call
-            .maybe_long("value")?
-            .map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by)))
-            .ok_or_else(|| invalid_field("value", "given"))?,
-        _ => call.offset("value").map(|time| {
-            (
-                ResetTo::Since(time),
-                flag("to-datetime", ottla_cli::time::TimeFormat::Utc.text(time)),
-            )
-        })?,
-    };
-
+    let (to, target) = reset_target(call)?;
     let kind = require_inactive(call, name).await?;
     if kind == GroupType::Share && matches!(to, ResetTo::Offset(_) | ResetTo::ShiftBy(_)) {
         return Err(invalid_field(
@@ -214,55 +197,15 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         ));
     }
 
-    let noun = if kind == GroupType::Streams {
-        "input-topic"
-    } else {
-        "topic"
-    };
-    let mut numbers = call.ints("partitions")?;
-
-    let (named, scope) = match call.maybe_name("topic")? {
-        None if numbers.is_empty() => (None, format!(" --all-{noun}s")),
-        None => return Err(invalid_field("topic", "given with partitions")),
-        Some(topic) => {
-            let scope = flag(
-                noun,
-                if numbers.is_empty() {
-                    topic.to_owned()
-                } else {
-                    format!("{topic}:{}", join_with_commas(&numbers))
-                },
-            );
-
-            if numbers.is_empty() {
-                numbers.extend(
-                    call.topic(topic)
-                        .await?
-                        .partitions
-                        .iter()
-                        .map(|it| it.partition),
-                );
-            }
-
-            (
-                Some(
-                    numbers
-                        .into_iter()
-                        .map(|partition| TopicPartition::new(topic, partition))
-                        .collect_set(),
-                ),
-                scope,
-            )
-        }
-    };
-
+    let (named, scope) = reset_scope(call, kind).await?;
     let OffsetResetPlan {
         old,
         new: planned,
         notices,
     } = plan_reset(admin, name, kind, named, to).await?;
-    let (mut new, mut held) = (BTreeMap::<TopicPartition, i64>::new(), BTreeMap::new());
 
+    let mut new = BTreeMap::<TopicPartition, i64>::new();
+    let mut held = BTreeMap::new();
     for (partition, offset) in planned {
         let Some(pinned) = call.pinned(&partition, offset)? else {
             continue;
@@ -319,11 +262,11 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let now = |partition| old.get(partition).map(i64::to_string).unwrap_or_default();
     let rows = new
         .iter()
-        .map(|(it, offset)| {
+        .map(|(partition, offset)| {
             vec![
-                it.topic.clone(),
-                it.partition.to_string(),
-                now(it),
+                partition.topic.clone(),
+                partition.partition.to_string(),
+                now(partition),
                 offset.to_string(),
             ]
         })
@@ -366,6 +309,65 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .warn(keeps_state)
         .warn(notices)
         .pin_offsets(shown))
+}
+
+/// Returns where a reset goes, and the tool's flag for that.
+fn reset_target(call: &ApiCall) -> Result<(ResetTo, String)> {
+    let target = match call.word("to", &["earliest", "latest", "offset", "shift", "time"])? {
+        "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
+        "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
+        "offset" => call
+            .offset("value")
+            .map(|offset| (ResetTo::Offset(offset), flag("to-offset", offset)))?,
+        "shift" => call
+            .maybe_long("value")?
+            .map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by)))
+            .ok_or_else(|| invalid_field("value", "given"))?,
+        _ => call.offset("value").map(|time| {
+            (
+                ResetTo::Since(time),
+                flag("to-datetime", ottla_cli::time::TimeFormat::Utc.text(time)),
+            )
+        })?,
+    };
+
+    Ok(target)
+}
+
+/// Returns the partitions of a reset, or `None` for all, and the tool's flag for them.
+async fn reset_scope(
+    call: &ApiCall,
+    kind: GroupType,
+) -> Result<(Option<BTreeSet<TopicPartition>>, String)> {
+    let noun = if kind == GroupType::Streams {
+        "input-topic"
+    } else {
+        "topic"
+    };
+    let mut numbers = call.ints("partitions")?;
+    let topic = match call.maybe_name("topic")? {
+        Some(topic) => topic,
+        None if numbers.is_empty() => return Ok((None, format!(" --all-{noun}s"))),
+        None => return Err(invalid_field("topic", "given with partitions")),
+    };
+
+    let scope = if numbers.is_empty() {
+        let described = call.topic(topic).await?;
+        numbers.extend(
+            described
+                .partitions
+                .iter()
+                .map(|partition| partition.partition),
+        );
+        flag(noun, topic)
+    } else {
+        flag(noun, format!("{topic}:{}", join_with_commas(&numbers)))
+    };
+
+    let partitions = numbers
+        .into_iter()
+        .map(|number| TopicPartition::new(topic, number));
+    Ok((Some(partitions.collect_set()), scope))
 }
 
 pub(crate) async fn delete_offsets(call: &ApiCall) -> Result<ChangePlan<'_>> {

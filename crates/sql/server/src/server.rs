@@ -310,7 +310,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         .options
         .logins
         .as_ref()
-        .and_then(|it| it.cluster_users());
+        .and_then(|logins| logins.cluster_users());
 
     let mut server = Server {
         urls: Vec::new(),
@@ -329,43 +329,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         (commands, position),
     )) = loaded
     else {
-        if kafka.describe(&config.command_topic()).await?.is_some() {
-            bail!(
-                "the service {} has a command topic, whose queries would share state with those in \
-                 the queries file; choose another ksql.service.id",
-                config.service_id
-            );
-        }
-
-        let groups = kafka.groups().await?;
-        let load = move || {
-            headless::load(
-                config.queries_file.as_deref().unwrap_or_default(),
-                engine,
-                &kafka,
-                &config,
-                &groups,
-            )
-        };
-
-        let engine = tokio::task::spawn_blocking(load).await??;
-        for query in engine.queries().filter(|query| !query.has_own_guarantee) {
-            warn!(
-                "{}",
-                guarantee::at_least_once_warning(
-                    &query.id,
-                    "it is in a queries file, where the server cannot store that decision"
-                )
-            );
-        }
-
-        server.persistent.reconcile(
-            engine
-                .queries()
-                .map(|query| (Arc::clone(query), false, 0))
-                .collect(),
-            &declared_topics(&engine),
-        );
+        run_queries_file(config, kafka, engine, &server.persistent).await?;
         return Ok(server);
     };
 
@@ -416,6 +380,59 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         close_ports: Some(close_ports),
     });
 
+    declare_processing_log(&node).await?;
+    Ok(server)
+}
+
+/// Starts the queries of a server that has a queries file instead of ports.
+async fn run_queries_file(
+    config: Arc<Config>,
+    kafka: Kafka,
+    engine: Engine,
+    supervisor: &Arc<QuerySupervisor>,
+) -> anyhow::Result<()> {
+    if kafka.describe(&config.command_topic()).await?.is_some() {
+        bail!(
+            "the service {} has a command topic, whose queries would share state with those in \
+             the queries file; choose another ksql.service.id",
+            config.service_id
+        );
+    }
+
+    let groups = kafka.groups().await?;
+    let load = move || {
+        headless::load(
+            config.queries_file.as_deref().unwrap_or_default(),
+            engine,
+            &kafka,
+            &config,
+            &groups,
+        )
+    };
+
+    let engine = tokio::task::spawn_blocking(load).await??;
+    for query in engine.queries().filter(|query| !query.has_own_guarantee) {
+        warn!(
+            "{}",
+            guarantee::at_least_once_warning(
+                &query.id,
+                "it is in a queries file, where the server cannot store that decision"
+            )
+        );
+    }
+
+    supervisor.reconcile(
+        engine
+            .queries()
+            .map(|query| (Arc::clone(query), false, 0))
+            .collect(),
+        &declared_topics(&engine),
+    );
+    Ok(())
+}
+
+/// Creates the stream over the processing log, if the service has run no statement yet.
+async fn declare_processing_log(node: &Arc<Node>) -> anyhow::Result<()> {
     let log = &node.config.processing_log;
     let is_new = node.commands.ledger().counted == 0;
     if let Some((stream, topic)) = log
@@ -425,7 +442,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         .filter(|_| is_new)
     {
         statements::run(
-            &node,
+            node,
             &processing_log::create_stream_sql(stream, topic),
             Session::default(),
         )
@@ -433,7 +450,7 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         .context("cannot declare the processing log's stream")?;
     }
 
-    Ok(server)
+    Ok(())
 }
 
 /// Finishes the cleanup of queries terminated while this server was down or stopping.

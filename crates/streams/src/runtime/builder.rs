@@ -245,40 +245,7 @@ impl Streams {
             .into_iter()
             .for_each(|(stage, handler)| *settings.handler(stage) = handler);
 
-        let subtopologies = &plan.description.subtopologies;
-        let is_read = |topic: &String| {
-            subtopologies
-                .iter()
-                .any(|it| !it.global && it.inputs.iter().any(|input| input.name == *topic))
-        };
-
-        if let Some(topic) = offset_resets
-            .keys()
-            .find(|topic| !is_read(topic) && !plan.description.is_matched(topic))
-        {
-            return Err(StreamsError::Config(format!(
-                "offset_reset names {topic}, which no stream or table reads"
-            )));
-        }
-
-        let is_input = |topic: &&String| {
-            subtopologies
-                .iter()
-                .flat_map(|it| &it.inputs)
-                .any(|input| input.name == **topic)
-        };
-
-        if let Some(topic) = settings
-            .dead_letter_topic
-            .as_ref()
-            .filter(|topic| is_input(topic) || plan.description.is_matched(topic))
-        {
-            let problem = "which the application reads, so a record could fail for ever; choose \
-                           another topic";
-            return Err(StreamsError::Config(format!(
-                "errors.dead.letter.queue.topic.name is {topic}, {problem}"
-            )));
-        }
+        check_named_topics(&plan, offset_resets.keys(), &settings)?;
 
         let own_clients = ClientConfigs::default();
         let mut config = Config::new(
@@ -296,14 +263,15 @@ impl Streams {
         });
         settings.host = host;
 
+        let subtopologies = &plan.description.subtopologies;
         let workers = match mode {
-            _ if subtopologies.iter().all(|it| it.global) => 0,
+            _ if subtopologies.iter().all(|subtopology| subtopology.global) => 0,
             Mode::Grouped => config.threads,
             Mode::Alone | Mode::UntilEnd => 1,
         };
         config.threads = workers.max(1);
 
-        let has_global = subtopologies.iter().any(|it| it.global);
+        let has_global = subtopologies.iter().any(|subtopology| subtopology.global);
         let members = workers + usize::from(has_global);
         if members == 0 {
             return Err(StreamsError::Topology("it reads no topic".to_owned()));
@@ -441,6 +409,49 @@ impl Streams {
             .chain(self.properties.clone())
             .collect())
     }
+}
+
+/// Checks that offset resets name inputs, and that the dead letter topic is not an input.
+fn check_named_topics<'a>(
+    plan: &Plan,
+    mut reset_topics: impl Iterator<Item = &'a String>,
+    settings: &Settings,
+) -> Result<(), StreamsError> {
+    let subtopologies = &plan.description.subtopologies;
+    let is_read = |topic: &String| {
+        subtopologies.iter().any(|subtopology| {
+            !subtopology.global && subtopology.inputs.iter().any(|input| input.name == *topic)
+        })
+    };
+
+    if let Some(topic) =
+        reset_topics.find(|topic| !is_read(topic) && !plan.description.is_matched(topic))
+    {
+        return Err(StreamsError::Config(format!(
+            "offset_reset names {topic}, which no stream or table reads"
+        )));
+    }
+
+    let is_input = |topic: &&String| {
+        subtopologies
+            .iter()
+            .flat_map(|subtopology| &subtopology.inputs)
+            .any(|input| input.name == **topic)
+    };
+
+    if let Some(topic) = settings
+        .dead_letter_topic
+        .as_ref()
+        .filter(|topic| is_input(topic) || plan.description.is_matched(topic))
+    {
+        let problem = "which the application reads, so a record could fail for ever; choose \
+                       another topic";
+        return Err(StreamsError::Config(format!(
+            "errors.dead.letter.queue.topic.name is {topic}, {problem}"
+        )));
+    }
+
+    Ok(())
 }
 
 fn state_dir_error(root: &Path, error: &std::io::Error) -> StreamsError {

@@ -458,37 +458,12 @@ impl Config {
             ));
         }
 
-        let exactly_once = match given.get("processing.guarantee").map(|text| text.trim()) {
-            None | Some("exactly_once_v2") => true,
-            Some("at_least_once") => false,
-            Some(other) => {
-                return Err(invalid_value(
-                    "processing.guarantee",
-                    other,
-                    "exactly_once_v2 or at_least_once",
-                ));
-            }
-        };
-
+        let exactly_once = is_exactly_once(given)?;
         let server = given
             .get("application.server")
             .map(|text| text.trim())
             .filter(|text| !text.is_empty())
-            .map(|text| {
-                let parts = split_host_port(
-                    text.split_once("://").map_or(text, |(_, rest)| rest),
-                    BracketMode::Paired,
-                );
-                let endpoint = parts.and_then(|(host, port)| {
-                    Some(Endpoint {
-                        host: host.to_owned(),
-                        port: port.parse().ok()?,
-                    })
-                });
-                endpoint
-                    .filter(|endpoint| !endpoint.host.is_empty())
-                    .ok_or_else(|| invalid_value("application.server", text, "HOST:PORT"))
-            });
+            .map(parse_endpoint);
 
         let isolation = if exactly_once {
             "read_committed"
@@ -614,6 +589,34 @@ impl Config {
             global,
             producer,
         })
+    }
+}
+
+/// Parses `application.server`, which may have a scheme.
+fn parse_endpoint(text: &str) -> Result<Endpoint, StreamsError> {
+    let address = text.split_once("://").map_or(text, |(_, rest)| rest);
+    let endpoint = split_host_port(address, BracketMode::Paired).and_then(|(host, port)| {
+        Some(Endpoint {
+            host: host.to_owned(),
+            port: port.parse().ok()?,
+        })
+    });
+
+    endpoint
+        .filter(|endpoint| !endpoint.host.is_empty())
+        .ok_or_else(|| invalid_value("application.server", text, "HOST:PORT"))
+}
+
+/// Returns whether `processing.guarantee` is exactly once, which is the default.
+fn is_exactly_once(given: &Properties) -> Result<bool, StreamsError> {
+    match given.get("processing.guarantee").map(|text| text.trim()) {
+        None | Some("exactly_once_v2") => Ok(true),
+        Some("at_least_once") => Ok(false),
+        Some(other) => Err(invalid_value(
+            "processing.guarantee",
+            other,
+            "exactly_once_v2 or at_least_once",
+        )),
     }
 }
 

@@ -168,6 +168,17 @@ pub(super) struct TaskOpener {
     pub(super) are_new: bool,
 }
 
+/// The offsets that decide where a task starts.
+struct KnownOffsets<'a> {
+    firsts: &'a ListedOffsets,
+    ends: &'a ListedOffsets,
+    committed: &'a Offsets,
+    /// The offsets to resume from, which may also come from a backup or from the offset file.
+    stored: &'a Offsets,
+    /// Where the leader epoch of each stored offset ends, which reveals a truncation.
+    epoch_ends: &'a ListedOffsets,
+}
+
 impl TaskOpener {
     /// Opens the tasks, without starting to fetch.
     pub(super) async fn open(self) -> Result<Vec<OpenTask>, StreamsError> {
@@ -185,25 +196,7 @@ impl TaskOpener {
             self.prune_offset_file(&topics);
         }
 
-        let mut works = Vec::new();
-        for (ids, role) in [
-            (&self.tasks.active, TaskRole::Restoring),
-            (&self.tasks.standby, TaskRole::Standby),
-        ] {
-            for id in ids {
-                works.push(self.work(*id, role, &topics).await?);
-            }
-        }
-
-        // Standbys need offsets only for source changelogs or, without EOS, for stream times.
-        for work in works
-            .iter_mut()
-            .filter(|work| work.role == TaskRole::Standby && app.config.exactly_once)
-        {
-            work.inputs
-                .retain(|input| work.logs.iter().any(|log| log.partition == input.partition));
-        }
-
+        let mut works = self.create_tasks(&topics).await?;
         let inputs: Vec<TopicPartition> = works
             .iter()
             .flat_map(|work| &work.inputs)
@@ -267,77 +260,17 @@ impl TaskOpener {
 
         app.status().first_start.learn(&in_group);
         let (stored, copied) = self.stored_offsets(&works, &in_group);
-        let epoch_ends = offsets::epoch_ends(app, &stored).await?;
+        let known_offsets = KnownOffsets {
+            firsts: &firsts,
+            ends: &ends,
+            committed: &committed,
+            stored: &stored,
+            epoch_ends: &offsets::epoch_ends(app, &stored).await?,
+        };
 
         for work in &mut works {
             for input in std::mem::take(&mut work.inputs) {
-                let Input {
-                    index,
-                    partition,
-                    topic_id,
-                    ..
-                } = input;
-                let first = offset_in(&firsts, &partition);
-                let end = offset_in(&ends, &partition);
-                let known = stored.get(&partition);
-                let is_active = work.role != TaskRole::Standby;
-                let mut start = known.cloned().unwrap_or_default();
-
-                match epoch_ends.get(&partition) {
-                    Some(&kept) if kept < start.offset => {
-                        if is_active {
-                            self.report_truncation(
-                                work.id,
-                                index,
-                                &partition,
-                                (kept, start.offset),
-                            )?;
-                        }
-
-                        start = OffsetAndMetadata {
-                            offset: kept.min(end),
-                            leader_epoch: None,
-                            ..start
-                        };
-                        work.must_commit = true;
-                    }
-                    Some(_) => {}
-                    // Clear an unknown leader epoch, or the reader would wait for a leader with
-                    // that epoch.
-                    None => start.leader_epoch = None,
-                }
-
-                if known.is_none() || !(first..=end).contains(&start.offset) {
-                    let offset = if is_active {
-                        self.reset(work.id, index, &partition, known, (first, end))
-                            .await?
-                    } else {
-                        first
-                    };
-
-                    // Commit even for an empty partition: a second reset to the end would skip new
-                    // records.
-                    let may_skip = is_active
-                        && self.link.is_some()
-                        && self.policy(work.id, index, &partition) != OffsetReset::Earliest;
-                    work.must_commit |= known.is_some() || offset != first || may_skip;
-                    start = OffsetAndMetadata {
-                        offset,
-                        leader_epoch: None,
-                        ..start
-                    };
-                }
-
-                work.must_commit |= known.is_some() && !committed.contains_key(&partition);
-                work.task.load_store_times(&start.metadata);
-                let mut input = Input::new(index, partition, topic_id, start, end);
-                input.is_committed =
-                    is_active && committed.get(&input.partition) == Some(&input.committed);
-
-                if self.policy(work.id, index, &input.partition) == OffsetReset::Latest {
-                    input.first_partitions =
-                        app.status().first_start.partitions(&input.partition.topic);
-                }
+                let input = self.position_input(work, input, &known_offsets).await?;
                 work.inputs.push(input);
             }
 
@@ -373,6 +306,106 @@ impl TaskOpener {
         }
 
         Ok(works)
+    }
+
+    /// Creates the active and the standby tasks, whose offsets are not known yet.
+    async fn create_tasks(&self, topics: &Metadata) -> Result<Vec<OpenTask>, StreamsError> {
+        let mut works = Vec::new();
+        for (ids, role) in [
+            (&self.tasks.active, TaskRole::Restoring),
+            (&self.tasks.standby, TaskRole::Standby),
+        ] {
+            for id in ids {
+                works.push(self.work(*id, role, topics).await?);
+            }
+        }
+
+        // Standbys need offsets only for source changelogs or, without EOS, for stream times.
+        for work in works
+            .iter_mut()
+            .filter(|work| work.role == TaskRole::Standby && self.app.config.exactly_once)
+        {
+            work.inputs
+                .retain(|input| work.logs.iter().any(|log| log.partition == input.partition));
+        }
+
+        Ok(works)
+    }
+
+    /// Returns the input with the offset at which the task starts to read it.
+    async fn position_input(
+        &self,
+        work: &mut OpenTask,
+        input: Input,
+        offsets: &KnownOffsets<'_>,
+    ) -> Result<Input, StreamsError> {
+        let Input {
+            index,
+            partition,
+            topic_id,
+            ..
+        } = input;
+        let first = offset_in(offsets.firsts, &partition);
+        let end = offset_in(offsets.ends, &partition);
+        let known = offsets.stored.get(&partition);
+        let is_active = work.role != TaskRole::Standby;
+        let mut start = known.cloned().unwrap_or_default();
+
+        match offsets.epoch_ends.get(&partition) {
+            Some(&kept) if kept < start.offset => {
+                if is_active {
+                    self.report_truncation(work.id, index, &partition, (kept, start.offset))?;
+                }
+
+                start = OffsetAndMetadata {
+                    offset: kept.min(end),
+                    leader_epoch: None,
+                    ..start
+                };
+                work.must_commit = true;
+            }
+            Some(_) => {}
+            // Clear an unknown leader epoch, or the reader would wait for a leader with
+            // that epoch.
+            None => start.leader_epoch = None,
+        }
+
+        if known.is_none() || !(first..=end).contains(&start.offset) {
+            let offset = if is_active {
+                self.reset(work.id, index, &partition, known, (first, end))
+                    .await?
+            } else {
+                first
+            };
+
+            // Commit even for an empty partition: a second reset to the end would skip new
+            // records.
+            let may_skip = is_active
+                && self.link.is_some()
+                && self.policy(work.id, index, &partition) != OffsetReset::Earliest;
+            work.must_commit |= known.is_some() || offset != first || may_skip;
+            start = OffsetAndMetadata {
+                offset,
+                leader_epoch: None,
+                ..start
+            };
+        }
+
+        work.must_commit |= known.is_some() && !offsets.committed.contains_key(&partition);
+        work.task.load_store_times(&start.metadata);
+        let mut input = Input::new(index, partition, topic_id, start, end);
+        input.is_committed =
+            is_active && offsets.committed.get(&input.partition) == Some(&input.committed);
+
+        if self.policy(work.id, index, &input.partition) == OffsetReset::Latest {
+            input.first_partitions = self
+                .app
+                .status()
+                .first_start
+                .partitions(&input.partition.topic);
+        }
+
+        Ok(input)
     }
 
     /// Removes backed-up offsets of deleted topics, and detects recreated topics.

@@ -160,30 +160,7 @@ pub(super) async fn run(
         .map_err(java_exception::wrap_future_error)?;
 
     if !execution.is_additional && !under_way.is_empty() {
-        if session.compat() {
-            return Err(TerseError::new(IN_PROGRESS_MESSAGE, Vec::new()).into());
-        }
-
-        let names = under_way
-            .keys()
-            .take(5)
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(", ");
-        let more = if under_way.len() > 5 {
-            " and others"
-        } else {
-            ""
-        };
-        let failure = Failure::new(format!(
-            "reassignments are already in progress for {names}{more}"
-        ));
-        return Err(failure
-            .advise(
-                "use --list to see them, or --additional to start this plan anyway or change their \
-                 throttle",
-            )
-            .into());
+        return Err(in_progress_error(session, under_way.keys()));
     }
 
     let registered = RegisteredBrokers::fetch(admin)
@@ -220,21 +197,7 @@ pub(super) async fn run(
                 Some(disks) => disks,
                 None => Disks::read(session, admin, &registered).await,
             };
-            let summary = Summary::new(
-                &current,
-                &proposed,
-                &disks,
-                u64::try_from(execution.throttle).ok(),
-            );
-
-            if !execution.is_dry_run && !session.quiet() {
-                let table = summary.moves_table().render(session.width(), false);
-                writeln!(session.err, "{table}")?;
-            }
-
-            summary.announce(session)?;
-            summary.warn(session, &disks);
-            stalls::warn(session, admin, &summary.moves).await;
+            summarize(session, admin, &current, &proposed, &disks, execution).await?;
         }
 
         if execution.is_dry_run {
@@ -304,12 +267,10 @@ pub(super) async fn run(
         .collect();
 
     if session.format() == Format::Json {
-        let failed: Vec<Value> =
-            failed.iter().map(|(partition, error)| json!({"partition": partition.to_string(), "error": message(error)})).collect();
-        print_json(
-            session,
-            &json!({"rollback": rollback, "started": started, "failed": failed}),
-        )?;
+        let to_json = |(partition, error): &(&TopicPartition, &ClientError)| json!({"partition": partition.to_string(), "error": message(error)});
+        let failed: Vec<Value> = failed.iter().map(to_json).collect();
+        let result = json!({"rollback": rollback, "started": started, "failed": failed});
+        print_json(session, &result)?;
     }
 
     if !failed.is_empty() {
@@ -337,6 +298,64 @@ pub(super) async fn run(
     }
 
     Ok((Exit::SUCCESS, true))
+}
+
+/// Returns the error for a plan that must wait for the reassignments of these partitions.
+fn in_progress_error<'a>(
+    session: &Session,
+    partitions: impl ExactSizeIterator<Item = &'a TopicPartition>,
+) -> anyhow::Error {
+    const MAX_NAMES: usize = 5;
+    if session.compat() {
+        return TerseError::new(IN_PROGRESS_MESSAGE, Vec::new()).into();
+    }
+
+    let more = if partitions.len() > MAX_NAMES {
+        " and others"
+    } else {
+        ""
+    };
+    let names: Vec<String> = partitions
+        .take(MAX_NAMES)
+        .map(ToString::to_string)
+        .collect();
+    let names = names.join(", ");
+
+    Failure::new(format!(
+        "reassignments are already in progress for {names}{more}"
+    ))
+    .advise(
+        "use --list to see them, or --additional to start this plan anyway or change their \
+             throttle",
+    )
+    .into()
+}
+
+/// Says on standard error what the moves will copy, and what could stall them.
+async fn summarize(
+    session: &mut Session,
+    admin: &Admin,
+    current: &Assignment,
+    proposed: &Assignment,
+    disks: &Disks,
+    execution: &ExecuteOptions,
+) -> anyhow::Result<()> {
+    let summary = Summary::new(
+        current,
+        proposed,
+        disks,
+        u64::try_from(execution.throttle).ok(),
+    );
+
+    if !execution.is_dry_run && !session.quiet() {
+        let table = summary.moves_table().render(session.width(), false);
+        writeln!(session.err, "{table}")?;
+    }
+
+    summary.announce(session)?;
+    summary.warn(session, disks);
+    stalls::warn(session, admin, &summary.moves).await;
+    Ok(())
 }
 
 /// After a partial failure, reports which moves started and how to continue.

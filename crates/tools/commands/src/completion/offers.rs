@@ -149,41 +149,7 @@ pub(super) fn complete_value<'a>(
         Kind::ConfigNames => {
             return answer(typed, property_names(session, call, PropertyScope::Entity));
         }
-        Kind::Pairs(pairs) => match typed.split_once('=') {
-            Some((name, value)) => {
-                typed = value.rsplit(['[', ',']).next().unwrap_or(value);
-                let offer = |text: String| {
-                    if value.starts_with('[') || text.ends_with(':') {
-                        Candidate::open(text)
-                    } else {
-                        Candidate::new(text)
-                    }
-                };
-                let values =
-                    properties::values(pairs, call.entity_type().unwrap_or("topics"), name);
-                return answer(typed, values.into_iter().map(offer).collect());
-            }
-            // `kafka-features disable` takes a feature without a level.
-            None if matches!(pairs, PropertyScope::Features)
-                && call.operands.iter().any(|word| word == "disable") =>
-            {
-                return answer(typed, property_names(session, call, pairs));
-            }
-            None => {
-                let with_sign = |name: Candidate| Candidate {
-                    text: format!("{}=", name.text),
-                    is_open: true,
-                    ..name
-                };
-                return answer(
-                    typed,
-                    property_names(session, call, pairs)
-                        .into_iter()
-                        .map(with_sign)
-                        .collect(),
-                );
-            }
-        },
+        Kind::Pairs(scope) => return Some(complete_pair(session, call, scope, typed)),
         Kind::States(groups) => to_strings(groups.states().iter().map(|state| state.name())),
         Kind::Operations => acls::operation_names(),
         Kind::OperationsAndRoles => acls::operation_names()
@@ -212,29 +178,66 @@ pub(super) fn complete_value<'a>(
         ),
         Kind::OffsetSpecs => to_strings(get_offsets::TIME_KEYWORDS.iter().map(|(word, ..)| *word)),
         Kind::SchemaActions => to_strings(schemas::ACTIONS.iter().map(|action| action.name)),
-        Kind::ConnectActions => {
-            // The command is defined in another crate, so read its actions from its usage text.
-            let usage = call.command.clone().render_usage().to_string();
-            let words = usage.lines().filter_map(|line| {
-                line.trim()
-                    .strip_prefix("ottla connect ")?
-                    .split(' ')
-                    .next()
-            });
-            let actions = words
-                .filter(|word| word.starts_with(typed))
-                .map(Candidate::new);
-            return answer(
-                typed,
-                actions
-                    .chain(paths(typed, &[".properties", ".json"]))
-                    .collect(),
-            );
-        }
+        Kind::ConnectActions => return answer(typed, connect_actions(call, typed)),
         Kind::Classes => to_strings(run_class::CLASSES.iter().map(|(_, class, _)| *class)),
     };
 
     answer(typed, names.into_iter().map(Candidate::new).collect())
+}
+
+/// Completes the name or the value of `NAME=VALUE`.
+fn complete_pair<'a>(
+    session: &Session,
+    call: &Invocation,
+    scope: PropertyScope,
+    typed: &'a str,
+) -> Completion<'a> {
+    let Some((name, value)) = typed.split_once('=') else {
+        let mut names = property_names(session, call, scope);
+
+        // `kafka-features disable` takes a feature without a level.
+        let takes_no_value = matches!(scope, PropertyScope::Features)
+            && call.operands.iter().any(|word| word == "disable");
+        if !takes_no_value {
+            for name in &mut names {
+                name.text.push('=');
+                name.is_open = true;
+            }
+        }
+        return Completion {
+            typed,
+            offers: Candidates::Names(names),
+        };
+    };
+
+    let offer = |text: String| {
+        if value.starts_with('[') || text.ends_with(':') {
+            Candidate::open(text)
+        } else {
+            Candidate::new(text)
+        }
+    };
+    let values = properties::values(scope, call.entity_type().unwrap_or("topics"), name);
+    Completion {
+        typed: value.rsplit(['[', ',']).next().unwrap_or(value),
+        offers: Candidates::Names(values.into_iter().map(offer).collect()),
+    }
+}
+
+/// Returns the actions of `ottla connect`, and the files that it can run.
+fn connect_actions(call: &Invocation, typed: &str) -> Vec<Candidate> {
+    // The command is defined in another crate, so read its actions from its usage text.
+    let usage = call.command.clone().render_usage().to_string();
+    let actions = usage.lines().filter_map(|line| {
+        let arguments = line.trim().strip_prefix("ottla connect ")?;
+        arguments.split(' ').next()
+    });
+
+    actions
+        .filter(|action| action.starts_with(typed))
+        .map(Candidate::new)
+        .chain(paths(typed, &[".properties", ".json"]))
+        .collect()
 }
 
 fn property_names(session: &Session, call: &Invocation, pairs: PropertyScope) -> Vec<Candidate> {

@@ -56,24 +56,11 @@ pub(super) async fn collect_snapshot(
 ) -> anyhow::Result<Result<Snapshot, Unreachable>> {
     let cluster = match Cluster::connect(config, CLIENT_ID).await {
         Ok(cluster) => cluster,
-        Err(error) => {
-            let unreachable = unreachable(&error);
-            let is_mistake = error.is_unsupported_version()
-                || (error.authentication().is_some() && !unreachable.has_expired);
-            return if is_mistake {
-                Err(error.into())
-            } else {
-                Ok(Err(unreachable))
-            };
-        }
+        Err(error) => return unreachable_or_mistake(error).map(Err),
     };
     cluster.close();
 
-    if cluster.is_of_controllers() {
-        return Err(Failure::new("controllers do not describe partitions")
-            .advise("specify brokers with --bootstrap-server")
-            .into());
-    }
+    check_is_of_brokers(&cluster)?;
 
     let options = ConnectionOptions {
         setup_timeout: limit,
@@ -92,34 +79,38 @@ pub(super) async fn collect_snapshot(
         .metadata()
         .brokers
         .values()
-        .map(|it| (it.id, route(&it.host, it.port)))
+        .map(|broker| (broker.id, route(&broker.host, broker.port)))
         .collect();
-    let mut visits = BrokerProbes::default();
-    let (quorum, ()) = tokio::join!(quorum(&routes), visits.add(&routes));
+    let mut probes = BrokerProbes::default();
+    let (quorum, ()) = tokio::join!(quorum(&routes), probes.add(&routes));
 
-    let (source, metadata) = match visits.newest_metadata(&quorum).await {
+    let (source, metadata) = match probes.newest_metadata(&quorum).await {
         Ok(found) => found,
         Err(unreachable) => {
             let problem = ottla_client::internal::reachability(&cluster).diagnosis();
             return Ok(Err(Unreachable {
-                advice: problem.map(|it| advertised::explain(&it, advertised::FLAG)),
+                advice: problem.map(|problem| advertised::explain(&problem, advertised::FLAG)),
                 ..unreachable
             }));
         }
     };
 
     // Recompute the live brokers, because the bootstrap server's metadata may have been stale.
-    let running: BTreeSet<i32> = metadata.brokers.iter().map(|it| it.node_id).collect_set();
-    visits.brokers.retain(|id, _| running.contains(id));
-    visits.connections.retain(|id, _| running.contains(id));
+    let running: BTreeSet<i32> = metadata
+        .brokers
+        .iter()
+        .map(|broker| broker.node_id)
+        .collect_set();
+    probes.brokers.retain(|id, _| running.contains(id));
+    probes.connections.retain(|id, _| running.contains(id));
     let unvisited = metadata
         .brokers
         .iter()
-        .filter(|it| !visits.brokers.contains_key(&it.node_id));
+        .filter(|broker| !probes.brokers.contains_key(&broker.node_id));
     let routes: Vec<(i32, BrokerConnector)> = unvisited
-        .map(|it| (it.node_id, route(&it.host, it.port)))
+        .map(|broker| (broker.node_id, route(&broker.host, broker.port)))
         .collect();
-    visits.add(&routes).await;
+    probes.add(&routes).await;
 
     let BrokerProbes {
         mut brokers,
@@ -131,20 +122,12 @@ pub(super) async fn collect_snapshot(
         notices,
         tiers,
         sizes,
-    } = visits;
+    } = probes;
 
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
 
-    // Find live brokers that are unlisted because they lack this listener. An ISR member is live,
-    // unless it is the last member and is listed as fenced.
-    for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
-        if fenced.is_ok() || partition.isr_nodes.len() > 1 {
-            for id in &partition.isr_nodes {
-                brokers.entry(*id).or_insert_with(broker_without_address);
-            }
-        }
-    }
+    add_unlisted_brokers(&mut brokers, &metadata, fenced.is_ok());
 
     let mut topics = Vec::new();
     let mut unlisted_topics = None;
@@ -187,14 +170,14 @@ pub(super) async fn collect_snapshot(
             partitions,
         });
 
-    let mut facts = Snapshot {
+    let mut snapshot = Snapshot {
         now_ms: SystemClock::new().now_ms(),
         cluster_id: metadata.cluster_id,
         brokers,
         racks: metadata
             .brokers
             .into_iter()
-            .filter_map(|it| Some((it.node_id, it.rack?)))
+            .filter_map(|broker| Some((broker.node_id, broker.rack?)))
             .collect_map(),
         unlisted_brokers: fenced.err(),
         damage,
@@ -216,52 +199,111 @@ pub(super) async fn collect_snapshot(
     };
 
     if is_whole {
-        let (found, gap) = hanging::find(&connections, &facts).await;
-        facts.hanging = found;
-        facts.unlisted_hanging = gap;
+        find_transactions(&mut snapshot, &connections, limit).await;
 
-        // Markers cannot be written while a broker is down, which is reported already.
-        if facts.brokers.keys().all(|&id| facts.is_responding(id)) {
-            facts.incomplete = incomplete::find(&connections, limit).await;
-        }
-
-        if !facts.tiers.is_empty()
-            || facts
+        let has_tiering = !snapshot.tiers.is_empty()
+            || snapshot
                 .topics
                 .iter()
-                .any(|topic| topic.name == METADATA_TOPIC)
-        {
-            (facts.uploads, facts.unlisted_uploads) =
-                uploads::find(&source, &connections, &facts, &sizes).await;
+                .any(|topic| topic.name == METADATA_TOPIC);
+        if has_tiering {
+            (snapshot.uploads, snapshot.unlisted_uploads) =
+                uploads::find(&source, &connections, &snapshot, &sizes).await;
         }
     }
 
     // List reassignments last, because a timeout at the controller closes the connection.
-    if facts
-        .partitions()
-        .any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len())
-    {
-        facts.adding = match facts.quorum {
-            Quorum::Leaderless(_) => Err(DataGap::transient(
-                "only the quorum's leader knows which replicas are being moved",
-            )),
-            Quorum::Led(_) => adding_replicas(&source).await,
-            // In ZooKeeper mode, only the controller broker can list reassignments.
-            Quorum::Unknown(_) => {
-                adding_replicas(connections.get(&metadata.controller_id).unwrap_or(&source)).await
+    let controller = connections.get(&metadata.controller_id).unwrap_or(&source);
+    find_reassignments(&mut snapshot, &source, controller).await;
+
+    if is_whole && matches!(snapshot.quorum, Quorum::Led(_)) {
+        snapshot.balancer = fetch_balancer_status(&source).await;
+    }
+
+    Ok(Ok(snapshot))
+}
+
+/// Separates a cluster that does not answer, which is a finding, from a mistake in the command.
+fn unreachable_or_mistake(error: ClientError) -> anyhow::Result<Unreachable> {
+    let unreachable = unreachable(&error);
+    let is_mistake = error.is_unsupported_version()
+        || (error.authentication().is_some() && !unreachable.has_expired);
+
+    if is_mistake {
+        Err(error.into())
+    } else {
+        Ok(unreachable)
+    }
+}
+
+fn check_is_of_brokers(cluster: &Cluster) -> Result<(), Failure> {
+    if cluster.is_of_controllers() {
+        return Err(Failure::new("controllers do not describe partitions")
+            .advise("specify brokers with --bootstrap-server"));
+    }
+    Ok(())
+}
+
+/// Adds the live brokers that are unlisted because they lack this listener.
+///
+/// An ISR member is live, unless it is the last member and is listed as fenced.
+fn add_unlisted_brokers(
+    brokers: &mut BTreeMap<i32, Broker>,
+    metadata: &MetadataResponse,
+    knows_fenced_brokers: bool,
+) {
+    for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
+        if knows_fenced_brokers || partition.isr_nodes.len() > 1 {
+            for id in &partition.isr_nodes {
+                brokers.entry(*id).or_insert_with(broker_without_address);
             }
-        };
+        }
+    }
+}
+
+/// Adds the transactions that hang, or that their coordinator cannot complete.
+async fn find_transactions(
+    snapshot: &mut Snapshot,
+    connections: &BTreeMap<i32, Connection>,
+    limit: Duration,
+) {
+    (snapshot.hanging, snapshot.unlisted_hanging) = hanging::find(connections, snapshot).await;
+
+    // Markers cannot be written while a broker is down, which is reported already.
+    if snapshot
+        .brokers
+        .keys()
+        .all(|&id| snapshot.is_responding(id))
+    {
+        snapshot.incomplete = incomplete::find(connections, limit).await;
+    }
+}
+
+/// Adds the replicas that are still being copied, if any replica is out of sync.
+async fn find_reassignments(snapshot: &mut Snapshot, source: &Connection, controller: &Connection) {
+    let is_any_out_of_sync = snapshot
+        .partitions()
+        .any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len());
+    if !is_any_out_of_sync {
+        return;
     }
 
-    if is_whole && matches!(facts.quorum, Quorum::Led(_)) {
-        facts.balancer = send_once(&source, &balancer_status::request())
-            .await
-            .ok()
-            .and_then(|it| balancer_status::extract_status(&it))
-            .into();
-    }
+    snapshot.adding = match snapshot.quorum {
+        Quorum::Leaderless(_) => Err(DataGap::transient(
+            "only the quorum's leader knows which replicas are being moved",
+        )),
+        Quorum::Led(_) => adding_replicas(source).await,
+        // In ZooKeeper mode, only the controller broker can list reassignments.
+        Quorum::Unknown(_) => adding_replicas(controller).await,
+    };
+}
 
-    Ok(Ok(facts))
+/// Returns null if the controller has no balancer, or does not answer.
+async fn fetch_balancer_status(source: &Connection) -> Value {
+    let response = send_once(source, &balancer_status::request()).await.ok();
+    response
+        .and_then(|response| balancer_status::extract_status(&response))
+        .into()
 }
 
 fn unreachable(error: &ClientError) -> Unreachable {

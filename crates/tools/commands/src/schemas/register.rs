@@ -119,20 +119,16 @@ pub(super) async fn run(
         ));
     }
 
-    let publication = if exists {
+    let mode = if exists {
         PublishMode::LookUp
     } else {
         PublishMode::Register
     };
-
     let registered = if is_dry && !exists {
         None
     } else {
-        Some(
-            schema
-                .publish(registry, subject, publication, candidate.normalize)
-                .await?,
-        )
+        let published = schema.publish(registry, subject, mode, candidate.normalize);
+        Some(published.await?)
     };
 
     let (version, id) = registered.as_ref().map_or((None, None), |registered| {
@@ -157,28 +153,20 @@ pub(super) async fn run(
         return Ok(Exit::SUCCESS);
     }
 
+    let verb = if is_dry {
+        "Would register"
+    } else {
+        "Registered"
+    };
     for import in &imports {
-        writeln!(
-            session.out,
-            "{} the import {}.",
-            if is_dry {
-                "Would register"
-            } else {
-                "Registered"
-            },
-            printable(import)
-        )?;
+        writeln!(session.out, "{verb} the import {}.", printable(import))?;
     }
 
-    let target = format!(
-        "{}'{subject}'",
-        if is_new_subject {
-            "the new subject "
-        } else {
-            ""
-        }
-    );
-
+    let target = if is_new_subject {
+        format!("the new subject '{subject}'")
+    } else {
+        format!("'{subject}'")
+    };
     let version = or_dash(&version);
     let id = or_dash(&id);
     let sentence = if exists {

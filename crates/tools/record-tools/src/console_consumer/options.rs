@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use clap::Command;
+use clap::{Arg, Command};
 use ottla_cli::args::{self, Options, connection_args, file, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Failure, Usage};
@@ -65,96 +65,9 @@ pub(super) fn command() -> Command {
         ))
         .mut_args(|arg| arg.help_heading("Connection"))
         .next_help_heading("What to read")
-        .args([
-            value("topic", "TOPIC", "Topics to read, separated by commas"),
-            value(
-                "topic-id",
-                "ID",
-                "Topic ID, if --remote finds a name more than once",
-            ),
-            value(
-                "include",
-                "REGEX",
-                "Read all topics matching a regular expression",
-            )
-            .long_help(
-                "Read all topics matching a regular expression. It must match the whole name. \
-                 Topics created later are included",
-            ),
-            value(
-                "partition",
-                "N",
-                "Read only these partitions, such as 0,2,5-7",
-            ),
-            value("key", "KEY", "Print only records with this key").long_help(
-                "Print only records with this key. Reads only the partitions that the Java \
-                 client, librdkafka and Sarama would choose, unless --partition or \
-                 --all-partitions is given. For binary keys, add --key-deserializer, such as long \
-                 or hex",
-            ),
-            partitioner_flag::arg("Search only where this hash puts --key", "all three"),
-            flag("all-partitions", "Search all partitions for --key").long_help(
-                "Search all partitions for --key. Use this if partitions were added, or the \
-                 producer has a custom partitioner",
-            ),
-            value("group", "GROUP", "Join a consumer group and commit offsets").long_help(
-                "Join a consumer group and commit offsets. Resumes from the group's committed \
-                 offsets and shares the partitions with other members. Without this flag or \
-                 group.id, all partitions are read and no group is created",
-            ),
-            value(
-                "isolation-level",
-                "LEVEL",
-                "read_committed or read_uncommitted",
-            )
-            .long_help(
-                "read_committed or read_uncommitted. read_committed excludes records from open and \
-                 aborted transactions [default: read_uncommitted, or read_committed with --latest]",
-            ),
-        ])
+        .args(source_args())
         .next_help_heading("Where to start and to end")
-        .args([
-            flag("from-beginning", "Start at the oldest record").long_help(
-                "Start at the oldest record. A group with committed offsets resumes from those \
-                 instead",
-            ),
-            value(
-                "offset",
-                "OFFSET",
-                "Start offset, earliest, latest, or a range",
-            )
-            .long_help(
-                "Start offset, earliest, latest, or a range. A single offset requires --partition. \
-                 A range applies to each partition: 100..200 excludes 200, 100..=200 includes it, \
-                 and either side can be omitted. The command does not wait for the end of a range \
-                 to be written",
-            ),
-            value(
-                "from",
-                "TIME",
-                "Start at this time, such as -2h or 2026-01-31",
-            )
-            .long_help(
-                "Start at this time, such as -2h or 2026-01-31. Accepts RFC 3339 \
-                 (2026-01-31T08:30:00Z), a date in UTC, epoch milliseconds, a relative time, or \
-                 now",
-            ),
-            value("to", "TIME", "Stop before this time").long_help(
-                "Stop before this time. If it is in the future, records are printed until then. \
-                 Accepts the same formats as --from",
-            ),
-            value("tail", "N", "Start with the last N records").long_help(
-                "Start with the last N records. They are chosen by timestamp across all \
-                 partitions. With filters, these are the last N matches",
-            ),
-            flag("exit-at-end", "Exit after the existing records"),
-            value("max-messages", "N", "Exit after this many records"),
-            value(
-                "timeout-ms",
-                "MS",
-                "Exit if no record arrives for this long",
-            ),
-        ])
+        .args(range_args())
         .next_help_heading("Which records to print")
         .args([
             flag("latest", "Print the current value of each key and exit").long_help(
@@ -260,6 +173,101 @@ pub(super) fn command() -> Command {
         );
 
     args::with_general_args(command)
+}
+
+fn source_args() -> Vec<Arg> {
+    vec![
+        value("topic", "TOPIC", "Topics to read, separated by commas"),
+        value(
+            "topic-id",
+            "ID",
+            "Topic ID, if --remote finds a name more than once",
+        ),
+        value(
+            "include",
+            "REGEX",
+            "Read all topics matching a regular expression",
+        )
+        .long_help(
+            "Read all topics matching a regular expression. It must match the whole name. \
+             Topics created later are included",
+        ),
+        value(
+            "partition",
+            "N",
+            "Read only these partitions, such as 0,2,5-7",
+        ),
+        value("key", "KEY", "Print only records with this key").long_help(
+            "Print only records with this key. Reads only the partitions that the Java \
+             client, librdkafka and Sarama would choose, unless --partition or \
+             --all-partitions is given. For binary keys, add --key-deserializer, such as long \
+             or hex",
+        ),
+        partitioner_flag::arg("Search only where this hash puts --key", "all three"),
+        flag("all-partitions", "Search all partitions for --key").long_help(
+            "Search all partitions for --key. Use this if partitions were added, or the \
+             producer has a custom partitioner",
+        ),
+        value("group", "GROUP", "Join a consumer group and commit offsets").long_help(
+            "Join a consumer group and commit offsets. Resumes from the group's committed \
+             offsets and shares the partitions with other members. Without this flag or \
+             group.id, all partitions are read and no group is created",
+        ),
+        value(
+            "isolation-level",
+            "LEVEL",
+            "read_committed or read_uncommitted",
+        )
+        .long_help(
+            "read_committed or read_uncommitted. read_committed excludes records from open and \
+             aborted transactions [default: read_uncommitted, or read_committed with --latest]",
+        ),
+    ]
+}
+
+fn range_args() -> Vec<Arg> {
+    vec![
+        flag("from-beginning", "Start at the oldest record").long_help(
+            "Start at the oldest record. A group with committed offsets resumes from those \
+             instead",
+        ),
+        value(
+            "offset",
+            "OFFSET",
+            "Start offset, earliest, latest, or a range",
+        )
+        .long_help(
+            "Start offset, earliest, latest, or a range. A single offset requires --partition. \
+             A range applies to each partition: 100..200 excludes 200, 100..=200 includes it, \
+             and either side can be omitted. The command does not wait for the end of a range \
+             to be written",
+        ),
+        value(
+            "from",
+            "TIME",
+            "Start at this time, such as -2h or 2026-01-31",
+        )
+        .long_help(
+            "Start at this time, such as -2h or 2026-01-31. Accepts RFC 3339 \
+             (2026-01-31T08:30:00Z), a date in UTC, epoch milliseconds, a relative time, or \
+             now",
+        ),
+        value("to", "TIME", "Stop before this time").long_help(
+            "Stop before this time. If it is in the future, records are printed until then. \
+             Accepts the same formats as --from",
+        ),
+        value("tail", "N", "Start with the last N records").long_help(
+            "Start with the last N records. They are chosen by timestamp across all \
+             partitions. With filters, these are the last N matches",
+        ),
+        flag("exit-at-end", "Exit after the existing records"),
+        value("max-messages", "N", "Exit after this many records"),
+        value(
+            "timeout-ms",
+            "MS",
+            "Exit if no record arrives for this long",
+        ),
+    ]
 }
 
 /// Where to start in each partition.

@@ -212,12 +212,7 @@ impl Schemas {
             && has_flags == [false; 2]
             && !schema_options::has_registry_flag(options);
         let registry = if is_implicit {
-            // Exported records already have their final bytes, so do not look for a schema.
-            let may_detect = session.terminals.stdout
-                && !is_json
-                && options.has("topic")
-                && !properties.keys().any(|key| is_registry_property(key));
-            if !may_detect {
+            if !may_detect_registry(session, options, properties) {
                 return Ok(without_schemas);
             }
             let Some(local) = find_local_registry(session, options)? else {
@@ -305,34 +300,13 @@ impl Schemas {
         }
 
         // Keys without a schema of their own use the topic's key subject, if it exists.
-        let has_keys = parses_keys
-            || deletes
-            || is_json
-            || options.has("key")
-            || options.has("key-field")
-            || options
-                .values("format")
-                .iter()
-                .any(|template| template.contains("%k"));
+        let has_keys = parses_keys || has_key_flag(options);
         let seeks_key_schema = (has_keys || model.is_some())
             && registry.is_some()
             && serializers[0].is_none()
             && !options.has("plain-keys");
         if choices[0].is_none() && seeks_key_schema {
-            match properties.get("topic") {
-                Some(topic) => {
-                    choices[0] = Some(SchemaChoice::from_key_subject(
-                        topic,
-                        choices[1].as_ref(),
-                        common,
-                    ))
-                }
-                None if session.quiet() => {}
-                None => session.warn(
-                    "without --topic, keys are sent as they are; set their schema with \
-                     --key-subject",
-                ),
-            }
+            choices[0] = key_subject_choice(session, properties, choices[1].as_ref(), common);
         }
 
         // The generator and the CSV reader write plain JSON, also in Confluent's tools.
@@ -369,6 +343,43 @@ impl Schemas {
             only_warns,
         }))
     }
+}
+
+/// Returns whether a local registry may supply schemas that no flag has asked for.
+fn may_detect_registry(session: &Session, options: &Options, properties: &Properties) -> bool {
+    // Exported records already have their final bytes, so do not look for a schema.
+    session.terminals.stdout
+        && options.last("input") != Some("json")
+        && options.has("topic")
+        && !properties.keys().any(|key| is_registry_property(key))
+}
+
+/// Returns whether a flag gives the records keys.
+fn has_key_flag(options: &Options) -> bool {
+    let templates = options.values("format");
+    options.has("tombstone")
+        || options.last("input") == Some("json")
+        || options.has("key")
+        || options.has("key-field")
+        || templates.iter().any(|template| template.contains("%k"))
+}
+
+/// Chooses the schema of the topic's key subject, or warns that there is no topic to name one.
+fn key_subject_choice(
+    session: &mut Session,
+    properties: &Properties,
+    value_choice: Option<&SchemaChoice>,
+    common: CommonProperties,
+) -> Option<SchemaChoice> {
+    let Some(topic) = properties.get("topic") else {
+        if !session.quiet() {
+            session.warn(
+                "without --topic, keys are sent as they are; set their schema with --key-subject",
+            );
+        }
+        return None;
+    };
+    Some(SchemaChoice::from_key_subject(topic, value_choice, common))
 }
 
 impl SchemaChoice {
