@@ -1,4 +1,4 @@
-//! Tests of a replica of a compacted topic that returns after the others have compacted it.
+//! Tests of a broker that returns after the others have compacted or deleted what it has.
 
 use std::os::unix::fs::MetadataExt;
 
@@ -159,4 +159,25 @@ async fn a_short_restart_keeps_the_log_even_if_its_records_look_old() {
 
     cluster.whole("t").await;
     assert_eq!(log_identity(&cluster), identity);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_reads_a_recreated_topic_whose_deletion_its_coordinator_has_missed() {
+    let mut cluster = Cluster::start_with("offsets.topic.num.partitions=1");
+    create(&cluster, "__consumer_offsets", "3");
+    create(&cluster, "t", "1");
+    let consume_one =
+        "kafka-console-consumer --topic t --group g --from-beginning --max-messages 1";
+    put(&connect(&cluster, &[]).await, "key", Some("old")).await;
+    assert_eq!(run_ok(&cluster, consume_one), "old\n");
+
+    assert_eq!(cluster.take(3).terminate(), Some(0));
+    run_ok(&cluster, "kafka-topics --delete --topic t");
+    create(&cluster, "t", "1");
+    cluster.start_nodes(&[3]);
+
+    let producer = connect(&cluster, &[]).await;
+    put(&producer, "key", Some("first")).await;
+    put(&producer, "key", Some("second")).await;
+    assert_eq!(run_ok(&cluster, consume_one), "first\n");
 }

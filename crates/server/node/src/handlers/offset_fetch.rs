@@ -122,6 +122,15 @@ async fn fetch_group(
                 .iter()
                 .map(|topic| topic_error(topic, ErrorCode::TopicAuthorizationFailed)),
         );
+
+        // Differs: Kafka compares topic ids only if the request has them. So a coordinator that
+        // has missed a topic's deletion gives its offsets to the consumers of a new topic with
+        // that name, which skip records or wait for a leader epoch that does not exist.
+        for topic in topics {
+            if let Some(current) = image.topics.topic(&topic.name) {
+                topic.topic_id = current.id;
+            }
+        }
     }
 
     let all = group.topics.is_none();
