@@ -135,6 +135,22 @@ fn an_unreadable_object_is_a_problem_until_its_records_are_given_up() {
 }
 
 #[test]
+fn a_failed_read_is_no_problem_after_another_read_has_covered_its_offset() {
+    let node = Node::start_with_records(1, &[("remote.fetch.max.wait.ms", "20")]);
+    node.inject_fault(Operation::Get, ".log", Fault::Fail(ErrorKind::Denied));
+    wait_until("the read fails", || {
+        node.connect().fetch("t", 0, 3).error_code != 0
+    });
+    assert!(finding(&row(&node), "remoteReadFailing").is_some());
+
+    node.store.clear_faults();
+    wait_until("offset 3 is read with the earlier ones", || {
+        values(&node.connect().fetch("t", 0, 0)).len() > 3
+    });
+    assert_eq!(finding(&row(&node), "remoteReadFailing"), None);
+}
+
+#[test]
 fn a_backup_that_fails_shows_with_its_age() {
     let node = Node::start_with_records(
         1,

@@ -338,7 +338,7 @@ impl RemoteReads {
         }) {
             Ok(read) => {
                 self.account
-                    .fetched(partition, offset, read.records.len(), begun.elapsed());
+                    .fetched(partition, offset, &read.records, begun.elapsed());
                 Ok(read)
             }
             // Retention deleted the offset meanwhile. The retry gets the real error from the log.

@@ -12,6 +12,7 @@ use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::tiers::ReadFailure;
@@ -84,22 +85,35 @@ impl RemoteReadStats {
             .throttle_ms(self.windows, limit, self.clock.monotonic_ms() as i64)
     }
 
-    pub(super) fn fetched(&self, partition: &Partition, offset: i64, bytes: usize, time: Duration) {
+    /// Counts a successful read, which also ends the failure of an offset that it has covered.
+    pub(super) fn fetched(
+        &self,
+        partition: &Partition,
+        offset: i64,
+        records: &[u8],
+        time: Duration,
+    ) {
         let name = partition.topic_partition();
         let mut state = self.state.lock();
+        let now_ms = self.clock.monotonic_ms() as i64;
         state
             .rate
-            .record(self.windows, bytes as f64, self.clock.monotonic_ms() as i64);
+            .record(self.windows, records.len() as f64, now_ms);
+
         let fetches = state.topics.entry(name.topic.clone()).or_default();
         fetches.requests += 1;
-        fetches.bytes += bytes as u64;
+        fetches.bytes += records.len() as u64;
         fetches.time += time;
-        if let Some(last_failure) = state
-            .last_failures
-            .get_mut(name)
-            .filter(|last_failure| last_failure.offset == Some(offset))
+
+        if let Some(failure) = state.last_failures.get_mut(name)
+            && failure.reason.is_some()
+            && let Some(failed_offset) = failure.offset
         {
-            last_failure.reason = None;
+            let last_batch = Batches::new(records).map_while(Result::ok).last();
+            let last_offset = last_batch.map_or(offset, |batch| batch.header().last_offset());
+            if (offset..=last_offset.max(offset)).contains(&failed_offset) {
+                failure.reason = None;
+            }
         }
     }
 
