@@ -3,12 +3,11 @@
 Arguments: bootstrap servers, transactional id, number of the first transaction.
 """
 
-import itertools
 import os
 import random
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -73,27 +72,25 @@ def run_transaction(producer: Producer, consumer: Consumer, name: str, number: i
     report(f"aborted {number}")
 
 
-def run_until_fatal_error(bootstrap: str, name: str, numbers: Iterator[int]) -> None:
+def main() -> None:
+    bootstrap, name, first_number = sys.argv[1:]
     settings = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 1000, "log_level": 2}
     consumer = Consumer({**settings, "group.id": name})
     producer = Producer({**settings, "transactional.id": name})
+
+    number = int(first_number)
     try:
         retry(producer.init_transactions)
-        for number in numbers:
+        while True:
             run_transaction(producer, consumer, name, number)
+            number += 1
             time.sleep(random.uniform(0, 0.15))
     except (KafkaException, TimeoutError) as error:
         report(f"fatal {error!r}")
-    finally:
-        consumer.close()
 
-
-def main() -> None:
-    bootstrap, name, first_number = sys.argv[1:]
-    numbers = itertools.count(int(first_number))
-    while True:
-        run_until_fatal_error(bootstrap, name, numbers)
-        time.sleep(0.5)
+    # librdkafka 2.16 can crash while it destroys a producer that has failed, so start anew instead.
+    time.sleep(0.5)
+    os.execv(sys.executable, [sys.executable, __file__, bootstrap, name, str(number + 1)])
 
 
 if __name__ == "__main__":
