@@ -528,8 +528,8 @@ impl Load<'_> {
                 let read = reader
                     .join()
                     .unwrap_or_else(|_| bail!("a consumer panicked"))?;
-                bytes = bytes + read.0;
-                requests = requests + read.1;
+                bytes += read.0;
+                requests += read.1;
             }
             Ok(())
         })?;

@@ -100,7 +100,7 @@ impl SourceConnector for ScriptedPlugin {
         offsets: Offsets,
     ) -> Result<Box<dyn SourceTask>> {
         let mut script = self.script();
-        script.starts = script.starts + 1;
+        script.starts += 1;
         script.started_at = position(&offsets);
         script.context = Some(context);
         Ok(Box::new(self.clone()))

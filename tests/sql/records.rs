@@ -64,7 +64,7 @@ fn random_leaf(random: &mut Random) -> Typed {
             json!("boolean"),
             "google.protobuf.Value",
             json!({}),
-            json!(number % 2 == 0),
+            json!(number.is_multiple_of(2)),
         ),
         6 => (
             open,

@@ -378,8 +378,8 @@ pub(crate) fn update_buffer_totals(
     let moves = old.map(|row| row.time) != new.map(|row| row.time);
     for (row, sign) in [(old, -1), (new, 1)] {
         let Some(row) = row else { continue };
-        rows = rows + sign;
-        bytes = bytes + sign * row.size_bytes(key);
+        rows += sign;
+        bytes += sign * row.size_bytes(key);
         if moves {
             cx.state.put(
                 store,

@@ -61,14 +61,14 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
         chosen.retain(|at| {
             let size = layout.parts[*at].size;
             let was_uneven = source.fullness() - target.fullness() > STOP_GAP_PER_MILLE;
-            source.free = source.free + size;
-            target.free = target.free - size;
+            source.free += size;
+            target.free -= size;
             let is_taken = was_uneven
                 && target.fullness() - source.fullness() <= STOP_GAP_PER_MILLE / 2
                 && target.room(layout.disk_limit.target_percent()) >= 0;
             if !is_taken {
-                source.free = source.free - size;
-                target.free = target.free + size;
+                source.free -= size;
+                target.free += size;
             }
             is_taken
         });

@@ -165,7 +165,7 @@ impl TaskLedger {
             .filter(|entry| entry.count > 0 || count == 0)
         {
             if count > 0 {
-                entry.count = entry.count + count;
+                entry.count += count;
                 entry.last = sighting;
             }
             return false;

@@ -128,8 +128,8 @@ impl Matcher {
                     let began = Instant::now();
                     let is_found = lens.matches_search(record);
                     let taken = began.elapsed();
-                    *all = *all + taken;
-                    *unbroken = *unbroken + taken;
+                    *all += taken;
+                    *unbroken += taken;
                     if *unbroken > YIELD_AFTER {
                         *unbroken = Duration::ZERO;
                         tokio::task::yield_now().await;

@@ -130,8 +130,8 @@ impl PartitionScan {
         let mut fitting = 0;
         let mut bytes = 0;
         while fitting < chunk.rows.len().min(self.keep) && bytes < MAX_BYTES_PER_FETCH {
-            bytes = bytes + chunk.rows[fitting].text.len();
-            fitting = fitting + 1;
+            bytes += chunk.rows[fitting].text.len();
+            fitting += 1;
         }
 
         chunk.has_dropped_rows |= reading.has_dropped_rows || fitting < chunk.rows.len();
@@ -423,7 +423,7 @@ impl<'a> Scan<'a> {
         lane: &mut PartitionScan,
         error: ClientError,
     ) -> Result<()> {
-        lane.failures = lane.failures + 1;
+        lane.failures += 1;
         lane.chunk = None;
 
         if error.is(ErrorCode::OffsetOutOfRange) {
@@ -476,7 +476,7 @@ impl<'a> Scan<'a> {
             return;
         };
 
-        lane.readings = lane.readings + 1;
+        lane.readings += 1;
         lane.failures = 0;
         lane.batch_bytes = first.bytes.max(FIRST_CHUNK_SIZE);
         lane.keep = lane.keep.min(self.max_kept);
@@ -535,7 +535,7 @@ impl<'a> Scan<'a> {
                         && (found.len() >= lane.keep || found_bytes > MAX_BYTES_PER_FETCH)
                     {
                         reading.position = next;
-                        lane.keep = lane.keep * 4;
+                        lane.keep *= 4;
                         break 'batches;
                     }
 

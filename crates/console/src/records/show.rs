@@ -85,7 +85,7 @@ impl TextSpans {
             return;
         }
         let kept = &text[..text.floor_char_boundary(self.room)];
-        self.room = self.room - kept.len();
+        self.room -= kept.len();
         self.is_cut = kept.len() < text.len();
         match self.pieces.last_mut() {
             Some((last, before)) if *last == kind => before.push_str(kept),

@@ -96,8 +96,8 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
 
     loop {
         whole = whole * 10 + u128::try_from(&rest / &unit).unwrap_or(0);
-        rest = rest % &unit;
-        last = last - 1;
+        rest %= &unit;
+        last -= 1;
 
         let reach = (&rest + &margin).cmp(&unit);
         let is_low = rest < margin;
@@ -113,8 +113,8 @@ fn digits_and_exponent(value: f64) -> (String, i32) {
             );
         }
 
-        rest = rest * 10u8;
-        margin = margin * 10u8;
+        rest *= 10u8;
+        margin *= 10u8;
     }
 }
 

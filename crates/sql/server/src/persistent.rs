@@ -529,7 +529,7 @@ async fn supervise(
                 .push_back((query_env.kafka.clock.now_ms(), failure));
             seen.errors
                 .drain(..seen.errors.len().saturating_sub(config.kept_errors));
-            seen.failures = seen.failures + 1;
+            seen.failures += 1;
             seen.started = Some(Arc::clone(&query));
         });
 

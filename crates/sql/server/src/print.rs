@@ -205,7 +205,7 @@ async fn run(
             .map_err(to_api_error)?
         {
             seen += 1;
-            if left == 0 || (seen - 1) % u64::from(print.interval) != 0 {
+            if left == 0 || !(seen - 1).is_multiple_of(u64::from(print.interval)) {
                 continue;
             }
 

@@ -280,7 +280,7 @@ fn parse_duration_secs(text: &str) -> Option<i64> {
     let mut rest = text;
     for (unit, secs) in [('d', 86_400), ('h', 3600), ('m', 60), ('s', 1)] {
         if let Some((count, after)) = rest.split_once(unit) {
-            sum = sum + number(count)? * secs;
+            sum += number(count)? * secs;
             rest = after;
         }
     }

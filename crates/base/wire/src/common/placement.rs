@@ -114,11 +114,11 @@ pub fn place(
 
     let mut offset = random.below(racks.len() as u64) as usize;
 
-    // Differs: the round counter is never reset, so broker lists always detect a new round.
-    let mut round = 0;
     let mut since_shuffle = 0;
     let mut placements = Vec::with_capacity(partitions);
-    for _ in 0..partitions {
+
+    // Differs: the round counter is never reset, so broker lists always detect a new round.
+    for round in 0..partitions {
         // Reshuffle after one partition per broker, or the placement would repeat.
         if since_shuffle == unfenced && unfenced > 1 {
             random.shuffle(&mut racks);
@@ -135,7 +135,6 @@ pub fn place(
             round,
             replication_factor,
         ));
-        round += 1;
         since_shuffle += 1;
         offset = (offset + 1) % racks.len();
     }

@@ -296,7 +296,7 @@ impl Snapshots {
         if cursor.is_none() {
             job.parts.remove(0);
         }
-        job.rows = job.rows + rows as u64;
+        job.rows += rows as u64;
         job.cursor = cursor;
         self.0
             .context

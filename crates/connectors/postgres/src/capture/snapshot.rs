@@ -271,7 +271,7 @@ impl SnapshotReader<'_> {
                         _ => Snapshot::True,
                     };
                     self.held = Some((captured.clone(), row, mark));
-                    count = count + 1;
+                    count += 1;
                     self.bytes += frame.body.len();
 
                     if self.outlet.is_full(&self.records, self.bytes) && !self.records.is_empty() {

@@ -56,9 +56,9 @@ pub(super) async fn send_encrypted(
                 }
             }
 
-            copied = copied + len;
-            filled = filled + len;
-            left = left - len;
+            copied += len;
+            filled += len;
+            left -= len;
 
             if filled == buffer.len() || left == 0 {
                 timeout(idle, stream.write_all(&buffer[..filled])).await??;

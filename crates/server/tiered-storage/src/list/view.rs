@@ -411,12 +411,12 @@ fn count_over_size_limit(parts: &[SegmentSlice<'_>], local: &[(i64, u64)], limit
     let mut remote = parts.iter().rev().peekable();
     for (at, (_, offsets)) in parts.iter().enumerate().rev() {
         while let Some(&(base_offset, size_bytes)) = local.next_if(|it| it.0 >= offsets.end) {
-            kept = kept + size_bytes;
+            kept += size_bytes;
             counted_from = base_offset;
         }
         while let Some(part) = remote.next_if(|it| it.0.start_offset >= offsets.end) {
             if local.peek().is_none() && is_whole_segment(part) && part.1.end <= counted_from {
-                kept = kept + u64::from(part.0.size_bytes);
+                kept += u64::from(part.0.size_bytes);
                 counted_from = part.0.start_offset;
             }
         }

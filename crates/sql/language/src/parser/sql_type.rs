@@ -43,7 +43,7 @@ fn nested_type(parser: &mut Parser<'_>) -> SqlResult<TypeWithDepth> {
         && (parser.eat("ARRAY") || (parser.is_standard && parser.eat_all(&["[", "]"])))
     {
         result = SqlType::array(result);
-        depth = depth + 1;
+        depth += 1;
     }
 
     parser.leave();

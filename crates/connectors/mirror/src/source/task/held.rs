@@ -23,7 +23,7 @@ impl Task {
                     .or_insert((offset, if *place == start { span.from } else { offset }));
             }
             refused = later;
-            start = start + span.count;
+            start += span.count;
         }
 
         for (&index, &(offset, from)) in &firsts {
