@@ -374,11 +374,15 @@ pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidat
     (is_known && best.is_online).then_some(*best)
 }
 
-/// Returns the winner of an unclean election. Unless a replica is recreated, that is the first one
-/// that is online and not empty, so that an operator can choose it by reordering them, as in Kafka.
+/// Returns the winner of an unclean election, which is the most complete of the online replicas.
+///
+/// A replica on Apache Kafka reports no log and may be the best. With such a one, the first that is
+/// not empty wins, as in Kafka, unless a replica is recreated.
 pub(super) fn unclean_leader<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
     let online = candidates.iter().copied().filter(|it| it.is_online);
-    if candidates.iter().any(Candidate::is_recreated) {
+    let have_all_reported = online.clone().all(|replica| replica.log_end.is_some());
+
+    if have_all_reported || candidates.iter().any(Candidate::is_recreated) {
         online.min_by_key(|it| Reverse(it.completeness()))
     } else {
         online.min_by_key(|it| !it.may_have_records())

@@ -323,16 +323,18 @@ fn an_unclean_election_takes_the_most_complete_running_replica() {
 }
 
 #[test]
-fn other_unclean_elections_take_the_first_replica_that_is_not_empty() {
-    let mut cluster = Cluster::with_replicas(&[1, 2, 3, 4]);
-    (1..=4).for_each(|id| cluster.fence(id));
-    for (id, end) in [(1, EMPTY), (2, Some((0, 9))), (3, Some((0, 10)))] {
-        assert_eq!(
-            cluster.restart_and_report(id, directory(id), end),
-            NO_LEADER
-        );
+fn other_unclean_elections_compare_the_logs_if_all_running_replicas_report_them() {
+    for (third_end, leader) in [(Some((0, 10)), 3), (Some((0, 9)), 2), (None, 2)] {
+        let mut cluster = Cluster::with_replicas(&[1, 2, 3, 4]);
+        (1..=4).for_each(|id| cluster.fence(id));
+        for (id, end) in [(1, EMPTY), (2, Some((0, 9))), (3, third_end)] {
+            assert_eq!(
+                cluster.restart_and_report(id, directory(id), end),
+                NO_LEADER
+            );
+        }
+        assert_eq!(cluster.elect_uncleanly(), leader);
     }
-    assert_eq!(cluster.elect_uncleanly(), 2);
 }
 
 #[test]
