@@ -120,20 +120,24 @@ pub fn write_all_atomically(
     files: &[(PathBuf, Vec<u8>)],
     written: &[PathBuf],
 ) -> Result<(), StorageError> {
-    let tmp = files
+    let temporaries = files
         .iter()
         .map(|(path, content)| write_temporary(path, content))
         .collect::<Result<Vec<_>, _>>()?;
-    sync_together(&tmp.iter().chain(written).collect::<Vec<_>>())?;
+    sync_together(&temporaries.iter().chain(written).collect::<Vec<_>>())?;
+
     let mut dirs: Vec<&Path> = Vec::new();
     for path in files.iter().map(|(path, _)| path).chain(written) {
-        dirs.extend(
-            path.parent()
-                .filter(|parent| !parent.as_os_str().is_empty() && !dirs.contains(parent)),
-        );
+        if let Some(parent) = path.parent()
+            && !parent.as_os_str().is_empty()
+            && !dirs.contains(&parent)
+        {
+            dirs.push(parent);
+        }
     }
-    for ((path, _), tmp) in files.iter().zip(&tmp) {
-        rename_unsynced(tmp, path)?;
+
+    for ((path, _), temporary) in files.iter().zip(&temporaries) {
+        rename_unsynced(temporary, path)?;
     }
     sync_together(&dirs)
 }
@@ -170,6 +174,8 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
 
     work();
     drop(work);
+
+    // Wait for every sync, and return the first error.
     let lost = |path| StorageError::new(path, io::Error::other("a sync did not complete"));
     paths
         .iter()
@@ -237,7 +243,12 @@ pub fn write_synced(path: &Path, content: &[u8]) -> Result<(), StorageError> {
 /// Renames a file or directory and syncs the directory that holds it.
 pub fn rename(from: &Path, to: &Path) -> Result<(), StorageError> {
     rename_unsynced(from, to)?;
-    match to.parent() {
+    sync_parent(to)
+}
+
+/// Syncs the directory that holds `path`, if `path` names one.
+pub(super) fn sync_parent(path: &Path) -> Result<(), StorageError> {
+    match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => sync_dir(parent),
         _ => Ok(()),
     }
@@ -407,9 +418,11 @@ fn list_with(
     use std::os::unix::ffi::OsStrExt;
 
     use ottla_wire::internal::SharedSort;
+
     faults::check(dir)?;
     let _call = Call::begin_fast(dir)?;
     let opened = retry_on_fd_exhaustion(|| File::open(dir)).map_err(to_storage_error(dir))?;
+
     let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
     let mut entries = rustix::fs::RawDir::new(&opened, &mut buffer);
     let mut paths = Vec::new();
@@ -424,6 +437,7 @@ fn list_with(
             paths.push(path);
         }
     }
+
     paths.shared_sort();
     Ok(paths)
 }
@@ -563,6 +577,7 @@ pub fn write_vectored_at(
     let wanted = slices.iter().map(|slice| slice.len()).sum();
     let granted = faults::grant(wanted);
     if granted < wanted {
+        // Only tests get here, to simulate a disk that fills up during the write.
         let content: Vec<u8> = slices
             .iter()
             .flat_map(|slice| slice.iter().copied())
@@ -573,6 +588,7 @@ pub fn write_vectored_at(
         return check_fully_written(path, granted, wanted);
     }
 
+    // Skip leading empty slices, or writing nothing would look like an error.
     IoSlice::advance_slices(&mut slices, 0);
     while !slices.is_empty() {
         match rustix::io::pwritev(file, &slices[..slices.len().min(IOV_MAX)], position) {
@@ -615,8 +631,9 @@ pub(super) fn copy_range(
             Err(error) if error.is_unreadable() => {
                 buffer.fill(0);
                 for block in split_into_blocks(position..position + buffer.len() as u64) {
-                    let part = &mut buffer
-                        [(block.start - position) as usize..(block.end - position) as usize];
+                    let start = (block.start - position) as usize;
+                    let end = (block.end - position) as usize;
+                    let part = &mut buffer[start..end];
                     empty_if_unreadable(|| read_at(source, from, part, block.start))?;
                 }
                 buffer.len()
@@ -718,7 +735,7 @@ pub(super) fn xfs_device(path: &Path) -> Option<u64> {
 /// Returns the bytes that are allocated beyond the end of a file, if it is on `device`.
 pub(super) fn preallocated_bytes(file: &File, device: u64) -> Option<u64> {
     const LARGEST_BLOCK_BYTES: u64 = 64 << 10;
-    let found = file.metadata().ok().filter(|it| it.dev() == device)?;
+    let found = file.metadata().ok().filter(|found| found.dev() == device)?;
     (found.blocks() * 512).checked_sub(found.len().next_multiple_of(LARGEST_BLOCK_BYTES))
 }
 

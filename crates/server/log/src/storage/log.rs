@@ -296,11 +296,13 @@ impl Log {
             segment_base_offset: active_base_offset,
             position: active.size_bytes(),
         };
+
         // A process that was killed before the log's first record may have left the id unsynced.
         let is_id_unsynced = unstored_id.is_some()
             || (stored_id.is_some()
                 && !options.had_clean_shutdown
                 && loaded.epochs.latest().is_none());
+
         let log = Log {
             topic_partition: options.topic_partition.clone(),
             dir: RwLock::new(options.dir.clone()),
@@ -339,31 +341,42 @@ impl Log {
             tier: tier::LazyTierState::from_markers(loaded.earlier_start, loaded.signs),
         };
 
+        log.finish_opening(options, active_base_offset, loaded.log_start_offset)?;
+        Ok(log)
+    }
+
+    /// Completes the state that can only be computed, or synced, once the log exists.
+    fn finish_opening(
+        &self,
+        options: &LogOptions,
+        active_base_offset: i64,
+        log_start_offset: i64,
+    ) -> Result<(), StorageError> {
         if options.had_clean_shutdown {
-            log.unsynced_tail()
+            self.unsynced_tail()
                 .advance(&options.dir, active_base_offset)?;
         }
 
         // The high watermark begins at the log start offset until the caller sets it.
-        let high_watermark = log.resolve(loaded.log_start_offset)?;
-        log.offsets().high_watermark = high_watermark;
-        log.chores.note_high_watermark();
-        log.update_first_unstable(&log.writer())?;
+        let high_watermark = self.resolve(log_start_offset)?;
+        self.offsets().high_watermark = high_watermark;
+        self.chores.note_high_watermark();
+        self.update_first_unstable(&self.writer())?;
 
-        if !options.had_clean_shutdown && log.has_flush_settings() && log.size_bytes() > 0 {
+        if !options.had_clean_shutdown && self.has_flush_settings() && self.size_bytes() > 0 {
             // A killed process may have left its last records in the page cache only.
-            log.sync_records()?;
+            self.sync_records()?;
         }
-        log.list_txn_indexes()?;
-        for segment in log.all_segments() {
-            log.note_aborts(&segment);
+
+        self.list_txn_indexes()?;
+        for segment in self.all_segments() {
+            self.note_aborts(&segment);
         }
 
         // Close the files, because most of the thousands of logs loaded at startup stay idle.
-        log.all_segments()
+        self.all_segments()
             .iter()
-            .try_for_each(|segment| segment.release_files())?;
-        Ok(log)
+            .try_for_each(|segment| segment.release_files())
     }
 
     fn writer(&self) -> NoSync<Writer<'_>> {
@@ -492,6 +505,13 @@ impl Log {
         self.segments().values().cloned().collect()
     }
 
+    /// Returns whether `segment` is still part of the log, and was neither deleted nor replaced.
+    pub(super) fn has_segment(&self, segment: &Arc<Segment>) -> bool {
+        self.segments()
+            .get(&segment.base_offset())
+            .is_some_and(|listed| Arc::ptr_eq(listed, segment))
+    }
+
     /// Returns the last segment whose base offset is at most `offset`.
     fn floor_segment(&self, offset: i64) -> Option<Arc<Segment>> {
         self.segments()
@@ -521,7 +541,7 @@ impl Log {
     /// Sets the topic id of a log that lost it in a crash before the first append.
     pub(super) fn adopt_topic_id(&self, topic_id: Uuid) -> Result<(), StorageError> {
         let is_empty = self.log_end_offset() == 0;
-        let _turn = self.epoch_file.lock();
+        let _epoch_file = self.epoch_file.lock();
 
         if self.topic_id().is_none() {
             let written = partition_metadata::write(&self.dir(), topic_id);
@@ -632,7 +652,8 @@ impl Log {
 
     /// Closes the log and renames its directory. Ongoing reads continue from the new path.
     pub(super) fn set_aside(&self, dir: &Path) -> Result<(), StorageError> {
-        let (_files, mut writer) = (self.files.lock(), self.writer.lock());
+        let _files = self.files.lock();
+        let mut writer = self.writer.lock();
         let old_dir = self.dir();
         self.close_with_dir(&mut writer, dir.to_owned());
         self.dir_health.note(fs::rename(&old_dir, dir))

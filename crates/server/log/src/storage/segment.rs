@@ -3,7 +3,8 @@
 //! ```text
 //!   00000000000000000100.log        batches, nothing else
 //!   00000000000000000100.index      offset    -> position     an entry every index.interval.bytes
-//!   00000000000000000100.timeindex  timestamp -> offset       with each of those, and one when the segment is rolled or closed
+//!   00000000000000000100.timeindex  timestamp -> offset       with each of those, and one when the
+//!                                                             segment is rolled or closed
 //!   00000000000000000100.txnindex   aborted transactions      only when there are some
 //! ```
 //!
@@ -28,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
+use bytes::Bytes;
 use ottla_wire::common::file_slice::FileSlice;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::BatchHeader;
@@ -59,7 +61,7 @@ mod writeback;
 
 pub(super) use batch::{StampedBatch, end_txn_marker, end_txn_marker_of, producer_batch};
 use latest::LatestBatches;
-pub(super) use search::OffsetLookup;
+pub(super) use search::{FoundRecord, OffsetLookup};
 use survey::KnownDamage;
 pub(super) use walk::Boundary;
 use writeback::Writeback;
@@ -79,6 +81,13 @@ pub(super) struct RollParams {
     pub(super) last_offset: i64,
     pub(super) append_bytes: u64,
     pub(super) now_ms: i64,
+}
+
+/// The content of a segment's index files.
+pub(super) struct IndexBytes {
+    pub(super) offset_index: Bytes,
+    pub(super) time_index: Bytes,
+    pub(super) txn_index: Bytes,
 }
 
 struct Inner {
@@ -150,8 +159,10 @@ pub(super) struct Segment {
     damage: KnownDamage,
     bad_blocks: BadBlocks,
     is_txn_index_unreadable: AtomicBool,
-    /// Where the recently written bytes begin, now and after the next [`Segment::age`].
-    fresh_from: [AtomicU64; 2],
+    /// Where the recently written bytes begin.
+    recent_from: AtomicU64,
+    /// The size at the last [`Segment::age`], which becomes `recent_from` at the next one.
+    period_start: AtomicU64,
     has_empty_batches: AtomicBool,
 }
 
@@ -222,7 +233,8 @@ impl Segment {
             damage: KnownDamage::default(),
             bad_blocks: BadBlocks::default(),
             is_txn_index_unreadable: AtomicBool::new(false),
-            fresh_from: Default::default(),
+            recent_from: AtomicU64::new(0),
+            period_start: AtomicU64::new(0),
             has_empty_batches: AtomicBool::new(false),
         }
     }
@@ -286,7 +298,8 @@ impl Segment {
             damage: KnownDamage::default(),
             bad_blocks: BadBlocks::default(),
             is_txn_index_unreadable: AtomicBool::new(false),
-            fresh_from: [size; 2].map(AtomicU64::new),
+            recent_from: AtomicU64::new(size),
+            period_start: AtomicU64::new(size),
             has_empty_batches: AtomicBool::new(false),
             padding: Padding::default(),
             file,
@@ -364,13 +377,13 @@ impl Segment {
 
     /// Returns whether `position` was written after the second-to-last [`Segment::age`].
     pub(super) fn is_recently_written(&self, position: u64) -> bool {
-        position >= self.fresh_from[0].load(Ordering::Relaxed)
+        position >= self.recent_from.load(Ordering::Relaxed)
     }
 
     /// Ends the current period of writes. The bytes of the period before it stop being recent.
     pub(super) fn age(&self) {
-        let period_start = self.fresh_from[1].swap(self.size_bytes(), Ordering::Relaxed);
-        self.fresh_from[0].store(period_start, Ordering::Relaxed);
+        let period_start = self.period_start.swap(self.size_bytes(), Ordering::Relaxed);
+        self.recent_from.store(period_start, Ordering::Relaxed);
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -526,14 +539,20 @@ impl Segment {
         }
         self.padding.record_write(end, zeroes.len());
 
+        self.publish(batches, start..end)?;
+        Ok(start)
+    }
+
+    /// Makes batches that were written to `bytes` visible to readers, and indexes them.
+    fn publish(&self, batches: &[StampedBatch<'_>], bytes: Range<u64>) -> Result<(), StorageError> {
         let mut inner = self.inner();
-        self.size.store(end, Ordering::Release);
+        self.size.store(bytes.end, Ordering::Release);
         if let Some(last) = batches.last() {
             inner.end_offset = last.header.next_offset();
         }
 
         // Update the recent batch cache before any fallible step, because it must have no gaps.
-        let mut position = start;
+        let mut position = bytes.start;
         for batch in batches {
             let size_bytes = batch.size_bytes();
             let batch_position = BatchPosition {
@@ -551,12 +570,12 @@ impl Segment {
         }
 
         self.load_max_timestamp(&mut inner)?;
-        let mut position = start;
+        let mut position = bytes.start;
         for batch in batches {
             inner.index_batch(&batch.header, position, self.index_interval_bytes)?;
             position += batch.size_bytes() as u64;
         }
-        Ok(start)
+        Ok(())
     }
 
     /// Adds an aborted transaction to the index; does nothing for a committed one.
@@ -624,14 +643,13 @@ impl Segment {
         )
     }
 
-    /// Returns the content of the offset index, the time index and the transaction index.
-    pub(super) fn index_bytes(&self) -> Result<[Vec<u8>; 3], StorageError> {
+    pub(super) fn index_bytes(&self) -> Result<IndexBytes, StorageError> {
         let inner = self.inner();
-        Ok([
-            inner.offset_index.file.bytes()?,
-            inner.time_index.file.bytes()?,
-            inner.txn_index.file.bytes()?,
-        ])
+        Ok(IndexBytes {
+            offset_index: inner.offset_index.file.bytes()?.into(),
+            time_index: inner.time_index.file.bytes()?.into(),
+            txn_index: inner.txn_index.file.bytes()?.into(),
+        })
     }
 
     /// Truncates the segment at the batch that holds `offset`.

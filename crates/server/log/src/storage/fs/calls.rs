@@ -23,7 +23,8 @@ static IS_ANY_BLOCKED: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static THREAD: Arc<Thread> = {
-        let (thread, mut threads) = (Arc::<Thread>::default(), THREADS.lock());
+        let thread = Arc::<Thread>::default();
+        let mut threads = THREADS.lock();
         threads.retain(|known| known.strong_count() > 0);
         threads.push(Arc::downgrade(&thread));
         thread
@@ -72,12 +73,14 @@ impl Counter {
         Some(self.0.load(Ordering::Acquire)).filter(|count| count & 1 == 1)
     }
 
+    /// Advances to the next odd value.
     #[inline]
     fn begin(&self) {
         self.0
             .store((self.0.load(Ordering::Relaxed) + 1) | 1, Ordering::Release);
     }
 
+    /// Advances to the next even value, unless the counter is even already.
     #[inline]
     fn end(&self) {
         self.0
@@ -105,8 +108,8 @@ impl BlockedDir {
 }
 
 /// Makes all later file calls in the directory fail until the process exits.
-pub(in crate::storage) fn block_dir(barred: BlockedDir) {
-    BLOCKED_DIRS.lock().push(barred);
+pub(in crate::storage) fn block_dir(blocked: BlockedDir) {
+    BLOCKED_DIRS.lock().push(blocked);
     IS_ANY_BLOCKED.store(true, Ordering::Release);
 }
 
@@ -138,18 +141,19 @@ impl Call {
             return Call::track_path(Path::new(OsStr::from_bytes(path.as_bytes())), false);
         }
         Call::track_target(|target| {
-            (target.descriptor, target.is_bulk) = (Some(file.as_raw_fd()), false)
+            target.descriptor = Some(file.as_raw_fd());
+            target.is_bulk = false;
         })
     }
 
     fn begin(path: &Path, is_bulk: bool) -> Result<Call, StorageError> {
         if IS_ANY_BLOCKED.load(Ordering::Acquire)
-            && let Some(barred) = BLOCKED_DIRS
+            && let Some(blocked) = BLOCKED_DIRS
                 .lock()
                 .iter()
-                .find(|barred| barred.covers(path))
+                .find(|blocked| blocked.covers(path))
         {
-            return Err(barred.error.clone());
+            return Err(blocked.error.clone());
         }
         Ok(Call::track_path(path, is_bulk))
     }
@@ -163,10 +167,10 @@ impl Call {
         })
     }
 
-    fn track_target(aim: impl FnOnce(&mut CallTarget)) -> Call {
+    fn track_target(set_target: impl FnOnce(&mut CallTarget)) -> Call {
         // `try_with` fails only during thread exit.
         let _ = THREAD.try_with(|thread| {
-            aim(&mut thread.target.lock());
+            set_target(&mut thread.target.lock());
             thread.calls.begin();
         });
         Call(PhantomData)

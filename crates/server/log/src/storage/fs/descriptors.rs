@@ -26,8 +26,8 @@ pub(in crate::storage) fn limit() -> u64 {
 #[doc(hidden)]
 pub fn is_reserved(descriptor: &impl AsRawFd) -> bool {
     let limit = limit();
-    u64::from(descriptor.as_raw_fd().unsigned_abs())
-        >= limit.saturating_sub((limit / 8).clamp(16, 256))
+    let reserved_count = (limit / 8).clamp(16, 256);
+    u64::from(descriptor.as_raw_fd().unsigned_abs()) >= limit.saturating_sub(reserved_count)
 }
 
 pub(in crate::storage) fn set_close_idle(close_idle: fn() -> bool) {
@@ -47,15 +47,17 @@ pub(super) fn retry_on_fd_exhaustion<T>(
 ) -> io::Result<T> {
     /// Retries must outlast an fsync, during which other threads may hold the last descriptors.
     const MAX_RETRY_PAUSES: u32 = 100;
+
+    let is_exhausted = |error: &io::Error| {
+        matches!(
+            Errno::from_io_error(error),
+            Some(Errno::MFILE | Errno::NFILE)
+        )
+    };
     let mut pauses = 0;
     loop {
         match operation() {
-            Err(error)
-                if matches!(
-                    Errno::from_io_error(&error),
-                    Some(Errno::MFILE | Errno::NFILE)
-                ) && pauses < MAX_RETRY_PAUSES =>
-            {
+            Err(error) if is_exhausted(&error) && pauses < MAX_RETRY_PAUSES => {
                 if !close_idle_files() {
                     pauses += 1;
                     std::thread::sleep(std::time::Duration::from_millis(50));

@@ -66,7 +66,8 @@ thread_local! {
     static MAX_READ_BYTES: Cell<usize> = const { Cell::new(usize::MAX) };
     static FREE_BYTES: Cell<u64> = const { Cell::new(u64::MAX) };
     static TOTAL_BYTES: Cell<Option<u64>> = const { Cell::new(None) };
-    static INJECTED_COUNTS: Cell<[u64; Fault::ALL.len()]> = const { Cell::new([0; Fault::ALL.len()]) };
+    static INJECTED_COUNTS: Cell<[u64; Fault::ALL.len()]> =
+        const { Cell::new([0; Fault::ALL.len()]) };
 }
 
 pub(crate) fn injection_count(fault: Fault) -> u64 {
@@ -173,7 +174,9 @@ fn bad_sectors() -> MutexGuard<'static, Vec<Arc<Sector>>> {
 }
 
 fn bad_sectors_of(path: &Path) -> Vec<Arc<Sector>> {
-    let id = |metadata: std::io::Result<fs::Metadata>| metadata.ok().map(|it| (it.dev(), it.ino()));
+    let id = |metadata: std::io::Result<fs::Metadata>| {
+        metadata.ok().map(|found| (found.dev(), found.ino()))
+    };
     let mut sectors = bad_sectors().clone();
     sectors.retain(|sector| id(sector.file.metadata()) == id(fs::metadata(path)));
     sectors
@@ -511,11 +514,11 @@ impl UnsyncedChanges {
         let mut kept: BTreeSet<PathBuf> = BTreeSet::new();
         for change in std::mem::take(&mut self.changes).into_iter().rev() {
             let names: Vec<PathBuf> = change.names().into_iter().map(Path::to_owned).collect();
-            let is_stood_on = names.iter().any(|name| {
+            let is_needed_by_kept = names.iter().any(|name| {
                 kept.iter()
                     .any(|kept| kept.starts_with(name) || name.starts_with(kept))
             });
-            if is_stood_on || (!nothing_survives_unsynced && random.one_in(2)) {
+            if is_needed_by_kept || (!nothing_survives_unsynced && random.one_in(2)) {
                 kept.extend(names);
             } else {
                 if !kept.is_empty() {
@@ -527,16 +530,12 @@ impl UnsyncedChanges {
 
         self.known.clear();
         for (_, file, synced) in self.files.drain(..) {
-            simulate_torn_write(
-                &file,
-                &synced,
-                if nothing_survives_unsynced {
-                    0
-                } else {
-                    random.below(4)
-                },
-                random,
-            );
+            let outcome = if nothing_survives_unsynced {
+                0
+            } else {
+                random.below(4)
+            };
+            simulate_torn_write(&file, &synced, outcome, random);
         }
 
         fs::remove_dir_all(&self.aside)
@@ -560,13 +559,15 @@ fn undo(change: DirChange) {
 }
 
 /// Rewrites a file as a random mix of its current content and its last synced content.
-fn simulate_torn_write(file: &File, synced: &[u8], how: u64, random: &mut Random) {
+fn simulate_torn_write(file: &File, synced: &[u8], outcome: u64, random: &mut Random) {
     use std::os::unix::fs::FileExt;
 
     let mut now = vec![0; file.metadata().expect("an open file").len() as usize];
     file.read_exact_at(&mut now, 0).expect("read");
-    let left = match how {
+    let left = match outcome {
+        // Lose all changes.
         0 => synced.to_vec(),
+        // Keep all changes.
         1 => return,
         // Keep the changes up to some byte.
         2 => {
@@ -621,8 +622,8 @@ mod tests {
     fn content(dir: &Path) -> String {
         read_if_exists(&dir.join("file"))
             .expect("read")
-            .map_or("none".to_owned(), |it| {
-                String::from_utf8_lossy(&it).into_owned()
+            .map_or("none".to_owned(), |bytes| {
+                String::from_utf8_lossy(&bytes).into_owned()
             })
     }
 

@@ -72,7 +72,10 @@ pub(in crate::storage) fn attempt<T, E>(
     read: impl FnOnce() -> Result<T, E>,
 ) -> Result<Result<T, E>, CacheMiss> {
     match with_mode(mode, read) {
-        Err(error) => LAST_MISS.take().map_or(Ok(Err(error)), Err),
+        Err(error) => match LAST_MISS.take() {
+            Some(miss) => Err(miss),
+            None => Ok(Err(error)),
+        },
         found => Ok(found),
     }
 }
@@ -135,7 +138,8 @@ pub(in crate::storage) fn check_cached(
 /// Reads `bytes` into the page cache. An error is left for the read that needs them.
 pub(in crate::storage) fn load(file: &File, bytes: Range<u64>) {
     let mut buffer = vec![0; LOAD_BYTES as usize];
-    for position in (bytes.start - bytes.start % LOAD_BYTES..bytes.end).step_by(buffer.len()) {
+    let aligned_start = bytes.start - bytes.start % LOAD_BYTES;
+    for position in (aligned_start..bytes.end).step_by(buffer.len()) {
         let _call = Call::begin_read(file);
         if file.read_exact_at(&mut buffer, position).is_err() {
             return;

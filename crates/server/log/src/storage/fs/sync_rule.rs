@@ -51,7 +51,8 @@ impl<G> DerefMut for NoSync<G> {
 
 fn is_request_thread() -> bool {
     calls::is_in_step()
-        && Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
+        && Handle::try_current()
+            .is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 pub(super) fn assert_may_sync() {

@@ -19,7 +19,9 @@ use crate::storage::dir_health::space::usable_space;
 use crate::storage::errors::{AppendError, StorageError};
 use crate::storage::fs::sync_rule::block_for_sync;
 use crate::storage::inflate::BatchInspection;
-use crate::storage::producer_state::{BatchKind, BatchMetadata, CompletedTxn, ProducerAppend};
+use crate::storage::producer_state::{
+    BatchKind, BatchMetadata, CompletedTxn, ProducerAppend, ProducerBatch,
+};
 use crate::storage::segment::{
     RollParams, Segment, StampedBatch, end_txn_marker_of, producer_batch,
 };
@@ -361,26 +363,13 @@ impl Log {
                 check_is_idle(writer, producer_id)?;
             }
 
-            let producers = &writer.producers;
-            let is_outside_transaction = producer_batch.is_transactional
+            if producer_batch.is_transactional
                 && matches!(origin, AppendOrigin::Client | AppendOrigin::Coordinator)
-                && !producers.has_ongoing_transaction(producer_id, producer_batch.producer_epoch);
-            if is_outside_transaction {
-                check_epoch_is_current(writer, producer_id, producer_batch.producer_epoch)?;
-
-                let needs_guard =
-                    matches!(producer_batch.kind, BatchKind::Data) && transaction.verify;
-                if needs_guard
-                    && !producers
-                        .verifications
-                        .matches(producer_id, transaction.guard)
-                {
-                    return Err(AppendError::InvalidTxnState(
-                        "Record was not part of an ongoing transaction".to_owned(),
-                    ));
-                }
+            {
+                check_transaction(writer, &producer_batch, transaction)?;
             }
 
+            let producers = &writer.producers;
             let update = updates.entry(producer_id).or_insert_with(|| {
                 producers.prepare_update(producer_id).with_txn_rules(
                     transaction.version,
@@ -391,6 +380,17 @@ impl Log {
             completed_txns.extend(completed);
         }
 
+        self.claim_disk_space(size_bytes as u64)?;
+        let written = self.write(writer, config, batches, &info, updates, &completed_txns);
+        self.note_unless_full(written)?;
+        if self.dir_health.space.is_left() {
+            self.dir_health.has_space();
+        }
+        Ok(info)
+    }
+
+    /// Fails as a full disk does, unless the directory has room for an append of this size.
+    fn claim_disk_space(&self, size_bytes: u64) -> Result<(), StorageError> {
         // A full disk is measured for every rejected batch, and has little preallocated space left.
         let measure_space = || match self.dir_health.is_full() {
             true => crate::storage::fs::space(&self.dir()).ok(),
@@ -398,21 +398,16 @@ impl Log {
         };
         let fits_on_disk = self.dir_health.space.claim(
             &self.topic_partition.topic,
-            size_bytes as u64,
+            size_bytes,
             self.dir_health.is_full(),
             measure_space,
         );
-        if !fits_on_disk {
-            let error = StorageError::new(self.dir(), std::io::ErrorKind::StorageFull.into());
-            self.note_unless_full::<()>(Err(error))?;
+        if fits_on_disk {
+            return Ok(());
         }
 
-        let written = self.write(writer, config, batches, &info, updates, &completed_txns);
-        self.note_unless_full(written)?;
-        if self.dir_health.space.is_left() {
-            self.dir_health.has_space();
-        }
-        Ok(info)
+        let error = StorageError::new(self.dir(), std::io::ErrorKind::StorageFull.into());
+        self.note_unless_full(Err(error))
     }
 
     /// Writes accepted batches to the active segment, after rolling it if necessary. Then
@@ -438,7 +433,7 @@ impl Log {
             now_ms: self.clock.now_ms(),
         };
         if segment.should_roll(&roll)? {
-            self.roll_for_offsets(writer, config, (info.first_offset, info.last_offset))?;
+            self.roll_for_offsets(writer, config, info.first_offset, info.last_offset)?;
             segment = self.active();
         }
 
@@ -487,6 +482,32 @@ impl Log {
         }
         Ok(())
     }
+}
+
+/// Rejects a transactional batch outside an ongoing transaction if its producer is fenced, or if
+/// it lacks the verification that `transaction` requires.
+fn check_transaction(
+    writer: &WriterState,
+    batch: &ProducerBatch,
+    transaction: AppendTransaction,
+) -> Result<(), AppendError> {
+    let producers = &writer.producers;
+    if producers.has_ongoing_transaction(batch.producer_id, batch.producer_epoch) {
+        return Ok(());
+    }
+    check_epoch_is_current(writer, batch.producer_id, batch.producer_epoch)?;
+
+    let needs_guard = matches!(batch.kind, BatchKind::Data) && transaction.verify;
+    if needs_guard
+        && !producers
+            .verifications
+            .matches(batch.producer_id, transaction.guard)
+    {
+        return Err(AppendError::InvalidTxnState(
+            "Record was not part of an ongoing transaction".to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 /// Rejects a producer that a newer epoch has fenced.

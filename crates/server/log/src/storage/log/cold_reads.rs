@@ -76,16 +76,25 @@ pub struct Load {
     read: ColdRead,
     /// The size limit of the load, which may be below that of `read`.
     max_bytes: usize,
-    /// The monotonic time when the load finished, and the number of bytes that it verified.
-    result: watch::Receiver<Option<(u64, usize)>>,
+    result: watch::Receiver<Option<LoadOutcome>>,
     is_used: AtomicBool,
 }
 
+#[derive(Clone, Copy, Default)]
+struct LoadOutcome {
+    /// On the monotonic clock.
+    finished_ms: u64,
+    verified_bytes: usize,
+}
+
 impl Load {
-    fn outcome(&self) -> Option<(u64, usize)> {
+    /// Returns `None` while the load is running.
+    fn outcome(&self) -> Option<LoadOutcome> {
         // The job ends without a result only if it panics.
         let has_ended = self.result.has_changed().is_err();
-        self.result.borrow().or(has_ended.then_some((0, 0)))
+        self.result
+            .borrow()
+            .or(has_ended.then(LoadOutcome::default))
     }
 
     pub async fn finished(&self) {
@@ -108,6 +117,7 @@ pub fn defer_cold_read<T>(scope: ReadScope, fetch: impl FnOnce() -> T) -> (T, Op
             SCOPE.set(None);
         }
     }
+
     SCOPE.set(Some(scope));
     let _reset = Reset;
     (fetch(), DEFERRED.take())
@@ -119,6 +129,7 @@ fn read_in_pool<T, E>(read: impl Fn() -> Result<T, E>) -> Result<T, E> {
     for _ in 0..MAX_MISSES {
         let miss = match page_cache::attempt(MayWait::ToOpenFiles, &read) {
             Ok(result) => return result,
+            // Loading did not help, so the read has to wait.
             Err(miss) if previous.as_ref() == Some(&miss) => break,
             Err(miss) => previous.insert(miss),
         };
@@ -170,13 +181,10 @@ impl Log {
             planned_bytes: 0,
             is_at_end: false,
         };
-        if let Some(load) = self
-            .loads
-            .0
-            .get()
-            .and_then(|loads| self.find_load(&mut loads.lock(), &cold))
-        {
-            if let Some((_, verified_bytes)) = load.outcome() {
+        let loads = self.loads.0.get();
+        let known_load = loads.and_then(|loads| self.find_load(&mut loads.lock(), &cold));
+        if let Some(load) = known_load {
+            if let Some(LoadOutcome { verified_bytes, .. }) = load.outcome() {
                 load.is_used.store(true, Ordering::Relaxed);
                 return read(ReadParams {
                     verified_bytes,
@@ -207,23 +215,29 @@ impl Log {
                 Err(_) => {}
             }
         }
-        without_records().inspect(|_| DEFERRED.set(Some(cold)))
+
+        let info = without_records()?;
+        DEFERRED.set(Some(cold));
+        Ok(info)
     }
 
     /// Returns whether a read could wait for a lock, which a stalled disk may never release.
     #[doc(hidden)]
     pub fn has_locked_indexes(&self) -> bool {
-        self.epochs.try_lock().is_none() || self.segments().values().any(|it| it.is_locked())
+        self.epochs.try_lock().is_none()
+            || self.segments().values().any(|segment| segment.is_locked())
     }
 
+    /// Forgets the loads that nobody needs any more, and returns one that covers `read`.
     fn find_load(&self, loads: &mut Vec<Arc<Load>>, read: &ColdRead) -> Option<Arc<Load>> {
         loads.retain(|load| {
-            load.outcome().is_none_or(|(finished_ms, _)| {
-                let is_awaited = Arc::strong_count(load) > 1;
-                is_awaited
-                    || (!load.is_used.load(Ordering::Relaxed)
-                        && self.clock.monotonic_ms() < finished_ms + UNUSED_LOAD_TIMEOUT_MS)
-            })
+            let Some(outcome) = load.outcome() else {
+                return true;
+            };
+            let is_awaited = Arc::strong_count(load) > 1;
+            is_awaited
+                || (!load.is_used.load(Ordering::Relaxed)
+                    && self.clock.monotonic_ms() < outcome.finished_ms + UNUSED_LOAD_TIMEOUT_MS)
         });
         loads.iter().find(|load| load.read.covers(read)).cloned()
     }
@@ -236,6 +250,7 @@ impl Log {
         if let Some(load) = self.find_load(&mut loads, &read) {
             return load;
         }
+
         // This partition may be the first of the next response. Bytes from the disk are verified.
         read.params.min_one_message = true;
         read.params.trusts_fresh = false;
@@ -253,27 +268,30 @@ impl Log {
         // XFS reports cached pages as missing during a write, so a reader at the end of the log can
         // get here too. It must not wait behind replays.
         let pool = self.dir_health.read_pool.clone();
-        pool.submit_with_priority(
-            read.is_at_end,
-            Box::new(move || {
-                // The repeated read reports any error.
-                let records = read_in_pool(|| self.read_with_params(read.params, read.isolation))
-                    .map(|info| info.records)
-                    .unwrap_or_default();
-                sender.send_replace(Some((self.clock.monotonic_ms(), records.len())));
-                // Read ahead while the response is sent, unless other reads keep the disk busy.
-                if let Records::File(slice) = records
-                    && !self.dir_health.read_pool.has_backlog()
-                {
-                    let end = slice.position + slice.len as u64;
-                    page_cache::load(
-                        &slice.file,
-                        end..end + slice.len.min(MAX_READ_AHEAD_BYTES) as u64,
-                    );
-                }
-            }),
-        );
+        let job = move || self.run_load(read, &sender);
+        pool.submit_with_priority(read.is_at_end, Box::new(job));
         load
+    }
+
+    /// Loads and verifies the records of `read` on a thread of the pool.
+    fn run_load(&self, read: ColdRead, sender: &watch::Sender<Option<LoadOutcome>>) {
+        // The repeated read reports any error.
+        let records = read_in_pool(|| self.read_with_params(read.params, read.isolation))
+            .map(|info| info.records)
+            .unwrap_or_default();
+        sender.send_replace(Some(LoadOutcome {
+            finished_ms: self.clock.monotonic_ms(),
+            verified_bytes: records.len(),
+        }));
+
+        // Read ahead while the response is sent, unless other reads keep the disk busy.
+        if let Records::File(slice) = records
+            && !self.dir_health.read_pool.has_backlog()
+        {
+            let end = slice.position + slice.len as u64;
+            let ahead_bytes = slice.len.min(MAX_READ_AHEAD_BYTES) as u64;
+            page_cache::load(&slice.file, end..end + ahead_bytes);
+        }
     }
 
     /// Runs a lookup on this thread if its data is cached, and otherwise in the pool.

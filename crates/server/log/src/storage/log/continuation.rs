@@ -28,28 +28,32 @@ pub struct RemoteEndState {
 impl RemoteEndState {
     /// Validates the epoch checkpoint and producer snapshot. Returns the non-empty epochs.
     pub fn epochs(&self) -> Result<Vec<(i32, i64)>, String> {
-        let wrong = |file: &str, problem: &str| {
+        let unusable = |file: &str, problem: &str| {
             format!(
                 "the remote {file} for offset {} is unusable: {problem}",
                 self.next_offset
             )
         };
         snapshot_producers(&self.producer_snapshot)
-            .map_err(|problem| wrong("producer snapshot", &problem.to_string()))?;
+            .map_err(|problem| unusable("producer snapshot", &problem.to_string()))?;
 
         let mut epochs = parse_remote_epochs(&self.leader_epoch_checkpoint)
-            .map_err(|problem| wrong("epoch file", &problem))?;
+            .map_err(|problem| unusable("epoch file", &problem))?;
         epochs.retain(|&(_, start)| start < self.next_offset);
 
         if epochs
             .first()
             .is_none_or(|&(epoch, start)| epoch < 0 || start < 0)
         {
-            return Err(wrong("epoch file", "leader epochs are missing or negative"));
+            return Err(unusable(
+                "epoch file",
+                "leader epochs are missing or negative",
+            ));
         }
 
+        // Of the epochs that start at the same offset, only the last one has records.
         epochs.reverse();
-        epochs.dedup_by_key(|entry| entry.1);
+        epochs.dedup_by_key(|&mut (_, start)| start);
         epochs.reverse();
         Ok(epochs)
     }
@@ -91,6 +95,7 @@ impl Log {
             )
         })?;
         self.check_not_negative(log_start_offset)?;
+
         let (_files, mut writer) = self.lock_exclusively()?;
         self.check_space_for_reset()?;
         self.note(self.reset_with_remote_state(
@@ -104,27 +109,24 @@ impl Log {
 
     /// Empties this copy and restarts it at the local log start offset of `source`.
     pub(in crate::storage) fn begin_as_copy_of(&self, source: &Log) -> Result<(), StorageError> {
-        let (start, local_start, epochs, snapshot) = {
-            let mut writer = source.lock_writer_if_open()?;
-            let start = source.log_start_offset();
-            let local_start = source.local_log_start_offset();
-            let snapshot = if start < local_start {
-                source.note(source.snapshot_at(&mut writer, local_start))?
-            } else {
-                Vec::new()
-            };
-            (
-                start,
-                local_start,
-                source.epochs().before(local_start),
-                snapshot,
-            )
+        let mut source_writer = source.lock_writer_if_open()?;
+        let start = source.log_start_offset();
+        let local_start = source.local_log_start_offset();
+        let snapshot = if start < local_start {
+            source.note(source.snapshot_at(&mut source_writer, local_start))?
+        } else {
+            Vec::new()
         };
+        let epochs = source.epochs().before(local_start);
+        drop(source_writer);
+
         let (_files, mut writer) = self.lock_exclusively()?;
         self.check_space_for_reset()?;
         self.note(self.reset_with_remote_state(&mut writer, start, local_start, &epochs, &snapshot))
     }
 
+    /// Empties the log, so that its remote records begin at `start` and its local ones at `offset`.
+    /// `epochs` and `snapshot` are the state at `offset`.
     fn reset_with_remote_state(
         &self,
         writer: &mut WriterState,
@@ -137,7 +139,12 @@ impl Log {
             return self.start_at(writer, start);
         }
 
-        tracing::info!(topic_partition = %self.topic_partition, start, offset, "continuing the log after its remote segments");
+        tracing::info!(
+            topic_partition = %self.topic_partition,
+            start,
+            offset,
+            "continuing the log after its remote segments"
+        );
         let checkpoints = &self.dir_health.checkpoints;
         let dir = self.dir();
 
@@ -170,6 +177,8 @@ impl Log {
         segment.create_files()?;
         self.list_txn_indexes()?;
         self.wake_tier();
+
+        // Sync the partition's directory, and its entry in the log directory.
         dir.ancestors()
             .take(2)
             .filter(|dir| !dir.as_os_str().is_empty())
@@ -187,6 +196,7 @@ impl Log {
         if epochs.earliest().is_none() {
             return Ok(());
         }
+
         let mut older = epochs.without_entries();
         older.replace(earlier);
         epochs.prepend(older);

@@ -64,17 +64,12 @@ impl Log {
             .deleted
             .extract_if(.., |earlier| earlier.base_offset == base_offset)
         {
-            earlier
-                .segment
-                .upgrade()
-                .map_or(Ok(()), |segment| segment.pin_files())?;
+            if let Some(earlier_segment) = earlier.segment.upgrade() {
+                earlier_segment.pin_files()?;
+            }
             // The loader uses this file to detect a pending index deletion.
-            fs::remove_file(&segment_path(
-                &self.dir(),
-                base_offset,
-                INDEX_SUFFIX,
-                DELETED_SUFFIX,
-            ))?;
+            let index = segment_path(&self.dir(), base_offset, INDEX_SUFFIX, DELETED_SUFFIX);
+            fs::remove_file(&index)?;
             paths.extend(earlier.paths);
         }
 
@@ -136,12 +131,12 @@ impl Log {
     /// Unlinks deleted files whose `file.delete.delay.ms` has passed, unless they are still read.
     pub fn remove_deleted_files(&self) -> Result<(), StorageError> {
         let now_ms = self.clock.monotonic_ms();
-        if self
+        let is_any_due = self
             .writer()
             .deleted
             .iter()
-            .any(|deleted| deleted.due_ms <= now_ms)
-        {
+            .any(|deleted| deleted.due_ms <= now_ms);
+        if is_any_due {
             // After a crash, an index without its `.log` file would look like a lost segment.
             fs::sync_path(&self.dir())
                 .inspect_err(|_| self.chores.schedule_file_deletion(now_ms))?;
@@ -152,20 +147,15 @@ impl Log {
             let is_due = |deleted: &DeletedFiles| {
                 deleted.due_ms <= now_ms && deleted.segment.strong_count() == 0
             };
-            if let Some(due_ms) = writer
-                .deleted
-                .iter()
-                .filter(|deleted| !is_due(deleted))
-                .map(|deleted| deleted.due_ms)
-                .min()
-            {
+            let waiting = writer.deleted.iter().filter(|deleted| !is_due(deleted));
+            if let Some(due_ms) = waiting.map(|deleted| deleted.due_ms).min() {
                 self.chores.schedule_file_deletion(due_ms);
             }
 
-            let Some(at) = writer.deleted.iter().position(is_due) else {
+            let Some(index) = writer.deleted.iter().position(is_due) else {
                 return Ok(());
             };
-            let paths = writer.deleted.swap_remove(at).paths;
+            let paths = writer.deleted.swap_remove(index).paths;
 
             // Unlink under the lock, so that no new segment can reuse the names. Holding the files
             // open defers the slow block deallocation until the lock is released.

@@ -33,13 +33,11 @@ impl Log {
 
     /// Waits for the writeback of the segments that begin below `end`.
     pub(in crate::storage) fn write_back(&self, end: i64) -> Result<(), StorageError> {
-        self.note(
-            self.segments_between(self.recovery_point().min(end), end)
-                .iter()
-                .try_for_each(|segment| segment.write_back()),
-        )
+        let segments = self.segments_between(self.recovery_point().min(end), end);
+        self.note(segments.iter().try_for_each(|segment| segment.write_back()))
     }
 
+    /// Returns the segments that may hold offsets in `[start, end)`.
     fn segments_between(&self, start: i64, end: i64) -> Vec<Arc<Segment>> {
         let segments = self.segments();
         let from = segments
@@ -64,24 +62,26 @@ impl Log {
         self.sync(i64::MAX, &snapshots)
     }
 
-    /// Commits wait for the metadata log, so its epochs and records are synced concurrently.
+    /// Syncs the producer `snapshots` and the segments below `limit`.
     pub(super) fn sync(&self, limit: i64, snapshots: &[PathBuf]) -> Result<(), StorageError> {
         snapshots.iter().try_for_each(|path| fs::sync_path(path))?;
         let has_new_names = !snapshots.is_empty();
         if !self.records_count_when_flushed || !self.has_unsynced_id_or_epochs() {
             return self.sync_segments(limit, has_new_names);
         }
+
+        // Commits wait for the metadata log, so its epochs and records are synced concurrently.
         std::thread::scope(|scope| {
-            let identity =
+            let epoch_thread =
                 std::thread::Builder::new().spawn_scoped(scope, || self.sync_topic_id_and_epochs());
-            let synced = self.sync_segments(limit, has_new_names);
-            let written = match identity {
+            let segments_synced = self.sync_segments(limit, has_new_names);
+            let epochs_synced = match epoch_thread {
                 Ok(thread) => thread
                     .join()
                     .unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
                 Err(_) => self.sync_topic_id_and_epochs(),
             };
-            written.and(synced)
+            epochs_synced.and(segments_synced)
         })
     }
 
@@ -95,11 +95,10 @@ impl Log {
         let end = before.log_end.offset.min(limit);
         if end <= before.recovery_point {
             ignore_disk_full(self.sync_topic_id_and_epochs())?;
-            return if has_new_names {
-                fs::sync_dir(&self.dir())
-            } else {
-                Ok(())
-            };
+            if has_new_names {
+                fs::sync_dir(&self.dir())?;
+            }
+            return Ok(());
         }
 
         let unflushed = self.segments_between(before.recovery_point, end);
@@ -116,8 +115,7 @@ impl Log {
                 }
             };
 
-            let flushed = self.dir_health.flushes.time(flush);
-            match flushed {
+            match self.dir_health.flushes.time(flush) {
                 // The records are durable, which is all that recovery needs. The recovery point
                 // stays before this segment, so that recovery completes its indexes.
                 Err(error) if error.is_full() => indexes_are_complete = false,
@@ -128,15 +126,9 @@ impl Log {
         if has_new_names {
             fs::sync_dir(&self.dir())?;
         }
-
-        if let (0, Some(parent)) = (
-            before.recovery_point,
-            self.dir()
-                .parent()
-                .filter(|parent| !parent.as_os_str().is_empty()),
-        ) {
+        if before.recovery_point == 0 {
             // The log directory's own entry in its parent has not been synced yet.
-            fs::sync_dir(parent)?;
+            fs::sync_parent(&self.dir())?;
         }
 
         match self.sync_topic_id_and_epochs() {
@@ -171,15 +163,16 @@ impl Log {
         }
 
         // A segment that was rolled during this flush still has unsynced changes.
-        self.floor_segment(
-            self.recovery_point()
-                .min(before.log_end.segment_base_offset),
-        )
-        .map_or(Ok(()), |segment| {
-            tail.advance(&self.dir(), segment.base_offset())
-        })
+        let unsynced_from = self
+            .recovery_point()
+            .min(before.log_end.segment_base_offset);
+        if let Some(segment) = self.floor_segment(unsynced_from) {
+            tail.advance(&self.dir(), segment.base_offset())?;
+        }
+        Ok(())
     }
 
+    /// Updates the stored list of the segments that have a transaction index.
     pub(super) fn list_txn_indexes(&self) -> Result<(), StorageError> {
         let mut list = self.txn_indexes.lock();
         list.update(
@@ -217,23 +210,29 @@ impl Log {
         let (_files, mut writer) = self.lock_exclusively()?;
         self.note_unless_full(self.sync_topic_id_and_epochs())?;
         self.closed.store(true, Ordering::Release);
-        let closed = writer.producers.take_snapshot(sync).and_then(|_| {
-            let active = self.active();
-            active.on_become_inactive()?;
-            self.list_txn_indexes()?;
-            // A clean shutdown skips recovery, so all indexes and directory entries must be
-            // durable.
-            if sync && active.is_created() {
-                active.flush()?;
-                fs::sync_dir(&self.dir())?;
-            }
-            self.all_segments().iter().try_for_each(|segment| {
-                segment
-                    .write_indexes()
-                    .and_then(|()| segment.release_files())
-            })
-        });
-        self.dir_health.note(closed.map(|_| ()))
+
+        let closed = self.write_final_state(&mut writer, sync);
+        self.dir_health.note(closed)
+    }
+
+    /// Writes the producer snapshot and the rest of the indexes, and releases the files.
+    fn write_final_state(&self, writer: &mut WriterState, sync: bool) -> Result<(), StorageError> {
+        writer.producers.take_snapshot(sync)?;
+        let active = self.active();
+        active.on_become_inactive()?;
+        self.list_txn_indexes()?;
+
+        // A clean shutdown skips recovery, so all indexes and directory entries must be durable.
+        if sync && active.is_created() {
+            active.flush()?;
+            fs::sync_dir(&self.dir())?;
+        }
+
+        for segment in &self.all_segments() {
+            segment.write_indexes()?;
+            segment.release_files()?;
+        }
+        Ok(())
     }
 
     /// Marks a closed log as fully synced.

@@ -50,7 +50,7 @@ struct SyncState {
     /// The records below this offset are synced.
     end_offset: i64,
     /// Directory entries are synced up to this base offset. Unknown until this process has synced.
-    named_to: Option<i64>,
+    dir_synced_to: Option<i64>,
 }
 
 impl SyncTracker {
@@ -59,7 +59,7 @@ impl SyncTracker {
             syncer: None,
             truncations: 0,
             end_offset: recovery_point,
-            named_to: None,
+            dir_synced_to: None,
         };
         SyncTracker {
             flush_messages: AtomicI64::new(config.flush_messages),
@@ -136,6 +136,7 @@ impl Log {
         self.synced_end_if_due().is_some()
     }
 
+    /// Returns the end of the synced records, if `flush.messages` or more follow it.
     fn synced_end_if_due(&self) -> Option<i64> {
         let offsets = *self.offsets();
         let state = self.syncs.state();
@@ -145,8 +146,10 @@ impl Log {
         } else {
             0
         };
-        (offsets.log_end.offset - end_offset >= self.syncs.flush_messages.load(Ordering::Acquire))
-            .then_some(end_offset)
+
+        let unsynced_count = offsets.log_end.offset - end_offset;
+        let is_due = unsynced_count >= self.syncs.flush_messages.load(Ordering::Acquire);
+        is_due.then_some(end_offset)
     }
 
     /// Returns the offset below which `flush.messages` lets the leader acknowledge records.
@@ -161,12 +164,13 @@ impl Log {
     #[doc(hidden)]
     #[inline]
     pub fn maybe_commit(&self, offset: i64) -> bool {
-        let waits = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER_FLUSH;
-        self.maybe_increment_high_watermark(if waits {
+        let waits_for_sync = self.syncs.flush_messages.load(Ordering::Acquire) != NEVER_FLUSH;
+        let committable = if waits_for_sync {
             self.committable_offset(offset)
         } else {
             offset
-        })
+        };
+        self.maybe_increment_high_watermark(committable)
     }
 
     fn committable_offset(&self, offset: i64) -> i64 {
@@ -193,67 +197,65 @@ impl Log {
 
     /// Syncs the records and everything that startup needs to find them.
     pub(super) fn sync_records(&self) -> Result<(), StorageError> {
-        let (known, segments, end_offset) = {
-            // The writer lock excludes concurrent truncations and rolls.
-            let _writer = self.lock_writer_if_open()?;
+        // The writer lock excludes concurrent truncations and rolls.
+        let writer = self.lock_writer_if_open()?;
+        let offsets = *self.offsets();
+        let mut known = self.syncs.state().clone();
+        if known.truncations != offsets.truncations {
+            known.truncations = offsets.truncations;
+            known.end_offset = offsets.recovery_point;
+            known.dir_synced_to = None;
+        }
 
-            let offsets = *self.offsets();
-            let mut known = self.syncs.state().clone();
-            if known.truncations != offsets.truncations {
-                known.truncations = offsets.truncations;
-                known.end_offset = offsets.recovery_point;
-                known.named_to = None;
-            }
+        let segments = self.nonempty_segments_from(known.end_offset.max(offsets.recovery_point));
+        drop(writer);
 
-            let segments = self.segments();
-            let from = known.end_offset.max(offsets.recovery_point);
-            let from = segments
-                .range(..=from)
-                .next_back()
-                .map_or(i64::MIN, |(base, _)| *base);
-            let filled = segments
-                .range(from..)
-                .map(|(_, segment)| segment)
-                .filter(|segment| segment.size_bytes() > 0);
-            (
-                known,
-                filled.cloned().collect::<Vec<_>>(),
-                offsets.log_end.offset,
-            )
-        };
-
-        let named_to = self.note(self.sync_files(&segments, known.named_to))?;
+        let dir_synced_to = self.note(self.sync_files(&segments, known.dir_synced_to))?;
 
         // Another thread may have hit a disk error in the meantime.
         self.dir_health.check()?;
         let mut state = self.syncs.state();
         state.truncations = known.truncations;
-        state.end_offset = end_offset;
-        state.named_to = Some(named_to);
+        state.end_offset = offsets.log_end.offset;
+        state.dir_synced_to = Some(dir_synced_to);
         Ok(())
+    }
+
+    /// Returns the segment that contains `offset` and all later ones, except for empty ones.
+    fn nonempty_segments_from(&self, offset: i64) -> Vec<Arc<Segment>> {
+        let segments = self.segments();
+        let first = segments
+            .range(..=offset)
+            .next_back()
+            .map_or(i64::MIN, |(base, _)| *base);
+        segments
+            .range(first..)
+            .map(|(_, segment)| segment)
+            .filter(|segment| segment.size_bytes() > 0)
+            .cloned()
+            .collect()
     }
 
     /// Syncs the segments. Returns the base offset up to which directory entries are durable.
     fn sync_files(
         &self,
         segments: &[Arc<Segment>],
-        named_to: Option<i64>,
+        dir_synced_to: Option<i64>,
     ) -> Result<i64, StorageError> {
-        segments
-            .iter()
-            .try_for_each(|segment| self.dir_health.flushes.time(|| segment.flush_records()))?;
+        for segment in segments {
+            self.dir_health.flushes.time(|| segment.flush_records())?;
+        }
+
         let newest = segments.last().map_or(-1, |segment| segment.base_offset());
-        match named_to {
-            Some(named_to) if newest <= named_to => return Ok(named_to),
+        match dir_synced_to {
+            Some(dir_synced_to) if newest <= dir_synced_to => return Ok(dir_synced_to),
             Some(_) => fs::sync_dir(&self.dir())?,
             None => {
                 let dir = self.dir();
                 // Apache Kafka treats a partition without a topic id as stray.
                 fs::sync_path(&dir.join(PARTITION_METADATA))?;
                 fs::sync_dir(&dir)?;
-                dir.parent()
-                    .filter(|parent| !parent.as_os_str().is_empty())
-                    .map_or(Ok(()), fs::sync_dir)?;
+                fs::sync_parent(&dir)?;
             }
         }
         Ok(newest)

@@ -25,10 +25,10 @@ impl Log {
             .iter()
             .rfind(|segment| segment.size_bytes() > 0)?
             .gap_before_last()?;
-        (!self.may_be_compacted()
+        let needs_comparison = !self.may_be_compacted()
             && gap.end > self.log_start_offset()
-            && gap.end < self.log_end_offset())
-        .then_some(gap)
+            && gap.end < self.log_end_offset();
+        needs_comparison.then_some(gap)
     }
 
     /// Returns whether a read from `offset` would skip a gap that remote storage may cover.
@@ -45,6 +45,7 @@ impl Log {
             && segment.read_next_offset().is_ok_and(|end| end <= offset)
     }
 
+    /// Returns the offset below which compaction or deletion explains any gap.
     fn gaps_allowed_below(&self) -> i64 {
         self.cleaning
             .cleaned_to()
@@ -63,19 +64,19 @@ impl Log {
         if self.config().cleanup_policy.compact {
             return Ok(Vec::new());
         }
+
         let gaps_allowed_below = self.gaps_allowed_below();
+        let segments = self.all_segments();
         let mut gaps = Vec::new();
-        for pair in self
-            .all_segments()
-            .windows(2)
-            .filter(|pair| pair[1].base_offset() > gaps_allowed_below)
-        {
-            let end = self.note(
-                pair[0]
-                    .read_next_offset()
-                    .and_then(|end| pair[0].release_files().map(|()| end)),
-            )?;
-            gaps.extend(Some(end..pair[1].base_offset()).filter(|gap| !gap.is_empty()));
+        for (segment, next) in segments.iter().zip(segments.iter().skip(1)) {
+            if next.base_offset() <= gaps_allowed_below {
+                continue;
+            }
+            let end = self.note(segment.read_next_offset())?;
+            self.note(segment.release_files())?;
+            if end < next.base_offset() {
+                gaps.push(end..next.base_offset());
+            }
         }
         Ok(gaps)
     }
@@ -90,16 +91,20 @@ impl Log {
         for gap in self.unexplained_gaps()? {
             match self.can_fill(&gap, source) {
                 Ok(true) if !self.is_compacted_around(&gap)? => holes.push(gap),
-                compared => outcome = outcome.and(compared.map(drop)),
+                Ok(_) => {}
+                // Keep the first error, and still compare the other gaps.
+                Err(error) => outcome = outcome.and(Err(error)),
             }
         }
+
         let _writer = self.lock_writer_if_open()?;
         if self.truncations() != truncations {
             return Err(RepairError::Failed("the log was truncated".to_owned()));
         }
         for hole in &holes {
-            self.floor_segment(hole.end - 1)
-                .inspect(|segment| segment.record_hole(hole.start));
+            if let Some(segment) = self.floor_segment(hole.end - 1) {
+                segment.record_hole(hole.start);
+            }
         }
         outcome
     }
@@ -116,25 +121,23 @@ impl Log {
     /// the records after it stay in quarantine. As for a rebuild, 25% headroom is required.
     #[doc(hidden)]
     pub fn lacks_space_to_refetch(&self) -> bool {
-        let mut first = i64::MAX;
-        let mut missing = 0;
-        for hole in self.damage().iter().filter(|it| it.is_hole()) {
-            first = first.min(hole.offsets.end);
-            missing += hole.offsets.end.abs_diff(hole.offsets.start);
+        let mut first_hole_end = i64::MAX;
+        let mut missing_offsets = 0;
+        for hole in self.damage().iter().filter(|damage| damage.is_hole()) {
+            first_hole_end = first_hole_end.min(hole.offsets.end);
+            missing_offsets += hole.offsets.end.abs_diff(hole.offsets.start);
         }
 
         // Assume that the missing records have the average size.
         let offsets = self
             .log_end_offset()
             .abs_diff(self.local_log_start_offset());
-        let average = self.size_bytes() / offsets.saturating_sub(missing).max(1);
-        let mut needed = average.saturating_mul(missing);
-        for segment in self
-            .all_segments()
-            .iter()
-            .filter(|it| it.base_offset() >= first)
-        {
-            needed = needed.saturating_add(segment.size_bytes());
+        let bytes_per_offset = self.size_bytes() / offsets.saturating_sub(missing_offsets).max(1);
+        let mut needed = bytes_per_offset.saturating_mul(missing_offsets);
+        for segment in self.all_segments() {
+            if segment.base_offset() >= first_hole_end {
+                needed = needed.saturating_add(segment.size_bytes());
+            }
         }
         fs::space(&self.dir()).is_ok_and(|(_, free)| needed > free - free / 5)
     }
@@ -146,6 +149,7 @@ impl Log {
         let is_ours = |header: &BatchHeader| {
             self.epoch_of(header.last_offset()) == Some(header.partition_leader_epoch)
         };
+
         while offset < gap.end {
             let batches = intact_batches(self, &[source], offset, |header| {
                 header.next_offset() <= gap.end && is_ours(header)
@@ -168,6 +172,7 @@ impl Log {
             .into_iter()
             .filter_map(|offset| self.floor_segment(offset))
         {
+            // This becomes `None` at the first missing offset.
             let mut next = Some(segment.base_offset());
             let has_passed_damage = segment.visit_headers(0, |header, _| {
                 next = next

@@ -42,8 +42,9 @@ impl Log {
             .count_expired_segments(&segments, &tier)
             .ok()?
             .min(self.count_uploaded(&segments, i64::MAX));
-        Some(segments[count].base_offset() - 1)
-            .filter(|&last| count > 0 && last > self.confirmed_offset())
+
+        let last_offset = segments[count].base_offset() - 1;
+        (count > 0 && last_offset > self.confirmed_offset()).then_some(last_offset)
     }
 
     /// Deletes local segments through the last corrupt one that is uploaded, so that reads use
@@ -86,22 +87,24 @@ impl Log {
         let uploaded = self.count_uploaded(segments, i64::MAX);
         let mut surplus = u64::try_from(tier.local_retention_bytes)
             .map_or(0, |limit| self.size_bytes().saturating_sub(limit));
+
         let mut due = 0;
         for segment in &segments[..=uploaded] {
             let size = segment.size_bytes();
-            if tier.copy_disable
-                || (surplus < size.max(1) && !self.is_older(segment, tier.local_retention_ms)?)
-            {
+            let is_due = !tier.copy_disable
+                && (surplus >= size.max(1) || self.is_older(segment, tier.local_retention_ms)?);
+            if !is_due {
                 break;
             }
             surplus = surplus.saturating_sub(size);
-            due = due + 1;
+            due += 1;
         }
-        let damaged = segments[..uploaded]
+
+        let last_damaged = segments[..uploaded]
             .iter()
             .rposition(|segment| segment.is_damaged())
-            .filter(|_| self.tier.sheds_damage());
-        Ok(due.max(damaged.map_or(0, |last| last + 1)))
+            .filter(|_| self.tier.deletes_damaged_segments());
+        Ok(due.max(last_damaged.map_or(0, |index| index + 1)))
     }
 
     /// Returns how many of the first segments are closed, committed, uploaded and end by
@@ -138,19 +141,27 @@ impl Log {
         if count == 0 {
             return Ok(());
         }
+
         // Sync each snapshot, because a crash could make any of these segments the first.
         for next in &segments[1..=count] {
             self.snapshot_at(&mut self.writer(), next.base_offset())?;
             let path = self.writer().producers.snapshot_path(next.base_offset());
             fs::sync_path(&path)?;
         }
+
         let local_start = segments[count].base_offset();
         if self.recovery_point() < local_start {
             // Recovery cannot read the epochs of deleted batches.
             self.sync_topic_id_and_epochs()?;
         }
         fs::sync_dir(&self.dir())?;
-        tracing::info!(topic_partition = %self.topic_partition, count, local_start, "deleting local copies of uploaded segments");
+
+        tracing::info!(
+            topic_partition = %self.topic_partition,
+            count,
+            local_start,
+            "deleting local copies of uploaded segments"
+        );
         self.tier.set_deletes_damaged_segments(false);
         self.remove_oldest(segments[..count].to_vec())
     }

@@ -107,6 +107,7 @@ impl Log {
         self.set_high_watermark(&mut writer, offset.max(self.first_segment_base_offset()));
     }
 
+    /// Returns whether the high watermark changed.
     pub(super) fn set_high_watermark(&self, writer: &mut WriterState, offset: i64) -> bool {
         let before = self.high_watermark();
         let offset = offset.max(self.log_start_offset());
@@ -114,6 +115,7 @@ impl Log {
         let Ok(high_watermark) = self.note(self.resolve(offset)) else {
             return false;
         };
+
         self.offsets().high_watermark = high_watermark;
         if high_watermark.offset != before {
             self.chores.note_high_watermark();
@@ -125,6 +127,7 @@ impl Log {
         high_watermark.offset != before
     }
 
+    /// Copies the first unstable offset from the producer state to where readers see it.
     pub(super) fn update_first_unstable(&self, writer: &WriterState) -> Result<(), StorageError> {
         let log_start_offset = self.log_start_offset();
         let offset = writer

@@ -39,9 +39,11 @@ impl Log {
         let segment = self
             .floor_segment(offset)
             .filter(|_| !self.may_be_compacted() && offset < self.log_end_offset());
-        Ok(segment
-            .map_or(Ok(offset), |segment| segment.end_below(offset))?
-            .max(self.log_start_offset().min(offset)))
+        let gap_start = match segment {
+            Some(segment) => segment.end_below(offset)?,
+            None => offset,
+        };
+        Ok(gap_start.max(self.log_start_offset().min(offset)))
     }
 
     /// Waits until a truncation in progress has written its quarantine entry.
@@ -49,6 +51,7 @@ impl Log {
         drop(self.writer());
     }
 
+    /// Copies the log from `offset` on to the quarantine, if that part has committed records.
     fn quarantine_committed(&self, offset: i64) -> Result<(), StorageError> {
         let _locks = self.lock_exclusively()?;
         let first_offset = offset.max(self.local_log_start_offset());
@@ -59,7 +62,7 @@ impl Log {
 
         let start = self.resolve(first_offset)?;
         let active = self.active().base_offset();
-        let piece = |segment: Arc<Segment>| {
+        let tail_of = |segment: Arc<Segment>| {
             let base_offset = segment.base_offset();
             let position = if base_offset == start.segment_base_offset {
                 start.position
@@ -67,25 +70,30 @@ impl Log {
                 0
             };
             let is_linked = position == 0 && base_offset > offset && base_offset != active;
-            (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(
-                SegmentTail {
-                    segment,
-                    position,
-                    is_linked,
-                },
-            )
+            let is_truncated =
+                base_offset >= start.segment_base_offset && position < segment.size_bytes();
+            is_truncated.then_some(SegmentTail {
+                segment,
+                position,
+                is_linked,
+            })
         };
+        let tails: Vec<SegmentTail> = self
+            .all_segments()
+            .into_iter()
+            .filter_map(tail_of)
+            .collect();
 
-        let pieces: Vec<SegmentTail> = self.all_segments().into_iter().filter_map(piece).collect();
         let stray = self
             .dir()
             .with_file_name(stray_dir_name(&self.topic_partition));
-        let copied = pieces
+        let bytes_to_copy: u64 = tails
             .iter()
-            .filter(|piece| !piece.is_linked)
-            .map(|piece| piece.segment.size_bytes() - piece.position);
-
-        if copied.sum::<u64>() > fs::space(&self.dir())?.1 {
+            .filter(|tail| !tail.is_linked)
+            .map(|tail| tail.segment.size_bytes() - tail.position)
+            .sum();
+        let (_, free_bytes) = fs::space(&self.dir())?;
+        if bytes_to_copy > free_bytes {
             return Err(StorageError::new(
                 stray,
                 std::io::ErrorKind::StorageFull.into(),
@@ -93,14 +101,14 @@ impl Log {
         }
 
         let previous_epoch = self.epoch_of(first_offset - 1).unwrap_or(-1);
-        let cut = TruncatedRecords {
+        let records = TruncatedRecords {
             topic_id: self.topic_id(),
             first_offset,
             previous_epoch,
             high_watermark,
         };
-        let marker = cut.topic_id.map(|id| Marker::new(id, &self.dir()));
-        write_quarantine_dir(&stray, &pieces, &cut, marker)
+        let marker = records.topic_id.map(|id| Marker::new(id, &self.dir()));
+        write_quarantine_dir(&stray, &tails, &records, marker)
             .inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
         tracing::error!(
             "{}: truncating committed offsets {first_offset} to {}; the records are kept in {}, \
@@ -117,8 +125,8 @@ impl Log {
 
 fn write_quarantine_dir(
     stray: &Path,
-    pieces: &[SegmentTail],
-    cut: &TruncatedRecords,
+    tails: &[SegmentTail],
+    records: &TruncatedRecords,
     marker: Option<Marker>,
 ) -> Result<(), StorageError> {
     let dir = TruncatedRecords::segments_dir(stray);
@@ -129,7 +137,7 @@ fn write_quarantine_dir(
         segment,
         position,
         is_linked,
-    } in pieces
+    } in tails
     {
         let path = segment_path(&dir, segment.base_offset(), LOG_SUFFIX, "");
         // Fall back to copying if the file system does not support hard links.
@@ -144,7 +152,10 @@ fn write_quarantine_dir(
         fs::sync_path(&path)?;
     }
 
-    cut.write(stray)?;
-    marker.map_or(Ok(()), |marker| marker.write_synced(stray))?;
+    records.write(stray)?;
+    if let Some(marker) = marker {
+        marker.write_synced(stray)?;
+    }
+    // Sync the new directory, and its entry in the log directory.
     stray.ancestors().take(2).try_for_each(fs::sync_dir)
 }

@@ -19,7 +19,7 @@ use super::{Log, OffsetMetadata, Offsets};
 use crate::storage::empty_batches::{offset_after_empty_batches, remove_empty_batches};
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs::page_cache::{self, CacheMiss, MayWait};
-use crate::storage::segment::{BatchPosition, Boundary, OffsetLookup, Segment};
+use crate::storage::segment::{BatchPosition, Boundary, FoundRecord, OffsetLookup, Segment};
 use crate::storage::txn_index::AbortedTxn;
 use crate::storage::{damage, fs};
 
@@ -39,6 +39,15 @@ pub enum FetchIsolation {
 pub struct AbortedTransaction {
     pub producer_id: i64,
     pub first_offset: i64,
+}
+
+impl AbortedTransaction {
+    fn of(txn: &AbortedTxn) -> AbortedTransaction {
+        AbortedTransaction {
+            producer_id: txn.producer_id,
+            first_offset: txn.first_offset,
+        }
+    }
 }
 
 /// The fetched batches and the log's offsets at the time of the read. As in Kafka, the last batch
@@ -64,6 +73,16 @@ pub struct TimestampAndOffset {
     pub offset: i64,
     /// -1 if unknown.
     pub leader_epoch: i32,
+}
+
+impl TimestampAndOffset {
+    fn of(record: FoundRecord) -> TimestampAndOffset {
+        TimestampAndOffset {
+            timestamp: record.timestamp,
+            offset: record.offset,
+            leader_epoch: record.leader_epoch,
+        }
+    }
 }
 
 /// ListOffsets' special timestamps.
@@ -114,6 +133,69 @@ impl ReadParams {
 
 /// Smaller reads of recent records skip the page cache check, which sending them repeats anyway.
 const MIN_PROBED_BYTES: usize = 64 << 10;
+
+/// Records are read without the segment's lock, so the pool may wait for them.
+fn record_read_mode() -> MayWait {
+    match page_cache::mode() {
+        MayWait::Never => MayWait::Never,
+        MayWait::ToOpenFiles | MayWait::Always => MayWait::Always,
+    }
+}
+
+/// Fills `info` with the records of `segment` from the batch `start` up to at most byte `end`,
+/// which are verified unless they can be trusted. Returns their length.
+fn read_records(
+    segment: &Segment,
+    start: BatchPosition,
+    end: u64,
+    params: ReadParams,
+    is_active: bool,
+    info: &mut ReadInfo,
+) -> Result<usize, StorageError> {
+    let wanted_bytes = if params.min_one_message {
+        params.max_bytes.max(start.size_bytes)
+    } else {
+        params.max_bytes
+    };
+    let mut len = wanted_bytes.min((end - start.position) as usize);
+    if len == 0 {
+        return Ok(0);
+    }
+    info.first_entry_incomplete = wanted_bytes < start.size_bytes;
+
+    let is_fresh = params.trusts_fresh && is_active && segment.is_recently_written(start.position);
+    if !is_fresh
+        && let Some(last_offset) = params.last_offset
+        && let OffsetLookup::Batch(last) = segment.find(last_offset, end)?
+    {
+        let bytes_before_last = last.position.saturating_sub(start.position) as usize;
+        len = len.min(bytes_before_last + last.size_bytes);
+    }
+
+    let is_trusted = (is_fresh || len <= params.verified_bytes) && !segment.is_damaged();
+    let needs_verification = !is_trusted && !info.first_entry_incomplete;
+    if needs_verification && len < params.plan_below_bytes {
+        return Err(page_cache::fail_with(CacheMiss::Unverified(len)));
+    }
+
+    // A request thread must not wait for the disk. A cache miss fails this read, and the read pool
+    // repeats it.
+    let mode = record_read_mode();
+    if mode == MayWait::Never && len >= MIN_PROBED_BYTES && !info.first_entry_incomplete {
+        let file = segment.file()?;
+        let _call = fs::calls::Call::begin_read(&file);
+        let range = start.position..start.position + len as u64;
+        page_cache::check_cached(&file, segment.path(), range)?;
+    }
+
+    if needs_verification {
+        len = page_cache::with_mode(mode, || {
+            verified_length(segment, start, params.fetch_offset, len)
+        })?;
+    }
+    info.records = segment.records(start.position, len)?;
+    Ok(len)
+}
 
 /// Verifies `len` bytes from `start`. Returns the intact length, or fails if that is 0.
 fn verified_length(
@@ -222,8 +304,8 @@ impl Log {
                 let read = fs::with_retry(|| {
                     fs::read_at(&slice.file, &self.dir(), &mut bytes, slice.position)
                 });
-                let read = self.note(read.map_err(StorageError::into_damage_if_unreadable))?;
-                bytes.truncate(read);
+                let len = self.note(read.map_err(StorageError::into_damage_if_unreadable))?;
+                bytes.truncate(len);
                 bytes.into()
             }
         };
@@ -321,22 +403,12 @@ impl Log {
     /// the fetch offset. Returns false if the records at the fetch offset are no longer local.
     fn read_below(
         &self,
-        params: ReadParams,
+        mut params: ReadParams,
         limit: OffsetMetadata,
         active_base_offset: i64,
         info: &mut ReadInfo,
     ) -> Result<bool, StorageError> {
-        let ReadParams {
-            mut fetch_offset,
-            max_bytes,
-            min_one_message,
-            trusts_fresh,
-            mut verified_bytes,
-            is_consumer,
-            ..
-        } = params;
-
-        let mut candidate = self.floor_segment(fetch_offset);
+        let mut candidate = self.floor_segment(params.fetch_offset);
         if candidate.is_none() || params.is_empty() {
             return Ok(candidate.is_some());
         }
@@ -348,7 +420,7 @@ impl Log {
                 std::cmp::Ordering::Equal => limit.position,
                 std::cmp::Ordering::Greater => return Ok(true),
             };
-            let Some(start) = segment.translate_offset(fetch_offset, end)? else {
+            let Some(start) = segment.translate_offset(params.fetch_offset, end)? else {
                 candidate = self.higher_segment(base_offset);
                 if self.first_segment_base_offset() > base_offset {
                     // Later segments may have been deleted too, and the reader must not skip them.
@@ -357,60 +429,16 @@ impl Log {
                 continue;
             };
 
-            let wanted_bytes = if min_one_message {
-                max_bytes.max(start.size_bytes)
-            } else {
-                max_bytes
-            };
-            let mut len = wanted_bytes.min((end - start.position) as usize);
+            let is_active = base_offset == active_base_offset;
+            let len = read_records(&segment, start, end, params, is_active, info)?;
             if len == 0 {
                 return Ok(true);
             }
-            info.first_entry_incomplete = wanted_bytes < start.size_bytes;
 
-            let is_fresh = trusts_fresh
-                && base_offset == active_base_offset
-                && segment.is_recently_written(start.position);
-            if !is_fresh
-                && let Some(last_offset) = params.last_offset
-                && let OffsetLookup::Batch(last) = segment.find(last_offset, end)?
-            {
-                let bytes_before_last = last.position.saturating_sub(start.position) as usize;
-                len = len.min(bytes_before_last + last.size_bytes);
-            }
-
-            let is_trusted = (is_fresh || len <= verified_bytes) && !segment.is_damaged();
-            let needs_verification = !is_trusted && !info.first_entry_incomplete;
-            if needs_verification && len < params.plan_below_bytes {
-                return Err(page_cache::fail_with(CacheMiss::Unverified(len)));
-            }
-
-            // A request thread must not wait for the disk. A cache miss fails this read, and the
-            // read pool repeats it.
-            let is_inline = page_cache::mode() == MayWait::Never;
-            if is_inline && len >= MIN_PROBED_BYTES && !info.first_entry_incomplete {
-                let file = segment.file()?;
-                let _call = fs::calls::Call::begin_read(&file);
-                let range = start.position..start.position + len as u64;
-                page_cache::check_cached(&file, segment.path(), range)?;
-            }
-
-            // Records are read without the segment's lock, so the pool may wait for them.
-            let mode = if is_inline {
-                MayWait::Never
-            } else {
-                MayWait::Always
-            };
-            if needs_verification {
-                len = page_cache::with_mode(mode, || {
-                    verified_length(&segment, start, fetch_offset, len)
+            if params.is_consumer && segment.has_empty_batches() && !info.first_entry_incomplete {
+                let bytes = page_cache::with_mode(record_read_mode(), || {
+                    segment.read_bytes(start.position, len)
                 })?;
-            }
-            info.records = segment.records(start.position, len)?;
-
-            if is_consumer && segment.has_empty_batches() && !info.first_entry_incomplete {
-                let bytes =
-                    page_cache::with_mode(mode, || segment.read_bytes(start.position, len))?;
                 if let Some(kept) = remove_empty_batches(&bytes, limit.offset) {
                     info.records = Records::Bytes(kept);
                 }
@@ -420,30 +448,22 @@ impl Log {
                     && next_offset < limit.offset
                     && !self.is_in_unchecked_gap(next_offset)
                 {
-                    fetch_offset = next_offset;
-                    verified_bytes = 0;
+                    params.fetch_offset = next_offset;
+                    params.verified_bytes = 0;
                     candidate = Some(segment);
                     continue;
                 }
             }
 
             if let Some(aborted) = &mut info.aborted_transactions {
-                let next_segment = || {
-                    self.higher_segment(base_offset)
-                        .map(|next| next.base_offset())
-                };
-                let upper_bound = segment
-                    .offset_after_position(start.position + len as u64)?
-                    .or_else(next_segment)
-                    .unwrap_or(limit.offset);
-                *aborted =
-                    self.collect_aborted(segment, fetch_offset, upper_bound.min(limit.offset))?;
+                let upper_bound = self
+                    .offset_after_position(&segment, start.position + len as u64)?
+                    .map_or(limit.offset, |offset| offset.min(limit.offset));
+                *aborted = self.collect_aborted(segment, params.fetch_offset, upper_bound)?;
 
                 // A concurrent deletion may have removed a transaction index that these records
                 // need.
-                if base_offset != active_base_offset
-                    && self.first_segment_base_offset() > base_offset
-                {
+                if !is_active && self.first_segment_base_offset() > base_offset {
                     info.records = Records::default();
                     return Ok(false);
                 }
@@ -451,6 +471,16 @@ impl Log {
             return Ok(true);
         }
         Ok(true)
+    }
+
+    /// Returns an upper bound of the offsets before byte `position` of `segment`, if one is known.
+    fn offset_after_position(
+        &self,
+        segment: &Segment,
+        position: u64,
+    ) -> Result<Option<i64>, StorageError> {
+        let indexed = segment.offset_after_position(position)?;
+        Ok(indexed.or_else(|| Some(self.higher_segment(segment.base_offset())?.base_offset())))
     }
 
     /// Returns the aborted transactions that overlap `[from, to)`, searching from `first` on.
@@ -469,13 +499,7 @@ impl Log {
             candidate = self.next_segment_with_aborts(segment.base_offset());
         }
 
-        Ok(found
-            .iter()
-            .map(|txn| AbortedTransaction {
-                producer_id: txn.producer_id,
-                first_offset: txn.first_offset,
-            })
-            .collect())
+        Ok(found.iter().map(AbortedTransaction::of).collect())
     }
 
     /// Makes reads search `segment` if it has aborted transactions, or if damage may hide some.
@@ -513,13 +537,7 @@ impl Log {
     ) -> Result<Vec<AbortedTransaction>, StorageError> {
         self.dir_health.check()?;
         let found = self.reading(|| self.aborted_between(from, to))?;
-        Ok(found
-            .iter()
-            .map(|txn| AbortedTransaction {
-                producer_id: txn.producer_id,
-                first_offset: txn.first_offset,
-            })
-            .collect())
+        Ok(found.iter().map(AbortedTransaction::of).collect())
     }
 
     pub(super) fn aborted_between(
@@ -564,11 +582,6 @@ impl Log {
                 leader_epoch: leader_epoch.unwrap_or(-1),
             }))
         };
-        let of_record = |(timestamp, offset, leader_epoch)| TimestampAndOffset {
-            timestamp,
-            offset,
-            leader_epoch,
-        };
         let with_epoch = |offset| without_time(offset, self.epoch_of(offset));
 
         match timestamp {
@@ -589,22 +602,7 @@ impl Log {
             EARLIEST_PENDING_UPLOAD_TIMESTAMP => {
                 with_epoch(self.earliest_pending_upload().unwrap_or(-1))
             }
-            MAX_TIMESTAMP => {
-                let mut latest: Option<(i64, Arc<Segment>)> = None;
-                for segment in self.all_segments() {
-                    let max_timestamp = segment.max_timestamp()?;
-                    if latest
-                        .as_ref()
-                        .is_none_or(|(known, _)| max_timestamp > *known)
-                    {
-                        latest = Some((max_timestamp, segment));
-                    }
-                }
-                match latest {
-                    Some((_, segment)) => Ok(segment.find_max_timestamp()?.map(of_record)),
-                    None => Ok(None),
-                }
-            }
+            MAX_TIMESTAMP => Ok(self.find_max_timestamp()?.map(TimestampAndOffset::of)),
             _ => {
                 // Differs: Kafka stops at the first segment whose largest timestamp is late enough,
                 // and finds nothing if all matching records there lie before the log start offset.
@@ -613,11 +611,26 @@ impl Log {
                         && let Some(found) =
                             segment.find_offset_by_timestamp(timestamp, offsets.log_start_offset)?
                     {
-                        return Ok(Some(of_record(found)));
+                        return Ok(Some(TimestampAndOffset::of(found)));
                     }
                 }
                 Ok(None)
             }
         }
+    }
+
+    /// Returns the first record with the largest timestamp.
+    fn find_max_timestamp(&self) -> Result<Option<FoundRecord>, StorageError> {
+        let mut latest: Option<(i64, Arc<Segment>)> = None;
+        for segment in self.all_segments() {
+            let max_timestamp = segment.max_timestamp()?;
+            if latest
+                .as_ref()
+                .is_none_or(|(known, _)| max_timestamp > *known)
+            {
+                latest = Some((max_timestamp, segment));
+            }
+        }
+        latest.map_or(Ok(None), |(_, segment)| segment.find_max_timestamp())
     }
 }

@@ -62,49 +62,54 @@ pub(in crate::storage) fn intact_batches(
     offset: i64,
     is_wanted: impl Fn(&BatchHeader) -> bool,
 ) -> Result<Vec<(BatchHeader, Bytes)>, RepairError> {
-    let from = |source: &dyn Source| {
-        let bytes = source.read(offset)?;
-        let mut next_offset = None;
-        let mut sound = Vec::new();
-        for batch in Batches::new(&bytes) {
-            let Some(batch) = batch.ok().filter(|batch| batch.verify_crc().is_ok()) else {
-                break;
-            };
-            let header = *batch.header();
-            let is_in_order = next_offset.map_or(header.last_offset() >= offset, |next| {
-                header.base_offset >= next
-            });
-            if is_in_order && !is_wanted(&header) {
-                return Ok(sound);
-            }
-
-            // A batch belongs to this log if its epoch matches, or if it is committed in the ISR.
-            let is_ours = log.epoch_of(header.base_offset) == Some(header.partition_leader_epoch)
-                || (source.is_in_sync() && header.next_offset() <= log.high_watermark());
-            if !is_in_order || !is_ours {
-                break;
-            }
-
-            next_offset = Some(header.next_offset());
-            sound.push((header, bytes.slice_ref(batch.bytes())));
-        }
-
-        if sound.is_empty() {
-            Err(format!("has no intact committed batch at offset {offset}"))
-        } else {
-            Ok(sound)
-        }
-    };
-
     let mut refusals = Vec::new();
     for source in sources {
-        match from(*source) {
-            Ok(sound) => return Ok(sound),
+        match read_intact_batches(log, *source, offset, &is_wanted) {
+            Ok(intact) => return Ok(intact),
             Err(refusal) => refusals.push(format!("{source} {refusal}")),
         }
     }
-
     Err(RepairError::NoSource(refusals.join(", and ")))
+}
+
+/// Like [`intact_batches`], for one source. The error says why it has none.
+fn read_intact_batches(
+    log: &Log,
+    source: &dyn Source,
+    offset: i64,
+    is_wanted: impl Fn(&BatchHeader) -> bool,
+) -> Result<Vec<(BatchHeader, Bytes)>, String> {
+    let bytes = source.read(offset)?;
+    let mut next_offset = None;
+    let mut intact = Vec::new();
+    for batch in Batches::new(&bytes) {
+        let Some(batch) = batch.ok().filter(|batch| batch.verify_crc().is_ok()) else {
+            break;
+        };
+        let header = *batch.header();
+        let is_in_order = match next_offset {
+            Some(next_offset) => header.base_offset >= next_offset,
+            None => header.last_offset() >= offset,
+        };
+        if is_in_order && !is_wanted(&header) {
+            return Ok(intact);
+        }
+
+        // A batch belongs to this log if its epoch matches, or if it is committed in the ISR.
+        let is_ours = log.epoch_of(header.base_offset) == Some(header.partition_leader_epoch)
+            || (source.is_in_sync() && header.next_offset() <= log.high_watermark());
+        if !is_in_order || !is_ours {
+            break;
+        }
+
+        next_offset = Some(header.next_offset());
+        intact.push((header, bytes.slice_ref(batch.bytes())));
+    }
+
+    if intact.is_empty() {
+        return Err(format!("has no intact committed batch at offset {offset}"));
+    }
+    Ok(intact)
 }
 
 impl Log {
@@ -168,13 +173,14 @@ impl Log {
     /// Rebuilds the unreadable transaction indexes from the batches, and returns how many.
     #[doc(hidden)]
     pub fn rebuild_txn_indexes(&self) -> Result<u64, RepairError> {
-        let mut unreadable = self
-            .all_segments()
-            .into_iter()
-            .filter(|segment| segment.has_unreadable_txn_index());
-        unreadable.try_fold(0, |count, segment| {
-            self.rebuild_txn_index(&segment).map(|()| count + 1)
-        })
+        let mut count = 0;
+        for segment in self.all_segments() {
+            if segment.has_unreadable_txn_index() {
+                self.rebuild_txn_index(&segment)?;
+                count += 1;
+            }
+        }
+        Ok(count)
     }
 
     fn rebuild_txn_index(&self, segment: &Arc<Segment>) -> Result<(), RepairError> {
@@ -187,26 +193,25 @@ impl Log {
         let mut state = self.snapshot_state_below(&writer, &segments, base_offset + 1)?;
         drop(writer);
 
+        // The replay is slow, so it runs without the lock. Changes meanwhile are detected below.
         let replayed = state.map_end_offset()..=base_offset;
         let mut aborted = loader::advance_producer_state(&mut state, &segments, 0, end, &[])?;
         aborted.retain(|txn| txn.last_offset >= base_offset);
+
         let _locks = self.lock_exclusively()?;
-        let is_listed = self
-            .segments()
-            .get(&base_offset)
-            .is_some_and(|listed| Arc::ptr_eq(listed, segment));
-        if !is_listed || self.truncations() != truncations {
+        if !self.has_segment(segment) || self.truncations() != truncations {
             return Err(log_changed_error());
         }
 
-        match self
+        // The replay has skipped any corrupt batches, so its result would be incomplete.
+        let replayed_damage = self
             .damage()
             .into_iter()
-            .find(|damage| replayed.contains(&damage.segment_base_offset))
-        {
-            Some(damage) => Err(StorageError::from(damage).into()),
-            None => Ok(self.note_unless_full(segment.replace_aborted(count, aborted))?),
+            .find(|damage| replayed.contains(&damage.segment_base_offset));
+        if let Some(damage) = replayed_damage {
+            return Err(StorageError::from(damage).into());
         }
+        Ok(self.note_unless_full(segment.replace_aborted(count, aborted))?)
     }
 
     pub(in crate::storage) fn retry_bad_blocks_of(&self, segment: &Segment) {
@@ -283,33 +288,36 @@ impl Log {
         sources: &[&dyn Source],
         path: &Path,
     ) -> Result<Vec<Damage>, RepairError> {
-        let replacements = |damage: &[Damage]| match damage.iter().map(Damage::len).sum::<u64>() {
-            ..=MAX_REPAIR_BYTES => damage
+        let fetch_replacements = |damage: &[Damage]| -> Result<Vec<_>, _> {
+            if damage.iter().map(Damage::len).sum::<u64>() > MAX_REPAIR_BYTES {
+                return Err(RepairError::NeedsRebuild);
+            }
+            damage
                 .iter()
                 .map(|damage| self.fetch_replacement(damage, sources))
-                .collect::<Result<Vec<_>, _>>(),
-            _ => Err(RepairError::NeedsRebuild),
+                .collect()
         };
 
         // The whole segment is read only once the repair is likely to succeed.
         let truncations = self.truncations();
         let known = segment.damage();
-        let mut batches = replacements(&known)?;
+        let mut batches = fetch_replacements(&known)?;
 
         let size = segment.size_bytes();
-        let available = fs::space(&self.dir())?.1;
-        if size + size / 4 > available {
+        let needed = size + size / 4;
+        let (_, available) = fs::space(&self.dir())?;
+        if needed > available {
             return Err(RepairError::Failed(format!(
-                "a new segment file needs {} bytes, and {available} are free",
-                size + size / 4
+                "a new segment file needs {needed} bytes, and {available} are free"
             )));
         }
 
+        // Reading all batches finds any corruption that was not known yet.
         segment.visit_headers(0, |_, _| Ok(true))?;
         let damage = segment.damage();
         let size = segment.size_bytes();
         if damage != known {
-            batches = replacements(&damage)?;
+            batches = fetch_replacements(&damage)?;
         }
 
         fs::remove_file(path)?;
@@ -320,7 +328,6 @@ impl Log {
             fs::write_at(&file, path, batches, damage.bytes.start)?;
             copied = damage.bytes.end;
         }
-
         segment.copy_to(copied..size, &file, path)?;
         fs::sync(&file, path)?;
         damage
@@ -328,14 +335,14 @@ impl Log {
             .try_for_each(|damage| self.quarantine_damage(damage))?;
 
         let _locks = self.lock_exclusively()?;
-        let is_listed = self
-            .segments()
-            .get(&segment.base_offset())
-            .is_some_and(|listed| Arc::ptr_eq(listed, segment));
-        if !is_listed || self.truncations() != truncations || segment.damage() != damage {
+        if !self.has_segment(segment)
+            || self.truncations() != truncations
+            || segment.damage() != damage
+        {
             return Err(log_changed_error());
         }
 
+        // Copy what was appended meanwhile.
         if segment.size_bytes() > size {
             segment.copy_to(size..segment.size_bytes(), &file, path)?;
             fs::sync(&file, path)?;
@@ -347,11 +354,8 @@ impl Log {
     }
 
     fn quarantine_damage(&self, damage: &Damage) -> Result<(), StorageError> {
-        damage::quarantine(
-            &damage.path,
-            damage.bytes.clone(),
-            &damage::create_quarantine_dir(&self.dir(), &self.topic_partition)?,
-        )
+        let dir = damage::create_quarantine_dir(&self.dir(), &self.topic_partition)?;
+        damage::quarantine(&damage.path, damage.bytes.clone(), &dir)
     }
 
     /// Returns the batches of `sources` that fill the damaged bytes exactly.
@@ -372,13 +376,13 @@ impl Log {
         let mut batches = Vec::new();
         let mut next_offset = offsets.start;
         while next_offset < offsets.end && batches.len() as u64 <= damage.len() {
-            let sound = intact_batches(self, sources, next_offset, |header| {
+            let intact = intact_batches(self, sources, next_offset, |header| {
                 header.base_offset < offsets.end
             })?;
-            if sound.is_empty() {
+            if intact.is_empty() {
                 break;
             }
-            for (header, bytes) in sound {
+            for (header, bytes) in intact {
                 if header.base_offset < next_offset || header.next_offset() > offsets.end {
                     return Err(RepairError::NeedsRebuild);
                 }

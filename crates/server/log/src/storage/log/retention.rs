@@ -61,11 +61,13 @@ impl Log {
             let is_old = |segment: &Segment| {
                 Ok::<_, StorageError>(now_ms - segment.largest_timestamp()? > config.retention_ms)
             };
+            // A truncated time index makes a segment look older than it is, so check again.
             let expired = |segment: &Segment, _| {
-                Ok(is_old(segment)?
-                    && segment
-                        .verify_max_timestamp()
-                        .and_then(|()| is_old(segment))?)
+                if !is_old(segment)? {
+                    return Ok(false);
+                }
+                segment.verify_max_timestamp()?;
+                is_old(segment)
             };
             deleted += self.delete_while(&config, "retention.ms", expired)?;
         }
@@ -86,8 +88,8 @@ impl Log {
         let high_watermark = self.high_watermark();
         let segments = self.all_segments();
         let mut deletable = Vec::new();
-        for (n, segment) in segments.iter().enumerate() {
-            let next = segments.get(n + 1).map(|next| next.base_offset());
+        for (index, segment) in segments.iter().enumerate() {
+            let next = segments.get(index + 1).map(|next| next.base_offset());
             let upper_bound = next.unwrap_or_else(|| self.log_end_offset());
             let is_last_and_empty = next.is_none() && segment.size_bytes() == 0;
             if high_watermark < upper_bound || is_last_and_empty || !breached(segment, next)? {
@@ -95,6 +97,8 @@ impl Log {
             }
             deletable.push(segment.clone());
         }
+
+        // The log always needs an active segment.
         if deletable.len() == segments.len() {
             match self.roll_at(&mut writer, config, self.log_end_offset()) {
                 // No space to roll: keep the active segment, and delete the others to free space.
@@ -102,6 +106,7 @@ impl Log {
                 rolled => rolled?,
             }
         }
+
         let count = deletable.len();
         let Some(last) = deletable.last() else {
             return Ok(0);
@@ -109,7 +114,13 @@ impl Log {
         let new_start = self
             .higher_segment(last.base_offset())
             .map_or(self.log_end_offset(), |next| next.base_offset());
-        tracing::info!(topic_partition = %self.topic_partition, count, reason, new_start, "deleting old segments");
+        tracing::info!(
+            topic_partition = %self.topic_partition,
+            count,
+            reason,
+            new_start,
+            "deleting old segments"
+        );
         if self.increment_log_start_offset(&mut writer, new_start)? {
             self.chores.mark_log_start_advanced(&self.topic_partition);
         }

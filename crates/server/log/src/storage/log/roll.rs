@@ -27,20 +27,19 @@ impl Log {
         &self,
         writer: &mut WriterState,
         config: &LogConfig,
-        (first_offset, last_offset): (i64, i64),
+        first_offset: i64,
+        last_offset: i64,
     ) -> Result<(), StorageError> {
         let log_end_offset = self.log_end_offset();
-        self.roll_at(
-            writer,
-            config,
-            if Segment::can_hold_offset(log_end_offset, last_offset) {
-                log_end_offset
-            } else {
-                first_offset
-            },
-        )
+        let base_offset = if Segment::can_hold_offset(log_end_offset, last_offset) {
+            log_end_offset
+        } else {
+            first_offset
+        };
+        self.roll_at(writer, config, base_offset)
     }
 
+    /// Begins a new segment at `base_offset`, unless the active one begins there.
     pub(super) fn roll_at(
         &self,
         writer: &mut WriterState,
@@ -53,6 +52,7 @@ impl Log {
         if active.base_offset() == base_offset {
             return Ok(());
         }
+
         // Even an empty segment needs files, because its file name records the log start offset.
         active.create_files()?;
         active.on_become_inactive()?;
@@ -76,11 +76,10 @@ impl Log {
 
         // Recovery of the new segment begins with this snapshot.
         writer.producers.set_map_end_offset(base_offset);
-        let opened = writer.producers.take_snapshot(false).and_then(|_| {
-            let opened = Segment::open(&dir, base_offset, config, self.clock.now_ms(), true, "");
-            opened.or_else(|error| Segment::remove_partial(&dir, base_offset).and(Err(error)))
-        });
-        self.segments_mut().insert(base_offset, Arc::new(opened?));
+        writer.producers.take_snapshot(false)?;
+        let segment = Segment::open(&dir, base_offset, config, self.clock.now_ms(), true, "")
+            .or_else(|error| Segment::remove_partial(&dir, base_offset).and(Err(error)))?;
+        self.segments_mut().insert(base_offset, Arc::new(segment));
 
         {
             let mut offsets = self.offsets();

@@ -43,7 +43,7 @@ impl Log {
         // Take the file's space now. A full disk should reject the epoch's first batch, rather than
         // keep the recovery point from moving and the log from closing cleanly.
         if let Some((path, content)) = checkpoint
-            && let Some(_turn) = self.epoch_file.try_lock()
+            && let Some(_epoch_file) = self.epoch_file.try_lock()
         {
             fs::write_temporary(&path, &content)?;
         }
@@ -96,27 +96,34 @@ impl Log {
         let mut checkpoints = Vec::new();
         let mut paths = Vec::new();
         for log in logs {
-            let turn = log.epoch_file.lock();
+            let epoch_file = log.epoch_file.lock();
             // The directory of a closed log may belong to a new partition.
             if !log.is_open() {
                 continue;
             }
 
-            let epochs = Some(log.epochs().clone()).filter(|epochs| epochs.is_unwritten);
+            let unwritten_epochs = Some(log.epochs().clone()).filter(|epochs| epochs.is_unwritten);
             let marker = log.unsynced_tail().unsynced();
-            checkpoints.extend(epochs.iter().map(|epochs| epochs.checkpoint()));
-            paths.extend(marker.map(|_| log.dir()));
+            if let Some(epochs) = &unwritten_epochs {
+                checkpoints.push(epochs.checkpoint());
+            }
+            if marker.is_some() {
+                paths.push(log.dir());
+            }
             if log.has_unsynced_id() {
                 paths.push(log.dir().join(PARTITION_METADATA));
             }
-            pending.push((log, epochs, marker, turn));
+            pending.push((log, unwritten_epochs, marker, epoch_file));
         }
 
         fs::write_all_atomically(&checkpoints, &paths)?;
 
-        for (log, epochs, marker, _turn) in pending {
-            epochs.inspect(|copy| log.epochs().written(copy));
+        for (log, written_epochs, marker, _epoch_file) in pending {
+            if let Some(epochs) = &written_epochs {
+                log.epochs().written(epochs);
+            }
             log.topic_id_is_synced();
+            // A marker that has moved meanwhile needs another sync.
             let mut tail = log.unsynced_tail();
             tail.is_durable |= marker.is_some() && tail.unsynced() == marker;
         }

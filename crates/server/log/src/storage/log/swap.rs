@@ -50,8 +50,9 @@ impl Log {
         if !is_untouched {
             return Ok(false);
         }
-        let replaced = self.replace(old, new);
-        self.note(replaced).map(|()| true)
+
+        self.note(self.replace(old, new))?;
+        Ok(true)
     }
 
     fn replace(&self, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
@@ -67,23 +68,7 @@ impl Log {
         // hole if it lay after the sync marker. The cleaner has flushed all of these segments.
         self.unsynced_tail().advance(&dir, next_base_offset)?;
 
-        // The loader rolls back the swap if any `.cleaned` file remains, so all of these files must
-        // be durable before the first rename.
-        fs::sync_dir(&dir)?;
-        let swapped = |path: &Path| fs::with_suffix(&path.with_extension(""), SWAP_SUFFIX);
-        for path in segment_files(&dir, base_offset, CLEANED_SUFFIX)
-            .iter()
-            .rev()
-        {
-            fs::rename_unsynced(path, &swapped(path))?;
-        }
-        fs::sync_dir(&dir)?;
-        for segment in old {
-            let mut writer = self.writer();
-            let paths = self.mark_records_deleted(&mut writer, segment)?;
-            self.mark_indexes_deleted(&mut writer, segment, paths)?;
-        }
-        finish_swap(&dir, &segment_files(&dir, base_offset, SWAP_SUFFIX))?;
+        self.swap_files(&dir, old, base_offset)?;
         let segment = Arc::new(Segment::open(
             &dir,
             base_offset,
@@ -95,11 +80,12 @@ impl Log {
         segment.set_end_offset(old.last().unwrap_or(&segment).end().offset);
         self.note_aborts(&segment);
 
+        // The positions of the high watermark and the first unstable offset may be in `old`.
         let is_old = |base_offset: i64| {
             old.iter()
                 .any(|segment| segment.base_offset() == base_offset)
         };
-        let place_now = |known: OffsetMetadata| -> Result<OffsetMetadata, StorageError> {
+        let relocate = |known: OffsetMetadata| -> Result<OffsetMetadata, StorageError> {
             if !is_old(known.segment_base_offset) {
                 return Ok(known);
             }
@@ -118,11 +104,12 @@ impl Log {
                 ..known
             })
         };
+
         // The writer lock keeps both offsets from changing.
         let mut writer = self.writer();
         let before = *self.offsets();
-        let high_watermark = place_now(before.high_watermark)?;
-        let first_unstable = before.first_unstable.map(place_now).transpose()?;
+        let high_watermark = relocate(before.high_watermark)?;
+        let first_unstable = before.first_unstable.map(relocate).transpose()?;
         {
             let mut segments = self.segments_mut();
             let mut offsets = self.offsets();
@@ -134,6 +121,7 @@ impl Log {
             offsets.first_unstable = first_unstable;
             offsets.swaps += 1;
         }
+
         // Only snapshots at the beginning of a segment are kept.
         for segment in old
             .iter()
@@ -142,5 +130,30 @@ impl Log {
             self.delete_snapshot(&mut writer, segment.base_offset())?;
         }
         self.list_txn_indexes()
+    }
+
+    /// Does the three renames in the diagram above.
+    fn swap_files(
+        &self,
+        dir: &Path,
+        old: &[Arc<Segment>],
+        base_offset: i64,
+    ) -> Result<(), StorageError> {
+        // The loader rolls back the swap if any `.cleaned` file remains, so all of these files must
+        // be durable before the first rename.
+        fs::sync_dir(dir)?;
+        for cleaned in segment_files(dir, base_offset, CLEANED_SUFFIX).iter().rev() {
+            let swap = fs::with_suffix(&cleaned.with_extension(""), SWAP_SUFFIX);
+            fs::rename_unsynced(cleaned, &swap)?;
+        }
+        fs::sync_dir(dir)?;
+
+        for segment in old {
+            let mut writer = self.writer();
+            let paths = self.mark_records_deleted(&mut writer, segment)?;
+            self.mark_indexes_deleted(&mut writer, segment, paths)?;
+        }
+
+        finish_swap(dir, &segment_files(dir, base_offset, SWAP_SUFFIX))
     }
 }

@@ -75,7 +75,7 @@ impl ReplicaHistory {
             || self
                 .epochs
                 .first()
-                .is_some_and(|first| first.1 <= self.log_start_offset)
+                .is_some_and(|&(_, start)| start <= self.log_start_offset)
     }
 }
 
@@ -88,25 +88,25 @@ struct TierState {
     config: Option<TierConfig>,
     /// The log start offset to use if the topic config later shows that the log is tiered.
     earlier_start: Option<i64>,
-    signs: TierMarkers,
+    markers: TierMarkers,
     /// The highest remote offset, and the truncation count at which it is valid.
     highest_remote: Option<(i64, u64)>,
     /// The last offset confirmed in remote storage, with its truncation count.
     confirmed: Option<(i64, u64)>,
     /// No replica can repair the log, so corrupt segments are deleted locally once uploaded.
-    sheds_damage: bool,
+    deletes_damaged_segments: bool,
     is_frozen: bool,
     /// Whether the gaps between local segments have been checked against remote storage.
     has_checked_gaps: bool,
 }
 
 impl LazyTierState {
-    pub(super) fn from_markers(earlier_start: Option<i64>, signs: TierMarkers) -> LazyTierState {
+    pub(super) fn from_markers(earlier_start: Option<i64>, markers: TierMarkers) -> LazyTierState {
         let tier = LazyTierState::default();
-        if earlier_start.is_some() || signs != TierMarkers::default() {
+        if earlier_start.is_some() || markers != TierMarkers::default() {
             *tier.lock() = TierState {
                 earlier_start,
-                signs,
+                markers,
                 ..TierState::default()
             };
         }
@@ -123,12 +123,12 @@ impl LazyTierState {
         self.0.get_or_init(Box::default).lock()
     }
 
-    pub(super) fn sheds_damage(&self) -> bool {
-        self.get().sheds_damage
+    pub(super) fn deletes_damaged_segments(&self) -> bool {
+        self.get().deletes_damaged_segments
     }
 
-    pub(super) fn set_deletes_damaged_segments(&self, sheds_damage: bool) {
-        self.lock().sheds_damage = sheds_damage;
+    pub(super) fn set_deletes_damaged_segments(&self, deletes_damaged_segments: bool) {
+        self.lock().deletes_damaged_segments = deletes_damaged_segments;
     }
 
     /// Discards the start offset found at load time, because the log start has moved.
@@ -159,27 +159,27 @@ impl Log {
         }
 
         let known = self.tier.get();
-        if known.config == config
+        let is_unchanged = known.config == config
             && known.earlier_start.is_none()
-            && known.signs.was_tiered == config.is_some()
-        {
+            && known.markers.was_tiered == config.is_some();
+        if is_unchanged {
             return Ok(());
         }
 
         let (_files, mut writer) = self.lock_exclusively()?;
         if config.is_some() {
-            if !known.signs.was_tiered {
+            if !known.markers.was_tiered {
                 self.note(tier_markers::write_tiered_marker(&self.dir(), true))?;
             }
 
             self.cleaning.abort();
-            let (mut offsets, mut tier) = (self.offsets(), self.tier.lock());
-            offsets.log_start_offset = tier
-                .earlier_start
-                .take()
-                .unwrap_or(offsets.log_start_offset);
+            let mut offsets = self.offsets();
+            let mut tier = self.tier.lock();
+            if let Some(earlier_start) = tier.earlier_start.take() {
+                offsets.log_start_offset = earlier_start;
+            }
             tier.config = config;
-            tier.signs.was_tiered = true;
+            tier.markers.was_tiered = true;
             drop((offsets, tier));
 
             // An open transaction may begin in the remote records.
@@ -198,7 +198,7 @@ impl Log {
             // Older epochs would make the next load assume that remote records exist.
             self.epochs().truncate_from_start(start);
             self.note(ignore_disk_full(self.sync_topic_id_and_epochs()))?;
-            if known.signs.was_tiered {
+            if known.markers.was_tiered {
                 self.note(tier_markers::write_tiered_marker(&self.dir(), false))?;
             }
             *self.tier.lock() = TierState::default();
@@ -222,13 +222,13 @@ impl Log {
     /// Returns whether remote storage may have records past the log end. The flag is persisted.
     #[doc(hidden)]
     pub fn has_lost_end(&self) -> bool {
-        self.tier.get().signs.has_lost_end
+        self.tier.get().markers.has_lost_end
     }
 
     /// Returns whether the log is tiered, or was when its node last ran.
     #[doc(hidden)]
     pub fn was_tiered(&self) -> bool {
-        self.tier.get().signs.was_tiered
+        self.tier.get().markers.was_tiered
     }
 
     #[doc(hidden)]
@@ -239,7 +239,7 @@ impl Log {
                 &self.dir(),
                 has_lost_end,
             ))?;
-            self.tier.lock().signs.has_lost_end = has_lost_end;
+            self.tier.lock().markers.has_lost_end = has_lost_end;
         }
         Ok(())
     }
@@ -278,7 +278,11 @@ impl Log {
 
     #[doc(hidden)]
     pub fn history(&self) -> ReplicaHistory {
-        let (segments, epochs, offsets) = (self.segments(), self.epochs(), self.offsets());
+        let segments = self.segments();
+        let epochs = self.epochs();
+        let offsets = self.offsets();
+
+        let first_base_offset = segments.keys().next().copied().unwrap_or(0);
         ReplicaHistory {
             // Skip epochs past the log end, which a concurrent truncation has not removed yet.
             epochs: epochs
@@ -288,12 +292,7 @@ impl Log {
                 .take_while(|&(_, start)| start <= offsets.log_end.offset)
                 .collect(),
             log_start_offset: offsets.log_start_offset,
-            local_log_start_offset: segments
-                .keys()
-                .next()
-                .copied()
-                .unwrap_or(0)
-                .max(offsets.log_start_offset),
+            local_log_start_offset: first_base_offset.max(offsets.log_start_offset),
             last_stable_offset: offsets.last_stable().offset,
             high_watermark: offsets.high_watermark.offset,
             log_end_offset: offsets.log_end.offset,
@@ -312,30 +311,32 @@ impl Log {
     }
 
     /// Marks the records from the local start up to `offset` as uploaded. Returns false if the log
-    /// is not tiered, or was truncated after `of` was captured.
+    /// is not tiered, or was truncated after `history` was captured.
     #[doc(hidden)]
-    pub fn set_highest_remote_offset(&self, of: &ReplicaHistory, offset: Option<i64>) -> bool {
-        let (offsets, mut tier) = (self.offsets(), self.tier.lock());
-        let holds = tier.config.is_some() && of.truncations == offsets.truncations;
-        if holds {
+    pub fn set_highest_remote_offset(&self, history: &ReplicaHistory, offset: Option<i64>) -> bool {
+        let offsets = self.offsets();
+        let mut tier = self.tier.lock();
+        let is_current = tier.config.is_some() && history.truncations == offsets.truncations;
+        if is_current {
             // Later appends may diverge from the remote segments.
             tier.highest_remote =
-                offset.map(|offset| (offset.min(of.log_end_offset - 1), of.truncations));
+                offset.map(|offset| (offset.min(history.log_end_offset - 1), history.truncations));
         }
-        holds
+        is_current
     }
 
     /// Confirms that the uploads up to `through` exist in remote storage, so local retention may
-    /// delete them. Returns false if the log is not tiered, or was truncated after `of` was
+    /// delete them. Returns false if the log is not tiered, or was truncated after `history` was
     /// captured.
     #[doc(hidden)]
-    pub fn confirm_remote(&self, of: &ReplicaHistory, through: i64) -> bool {
-        let (offsets, mut tier) = (self.offsets(), self.tier.lock());
-        let holds = tier.config.is_some() && of.truncations == offsets.truncations;
-        if holds {
-            tier.confirmed = Some((through.min(of.log_end_offset - 1), of.truncations));
+    pub fn confirm_remote(&self, history: &ReplicaHistory, through: i64) -> bool {
+        let offsets = self.offsets();
+        let mut tier = self.tier.lock();
+        let is_current = tier.config.is_some() && history.truncations == offsets.truncations;
+        if is_current {
+            tier.confirmed = Some((through.min(history.log_end_offset - 1), history.truncations));
         }
-        holds
+        is_current
     }
 
     pub(super) fn confirmed_offset(&self) -> i64 {
@@ -368,7 +369,8 @@ impl Log {
         let start = self.log_start_offset();
         match self.highest_remote_offset() {
             Some(highest @ 0..) => Some(start.max(highest + 1)),
-            _ => Some(start).filter(|_| self.is_tiered() && start == self.local_log_start_offset()),
+            _ if self.is_tiered() && start == self.local_log_start_offset() => Some(start),
+            _ => None,
         }
     }
 }

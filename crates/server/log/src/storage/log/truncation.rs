@@ -32,6 +32,7 @@ impl Log {
                 log_end_offset,
             });
         }
+
         let moved = self.increment_log_start_offset(&mut writer, offset);
         self.note_unless_full(moved)?;
         Ok(self.log_start_offset())
@@ -77,6 +78,7 @@ impl Log {
         if offset <= self.log_start_offset() {
             return Ok(false);
         }
+
         self.offsets().log_start_offset = offset;
         self.tier.forget_earlier_start();
         self.wake_tier();
@@ -100,23 +102,21 @@ impl Log {
             // The truncation syncs these indexes. A full disk must fail it before any change.
             self.note_unless_full(segment.write_indexes())?;
         }
-        let cut = self.truncate(&mut writer, offset);
+
+        let truncated = self.truncate(&mut writer, offset);
         self.wake_tier();
-        self.note(cut)
+        self.note(truncated)
     }
 
     pub(super) fn check_not_negative(&self, offset: i64) -> Result<(), StorageError> {
-        let negative = || {
-            std::io::Error::new(
-                std::io::ErrorKind::InvalidInput,
-                format!("a log cannot be truncated to offset {offset}"),
-            )
-        };
-        if offset < 0 {
-            Err(StorageError::new(self.dir(), negative()))
-        } else {
-            Ok(())
+        if offset >= 0 {
+            return Ok(());
         }
+        let reason = std::io::Error::new(
+            std::io::ErrorKind::InvalidInput,
+            format!("a log cannot be truncated to offset {offset}"),
+        );
+        Err(StorageError::new(self.dir(), reason))
     }
 
     pub(super) fn truncate(
@@ -131,8 +131,7 @@ impl Log {
             return Ok(false);
         }
 
-        let first = self.segments().keys().next().copied().unwrap_or(0);
-        if first > offset {
+        if self.first_segment_base_offset() > offset {
             // The producer state is unknown within remote records, so a tiered log resets to its
             // start and the follower rebuilds it.
             self.start_at(writer, offset.min(self.log_start_offset()))?;
@@ -142,9 +141,10 @@ impl Log {
         let offset = self.damage_start_offset(offset)?;
 
         // Fail before any change, so that the caller can retry once the index is rebuilt.
-        self.floor_segment(offset)
-            .map(|segment| segment.verify_txn_index_readable())
-            .transpose()?;
+        if let Some(segment) = self.floor_segment(offset) {
+            segment.verify_txn_index_readable()?;
+        }
+
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log");
         self.cleaning.on_truncated(offset);
 
@@ -152,16 +152,13 @@ impl Log {
             .floor_segment(offset)
             .expect("the first segment does not begin after the offset");
 
-        // Lower the high watermark first, so that readers stay out of the truncated range.
-        let log_end = {
-            let end = active.position_of(offset)?.unwrap_or(active.size_bytes());
-            OffsetMetadata {
-                offset,
-                segment_base_offset: active.base_offset(),
-                position: end,
-            }
+        let log_end = OffsetMetadata {
+            offset,
+            segment_base_offset: active.base_offset(),
+            position: active.position_of(offset)?.unwrap_or(active.size_bytes()),
         };
 
+        // Lower the high watermark first, so that readers stay out of the truncated range.
         {
             let mut offsets = self.offsets();
             offsets.truncations += 1;
@@ -187,7 +184,16 @@ impl Log {
         active.flush()?;
         self.list_txn_indexes()?;
         self.truncate_epochs(offset)?;
+        self.truncate_producer_state(writer, offset)?;
+        Ok(true)
+    }
 
+    /// Rebuilds the producer state of a log that now ends at `offset`.
+    fn truncate_producer_state(
+        &self,
+        writer: &mut WriterState,
+        offset: i64,
+    ) -> Result<(), StorageError> {
         let segments = self.segments().clone();
         loader::rebuild_producer_state(
             &mut writer.producers,
@@ -206,19 +212,18 @@ impl Log {
             .producers
             .on_high_watermark_updated(self.high_watermark());
         self.offsets().first_unstable = None;
-        self.update_first_unstable(writer)?;
-        Ok(true)
+        self.update_first_unstable(writer)
     }
 
     /// Tolerates a full disk if the next append writes the checkpoint first. Until then, loading
     /// removes the same epochs.
     fn truncate_epochs(&self, end_offset: i64) -> Result<(), StorageError> {
         // Wait for a write in progress, which may add such an epoch to the file.
-        let turn = self.epoch_file.lock();
+        let epoch_file = self.epoch_file.lock();
         if !self.epochs().truncate_from_end(end_offset) {
             return Ok(());
         }
-        drop(turn);
+        drop(epoch_file);
 
         let written = self.sync_topic_id_and_epochs();
         if self.records_count_when_flushed {
@@ -235,15 +240,12 @@ impl Log {
 
     /// Rounds `offset` down to the start of any corrupt range it is in, to avoid leaving a hole.
     fn damage_start_offset(&self, offset: i64) -> Result<i64, StorageError> {
-        let found = self
-            .floor_segment(offset)
-            .map(|segment| segment.find(offset, segment.size_bytes()))
-            .transpose()?;
-        Ok(if let Some(OffsetLookup::Damage(damage)) = found {
-            damage.offsets.start.min(offset)
-        } else {
-            offset
-        })
+        if let Some(segment) = self.floor_segment(offset)
+            && let OffsetLookup::Damage(damage) = segment.find(offset, segment.size_bytes())?
+        {
+            return Ok(damage.offsets.start.min(offset));
+        }
+        Ok(offset)
     }
 
     /// Deletes all records and restarts the log at `offset`.
@@ -256,6 +258,7 @@ impl Log {
         self.note(emptied)
     }
 
+    /// Does the work of [`Log::truncate_fully_and_start_at`], under the locks of the caller.
     pub(super) fn start_at(
         &self,
         writer: &mut WriterState,
@@ -308,7 +311,8 @@ impl Log {
                 segment_base_offset: offset,
                 position: 0,
             };
-            let (mut segments, mut offsets) = (self.segments_mut(), self.offsets());
+            let mut segments = self.segments_mut();
+            let mut offsets = self.offsets();
             offsets.truncations += 1;
             offsets.log_start_offset = log_start_offset;
             offsets.log_end = start;

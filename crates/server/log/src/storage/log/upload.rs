@@ -60,8 +60,8 @@ impl Log {
         self.dir_health.check()?;
         let segments = self.all_segments();
         let describe =
-            |(n, segment): (usize, &Arc<Segment>)| -> Result<LocalSegment, StorageError> {
-                let next = segments.get(n + 1).map(|next| next.base_offset());
+            |(index, segment): (usize, &Arc<Segment>)| -> Result<LocalSegment, StorageError> {
+                let next = segments.get(index + 1).map(|next| next.base_offset());
                 Ok(LocalSegment {
                     base_offset: segment.base_offset(),
                     next_offset: next.unwrap_or_else(|| self.log_end_offset()),
@@ -77,27 +77,23 @@ impl Log {
     /// wholly below the last stable offset. Fails if it is damaged.
     #[doc(hidden)]
     pub fn prepare_upload(&self, base_offset: i64) -> Result<Option<SegmentUpload>, StorageError> {
-        let (segment, next_offset, snapshot, truncations) = {
-            let mut writer = self.lock_writer_if_open()?;
-            let segment = self.segments().get(&base_offset).cloned();
-            let next = self
-                .higher_segment(base_offset)
-                .map(|next| next.base_offset())
-                .filter(|next| *next <= self.last_stable_offset());
-            let Some((segment, next_offset)) = segment.zip(next) else {
-                return Ok(None);
-            };
-
-            (
-                segment,
-                next_offset,
-                self.note(self.snapshot_at(&mut writer, next_offset))?,
-                self.truncations(),
-            )
+        let mut writer = self.lock_writer_if_open()?;
+        let segment = self.segments().get(&base_offset).cloned();
+        let next_offset = self
+            .higher_segment(base_offset)
+            .map(|next| next.base_offset())
+            .filter(|next| *next <= self.last_stable_offset());
+        let (Some(segment), Some(next_offset)) = (segment, next_offset) else {
+            return Ok(None);
         };
-        self.flush_below(next_offset)?;
+        let snapshot = self.note(self.snapshot_at(&mut writer, next_offset))?;
+        let truncations = self.truncations();
+        drop(writer);
 
+        self.flush_below(next_offset)?;
         let upload = self.read_for_upload(&segment, next_offset, snapshot);
+
+        // A concurrent truncation or deletion explains any error, and outdates any result.
         if self.truncations() != truncations || self.local_log_start_offset() >= next_offset {
             return Ok(None);
         }
@@ -137,7 +133,7 @@ impl Log {
         let first = history
             .partition_point(|&(_, start)| start <= base_offset)
             .saturating_sub(1);
-        let [offset_index, time_index, txn_index] = segment.index_bytes()?.map(Bytes::from);
+        let indexes = segment.index_bytes()?;
         Ok(SegmentUpload {
             base_offset,
             end_offset: next_offset - 1,
@@ -149,9 +145,9 @@ impl Log {
                 .iter()
                 .map(|&(epoch, start)| (epoch, start.max(base_offset)))
                 .collect(),
-            offset_index,
-            time_index,
-            txn_index: Some(txn_index).filter(|index| !index.is_empty()),
+            offset_index: indexes.offset_index,
+            time_index: indexes.time_index,
+            txn_index: Some(indexes.txn_index).filter(|index| !index.is_empty()),
             producer_snapshot: snapshot.into(),
             leader_epoch_checkpoint: checkpoint::epochs_text(&history).into(),
             aborted: self.aborted_between(base_offset, next_offset)?,
@@ -169,7 +165,11 @@ impl Log {
             return Ok(snapshot);
         }
 
-        tracing::warn!(topic_partition = %self.topic_partition, offset, "rebuilding a missing or damaged producer snapshot");
+        tracing::warn!(
+            topic_partition = %self.topic_partition,
+            offset,
+            "rebuilding a missing or damaged producer snapshot"
+        );
         let segments = self.segments().clone();
         let mut state = self.snapshot_state_below(writer, &segments, offset)?;
         loader::advance_producer_state(&mut state, &segments, 0, offset, &[])?;
@@ -183,14 +183,13 @@ impl Log {
             .producers
             .active_producers()
             .into_iter()
-            .map(|it| (it.producer_id, it.current_txn_start_offset));
-        let snapshot = state.into_snapshot(
-            aborted
-                .chain(open)
-                .filter(|(_, first_offset)| (0..offset).contains(first_offset)),
-        );
+            .map(|producer| (producer.producer_id, producer.current_txn_start_offset));
+        let open_at_offset = aborted
+            .chain(open)
+            .filter(|(_, first_offset)| (0..offset).contains(first_offset));
+        let snapshot = state.into_snapshot(open_at_offset);
 
-        // Uploading is needed to free space.
+        // A full disk must not prevent the upload, which is what frees space.
         ignore_disk_full(block_for_sync(|| {
             writer.producers.store_snapshot(offset, &snapshot)
         }))?;

@@ -31,6 +31,8 @@ impl<'a> StampedBatch<'a> {
     pub(in crate::storage) fn set_offset_and_epoch(&mut self, base_offset: i64, leader_epoch: i32) {
         self.header.base_offset = base_offset;
         self.header.partition_leader_epoch = leader_epoch;
+
+        // These are the positions of the two fields in the encoded header.
         self.header_bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
         self.header_bytes[12..16].copy_from_slice(&leader_epoch.to_be_bytes());
     }
@@ -41,6 +43,8 @@ impl<'a> StampedBatch<'a> {
         self.header.max_timestamp = max_timestamp;
         self.header_bytes[21..23].copy_from_slice(&attributes.to_be_bytes());
         self.header_bytes[35..43].copy_from_slice(&max_timestamp.to_be_bytes());
+
+        // The CRC, in bytes 17 to 20, covers everything after it.
         let crc = crc32c::crc32c_append(crc32c::crc32c(&self.header_bytes[21..]), &self.payload);
         self.header.crc = crc;
         self.header_bytes[17..21].copy_from_slice(&crc.to_be_bytes());
@@ -51,10 +55,11 @@ impl<'a> StampedBatch<'a> {
     }
 }
 
-/// Returns a batch's producer fields, if it has a producer id. `view` reads its marker.
+/// Returns a batch's producer fields, if it has a producer id. `read_marker` is called only for
+/// a control batch.
 pub(in crate::storage) fn producer_batch(
     header: &BatchHeader,
-    view: impl FnOnce() -> Option<EndTxnMarker>,
+    read_marker: impl FnOnce() -> Option<EndTxnMarker>,
 ) -> Option<ProducerBatch> {
     header.has_producer_id().then(|| ProducerBatch {
         producer_id: header.producer_id,
@@ -66,7 +71,7 @@ pub(in crate::storage) fn producer_batch(
         max_timestamp: header.max_timestamp,
         is_transactional: header.is_transactional(),
         kind: if header.is_control() {
-            BatchKind::Control(view())
+            BatchKind::Control(read_marker())
         } else {
             BatchKind::Data
         },

@@ -8,6 +8,8 @@ use super::BatchPosition;
 /// The cache size, enough for the batches that arrive during one fetch round trip.
 const MAX_CACHED_BATCHES: usize = 8;
 
+/// Each batch with its last offset.
+///
 /// Invariant: the cached batches are contiguous and end with the segment's last batch.
 #[derive(Default)]
 pub(super) struct LatestBatches(VecDeque<(BatchPosition, i64)>);

@@ -15,6 +15,7 @@ use crate::storage::inspect::{InspectError, LogEntry, LogFile};
 use crate::storage::loader::replay_batch;
 use crate::storage::producer_state::ProducerState;
 use crate::storage::scan::{BatchScanner, NextHeader};
+use crate::storage::txn_index::AbortedTxn;
 
 pub(in crate::storage) struct RecoveryResult {
     /// Whether bytes after the last valid batch were truncated.
@@ -22,6 +23,49 @@ pub(in crate::storage) struct RecoveryResult {
     /// False if an already replayed batch had to be truncated too. The caller must then repeat the
     /// recovery with the original `producers`.
     pub(in crate::storage) is_state_valid: bool,
+}
+
+/// The part of a segment that recovery keeps.
+struct ValidBatches {
+    end: Boundary,
+    /// See [`RecoveryResult::is_state_valid`].
+    is_state_valid: bool,
+    /// The batches in unreadable blocks, each range with its error.
+    skipped: Vec<(Range<Boundary>, String)>,
+}
+
+impl Inner {
+    /// Empties the indexes, and forgets all that was derived from the batches.
+    fn reset_indexes(&mut self) -> Result<(), StorageError> {
+        self.offset_index.file.reset()?;
+        self.time_index.reset()?;
+        self.txn_index.reset()?;
+        self.max_timestamp = None;
+        self.first_batch_timestamp = None;
+        self.gap_before_last = None;
+        self.bytes_since_last_index_entry = 0;
+        Ok(())
+    }
+
+    /// Rewrites the transaction index with the `known` entries and the replayed ones after them, as
+    /// far as their markers are below `end_offset`.
+    fn restore_aborts(
+        &mut self,
+        known: &[AbortedTxn],
+        end_offset: i64,
+    ) -> Result<(), StorageError> {
+        let mut replayed = self.txn_index.entries()?;
+        if let Some(last_known) = known.last() {
+            replayed.retain(|txn| last_known.last_offset < txn.last_offset);
+        }
+
+        self.txn_index.reset()?;
+        known
+            .iter()
+            .chain(&replayed)
+            .filter(|txn| txn.last_offset < end_offset)
+            .try_for_each(|txn| self.txn_index.append(*txn))
+    }
 }
 
 impl Segment {
@@ -42,10 +86,9 @@ impl Segment {
         read: &dyn Fn(u64),
         before_cut: &dyn Fn(Boundary) -> Result<(), StorageError>,
     ) -> Result<RecoveryResult, StorageError> {
-        let size = self.size_bytes();
         let end = self.end();
         let file = self.file()?;
-        fs::empty_if_unreadable(|| self.reject_old_messages(&file, size))?;
+        fs::empty_if_unreadable(|| self.reject_old_messages(&file, end.position))?;
         self.damage.forget(&mut self.damage.list(), |_| true);
         self.bad_blocks.forget(|_| true);
 
@@ -57,23 +100,76 @@ impl Segment {
                 .then(|| inner.txn_index.entries())
                 .transpose()
         })?;
+        inner.reset_indexes()?;
 
-        inner.offset_index.file.reset()?;
-        inner.time_index.reset()?;
-        inner.txn_index.reset()?;
-        inner.max_timestamp = None;
-        inner.first_batch_timestamp = None;
-        inner.gap_before_last = None;
-        inner.bytes_since_last_index_entry = 0;
+        let replay = |inner: &mut Inner, batch: &BatchView<'_>| {
+            let header = batch.header();
+            epochs.assign_if_later(header.partition_leader_epoch, header.base_offset);
+            if let Some(aborted) = replay_batch(producers, header, Some(batch)) {
+                inner.txn_index.append(aborted)?;
+            }
+            producers.set_map_end_offset(header.next_offset());
+            read(header.size_bytes() as u64);
+            Ok(())
+        };
+        let valid = self.index_valid_batches(&mut inner, &file, end, skips_bad_blocks, replay)?;
 
-        let mut batches = BatchScanner::new(&file, self.path(), 0, size);
+        let valid_size = valid.end.position;
+        let is_cut = valid_size < self.size_bytes();
+        if is_cut {
+            before_cut(valid.end)?;
+            fs::set_len(&file, self.path(), valid_size)?;
+            // Sync here, because no later flush covers a truncation at the recovery point.
+            fs::sync(&file, self.path())?;
+            self.size.store(valid_size, Ordering::Release);
+            self.bad_blocks.forget(|bad| bad.start >= valid_size);
+        }
+
+        let max_timestamp = inner.max_timestamp()?;
+        inner.time_index.maybe_append(max_timestamp)?;
+        inner.offset_index.file.write_out_if_there_is_space()?;
+        inner.time_index.file.write_out_if_there_is_space()?;
+
+        // Only the old index has the transactions that begin or end in the skipped batches.
+        if !valid.skipped.is_empty()
+            && let Some(known) = &known_aborts
+        {
+            inner.restore_aborts(known, valid.end.offset)?;
+        }
+        drop(inner);
+
+        for (between, problem) in valid.skipped {
+            self.add_damage(&mut self.damage.list(), between, problem);
+        }
+        let taints = match known_aborts {
+            Some(_) => TaintedState::State,
+            None => TaintedState::AbortedTransactions,
+        };
+        self.mark_tainted(0, taints);
+
+        Ok(RecoveryResult {
+            is_cut,
+            is_state_valid: valid.is_state_valid,
+        })
+    }
+
+    /// Indexes each batch and passes it to `replay`, up to `end` or the first invalid one.
+    fn index_valid_batches(
+        &self,
+        inner: &mut Inner,
+        file: &File,
+        end: Boundary,
+        skips_bad_blocks: bool,
+        mut replay: impl FnMut(&mut Inner, &BatchView<'_>) -> Result<(), StorageError>,
+    ) -> Result<ValidBatches, StorageError> {
+        let mut batches = BatchScanner::new(file, self.path(), 0, end.position);
         let mut next_offset = self.base_offset;
-
         // The position of the previous batch, if offsets are missing before it.
-        let mut late = None;
+        let mut batch_after_gap = None;
         let mut is_state_valid = true;
         let mut skipped = Vec::new();
-        let valid = loop {
+
+        let valid_size = loop {
             let position = batches.position();
             let batch = match batches.next() {
                 Err(error) if error.is_unreadable() && skips_bad_blocks => {
@@ -83,9 +179,9 @@ impl Segment {
                     };
                     let next = self.boundary_after_bad_block(at, end, &error)?;
                     skipped.push((at..next, error.reason.to_string()));
-                    batches = BatchScanner::new(&file, self.path(), next.position, size);
+                    batches = BatchScanner::new(file, self.path(), next.position, end.position);
                     next_offset = next.offset;
-                    late = None;
+                    batch_after_gap = None;
                     // Index the next batch, so that later scans can start after the block.
                     inner.bytes_since_last_index_entry = self.index_interval_bytes + 1;
                     continue;
@@ -100,84 +196,37 @@ impl Segment {
                 Ok(batch) => batch,
                 Err(_) if self.cut_padding_at(position)? => break position,
                 Err(error) => {
+                    // If this batch overlaps one that follows a gap, that one is cut off too.
                     let overlaps = matches!(error, BatchError::InvalidBatch(_));
-                    let position = if overlaps && let Some(late) = late {
-                        late
-                    } else {
-                        position
-                    };
-                    is_state_valid = !(overlaps && late.is_some());
-                    tracing::warn!(path = %self.path().display(), position, %error, "found an invalid batch; truncating the log here");
+                    let misplaced = batch_after_gap.filter(|_| overlaps);
+                    is_state_valid = misplaced.is_none();
+                    let position = misplaced.unwrap_or(position);
+                    tracing::warn!(
+                        path = %self.path().display(),
+                        position,
+                        %error,
+                        "found an invalid batch; truncating the log here"
+                    );
                     break position;
                 }
             };
 
             let header = batch.header();
-            inner.gap_before_last = (header.base_offset > next_offset)
-                .then(|| Box::new(next_offset..header.base_offset));
-            late = (header.base_offset > next_offset).then_some(position);
+            let follows_gap = header.base_offset > next_offset;
+            inner.gap_before_last = follows_gap.then(|| Box::new(next_offset..header.base_offset));
+            batch_after_gap = follows_gap.then_some(position);
             inner.index_batch(header, position, self.index_interval_bytes)?;
-            epochs.assign_if_later(header.partition_leader_epoch, header.base_offset);
-            if let Some(aborted) = replay_batch(producers, header, Some(&batch)) {
-                inner.txn_index.append(aborted)?;
-            }
-
-            producers.set_map_end_offset(header.next_offset());
+            replay(inner, &batch)?;
             next_offset = header.next_offset();
-            read(header.size_bytes() as u64);
         };
 
-        let is_cut = valid < self.size_bytes();
-        if is_cut {
-            before_cut(Boundary {
-                position: valid,
+        Ok(ValidBatches {
+            end: Boundary {
+                position: valid_size,
                 offset: next_offset,
-            })?;
-            fs::set_len(&file, self.path(), valid)?;
-            // Sync here, because no later flush covers a truncation at the recovery point.
-            fs::sync(&file, self.path())?;
-            self.size.store(valid, Ordering::Release);
-            self.bad_blocks.forget(|bad| bad.start >= valid);
-        }
-
-        let max_timestamp = inner.max_timestamp()?;
-        inner.time_index.maybe_append(max_timestamp)?;
-        inner.offset_index.file.write_out_if_there_is_space()?;
-        inner.time_index.file.write_out_if_there_is_space()?;
-
-        if let Some(known) = known_aborts.as_ref().filter(|_| !skipped.is_empty()) {
-            // Only the old index has the transactions that begin or end in the skipped batches.
-            let mut replayed = inner.txn_index.entries()?;
-            replayed.retain(|txn| {
-                known
-                    .last()
-                    .is_none_or(|last| last.last_offset < txn.last_offset)
-            });
-            inner.txn_index.reset()?;
-            known
-                .iter()
-                .chain(&replayed)
-                .filter(|txn| txn.last_offset < next_offset)
-                .try_for_each(|txn| inner.txn_index.append(*txn))?;
-        }
-
-        drop(inner);
-        skipped.into_iter().for_each(|(between, problem)| {
-            self.add_damage(&mut self.damage.list(), between, problem)
-        });
-
-        self.mark_tainted(
-            0,
-            if known_aborts.is_none() {
-                TaintedState::AbortedTransactions
-            } else {
-                TaintedState::State
             },
-        );
-
-        Ok(RecoveryResult {
-            is_cut,
             is_state_valid,
+            skipped,
         })
     }
 
@@ -192,10 +241,10 @@ impl Segment {
         const MAX_BYTES: u64 = 256 << 20;
 
         let path = self.path();
-        let mut begin = [0; HEADER_SIZE_UP_TO_MAGIC];
-        if fs::read_at(file, path, &mut begin, 0)? < begin.len()
-            || begin[HEADER_SIZE_UP_TO_MAGIC - 1] > 1
-        {
+        let mut header = [0; HEADER_SIZE_UP_TO_MAGIC];
+        let read = fs::read_at(file, path, &mut header, 0)?;
+        let magic = header[HEADER_SIZE_UP_TO_MAGIC - 1];
+        if read < header.len() || magic > 1 {
             return Ok(());
         }
 
@@ -266,6 +315,8 @@ impl Segment {
         let (Some(index_size), Some(time_index_size)) = (index_size, time_index_size) else {
             return Ok(false);
         };
+
+        // An offset index entry, an offset and a position, has 8 bytes. A time index entry has 12.
         // The trailing zeroes of a preallocated index sort before its first entry, failing this.
         let sane = index_size % 8 == 0
             && time_index_size % 12 == 0
@@ -274,6 +325,7 @@ impl Segment {
             && (time_index_size == 0
                 || inner.time_index.last()?.timestamp > 0
                 || time_index_size == 12);
+        // A time index entry without any batch means that the segment has lost its content.
         let is_emptied = self.size_bytes() == 0 && inner.time_index.last()?.timestamp > 0;
         Ok(sane && !is_emptied && !inner.has_unreadable_entries())
     }
@@ -288,15 +340,13 @@ impl Segment {
         if !time_is_below || inner.offset_index.last()?.0 >= end {
             return Ok(false);
         }
-        for n in 0..inner.txn_index.file.len() {
-            if inner.txn_index.entry(n)?.last_offset >= end {
+        for index in 0..inner.txn_index.file.len() {
+            if inner.txn_index.entry(index)?.last_offset >= end {
                 return Ok(false);
             }
         }
-        self.load_max_timestamp(&mut inner)?;
-        let max = inner.max_timestamp()?;
-        inner.max_timestamp =
-            Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+
+        self.rescan_max_timestamp(&mut inner)?;
         Ok(true)
     }
 
@@ -312,35 +362,34 @@ impl Segment {
 
         let file = self.file()?;
         let size = self.size_bytes();
-        for n in 0..inner.txn_index.file.len() {
-            let txn = inner.txn_index.entry(n)?;
+        for index in 0..inner.txn_index.file.len() {
+            let txn = inner.txn_index.entry(index)?;
             let mut batch_at = |offset| {
                 let from = inner.offset_index.lookup(offset)?;
-                let found =
-                    self.find_batch_at_or_after(self.headers_from(&file, from, size)?, offset)?;
-                Ok::<_, StorageError>(if let NextHeader::Batch(located) = found {
-                    Some(located.header)
-                } else {
-                    None
-                })
+                let headers = self.headers_from(&file, from, size)?;
+                match self.find_batch_at_or_after(headers, offset)? {
+                    NextHeader::Batch(located) => Ok::<_, StorageError>(Some(located.header)),
+                    NextHeader::Unreadable(_) | NextHeader::End => Ok(None),
+                }
             };
-
-            let is_of_it = |header: &BatchHeader| {
+            let is_of_producer = |header: &BatchHeader| {
                 header.producer_id == txn.producer_id && header.is_transactional()
             };
-            let marker = batch_at(txn.last_offset)?;
-            if !marker.is_some_and(|header| {
-                header.base_offset <= txn.last_offset && header.is_control() && is_of_it(&header)
-            }) {
+
+            let is_marker = |header: BatchHeader| {
+                header.base_offset <= txn.last_offset
+                    && header.is_control()
+                    && is_of_producer(&header)
+            };
+            if !batch_at(txn.last_offset)?.is_some_and(is_marker) {
                 return Ok(false);
             }
 
             // Compaction may have removed the first batch.
             let is_first = |header: BatchHeader| {
                 header.base_offset > txn.first_offset
-                    || (header.base_offset == txn.first_offset && is_of_it(&header))
+                    || (header.base_offset == txn.first_offset && is_of_producer(&header))
             };
-
             if txn.first_offset >= self.base_offset
                 && !batch_at(txn.first_offset)?.is_some_and(is_first)
             {

@@ -20,6 +20,13 @@ pub(in crate::storage) enum OffsetLookup {
     Nothing,
 }
 
+/// A record that was found by its timestamp.
+pub(in crate::storage) struct FoundRecord {
+    pub(in crate::storage) timestamp: i64,
+    pub(in crate::storage) offset: i64,
+    pub(in crate::storage) leader_epoch: i32,
+}
+
 impl From<LocatedHeader> for OffsetLookup {
     fn from(LocatedHeader { header, position }: LocatedHeader) -> OffsetLookup {
         OffsetLookup::Batch(BatchPosition {
@@ -54,6 +61,7 @@ impl Segment {
         })
     }
 
+    /// Looks for the first batch before byte `end` whose last offset is at least `offset`.
     pub(in crate::storage) fn find(
         &self,
         offset: i64,
@@ -90,9 +98,12 @@ impl Segment {
     /// like a gap, so the batches around a gap are verified.
     #[cold]
     fn find_verified(&self, offset: i64, end: u64) -> Result<OffsetLookup, StorageError> {
+        // A first attempt that finds a gap or unreadable bytes is repeated after a survey. If the
+        // second fails too, the next ones ignore the index.
         let mut is_surveyed = false;
         let mut trusts_index = true;
         loop {
+            // Search only between the known corrupt ranges on either side of `offset`.
             let known = self.damage();
             let floor = known
                 .iter()
@@ -111,25 +122,22 @@ impl Segment {
                 .map_or(end, |damage| damage.bytes.start)
                 .min(self.size_bytes());
 
-            let next = if floor.position >= stop
-                || ahead
-                    .as_ref()
-                    .is_some_and(|damage| damage.offsets.start <= offset)
-            {
+            let is_in_damage = ahead
+                .as_ref()
+                .is_some_and(|damage| damage.offsets.start <= offset);
+            let next = if floor.position >= stop || is_in_damage {
                 is_surveyed = true;
                 NextHeader::End
             } else {
                 let file = self.file()?;
-                let entry = self.inner().offset_index.lookup(offset)?;
-                let indexed = if trusts_index && entry.1 > floor.position {
+                let entry @ (_, position) = self.inner().offset_index.lookup(offset)?;
+                let indexed = if trusts_index && position > floor.position {
                     self.headers_at(&file, entry, stop)?
                 } else {
                     None
                 };
-                self.find_batch_at_or_after(
-                    indexed.unwrap_or_else(|| self.headers(&file, floor.position, stop)),
-                    offset,
-                )?
+                let headers = indexed.unwrap_or_else(|| self.headers(&file, floor.position, stop));
+                self.find_batch_at_or_after(headers, offset)?
             };
 
             let until = match next {
@@ -150,7 +158,8 @@ impl Segment {
                 NextHeader::End => stop,
             };
             self.survey(offset, until)?;
-            (is_surveyed, trusts_index) = (true, !is_surveyed);
+            trusts_index = !is_surveyed;
+            is_surveyed = true;
         }
     }
 
@@ -167,6 +176,7 @@ impl Segment {
             .unwrap_or_else(|| self.headers(file, 0, end)))
     }
 
+    /// Like [`Segment::headers_from`], but returns `None` if the entry is of no use.
     fn headers_at<'a>(
         &'a self,
         file: &'a File,
@@ -181,7 +191,12 @@ impl Segment {
             if matches!(headers.peek()?, NextHeader::Batch(located) if is_right(&located.header)) {
                 return Ok(Some(headers));
             }
-            tracing::debug!(path = %self.path().display(), position, offset, "an index entry is invalid, or its batch is being truncated");
+            tracing::debug!(
+                path = %self.path().display(),
+                position,
+                offset,
+                "an index entry is invalid, or its batch is being truncated"
+            );
         }
         Ok(None)
     }
@@ -230,6 +245,7 @@ impl Segment {
             match headers.next()? {
                 NextHeader::Batch(located) => visit(&located)?,
                 NextHeader::End => return Ok(()),
+                // Skip to where valid batches resume.
                 NextHeader::Unreadable(position) => headers.seek_with(|window, end| {
                     let at = Boundary {
                         position,
@@ -262,6 +278,15 @@ impl Segment {
         Ok(max)
     }
 
+    /// Returns the largest timestamp of all batches, without using an index.
+    pub(super) fn scan_all_timestamps(&self) -> Result<TimestampOffset, StorageError> {
+        let none = TimestampOffset {
+            timestamp: -1,
+            offset: self.base_offset,
+        };
+        self.scan_max_timestamp(none, (self.base_offset, 0))
+    }
+
     /// Returns whether a time index entry matches its batch, or `None` if that is unreadable.
     fn entry_is_valid(
         &self,
@@ -270,18 +295,14 @@ impl Segment {
     ) -> Result<Option<bool>, StorageError> {
         let file = self.file()?;
         let from = inner.offset_index.lookup(entry.offset)?;
-        Ok(
-            match self.find_batch_at_or_after(
-                self.headers_from(&file, from, self.size_bytes())?,
-                entry.offset,
-            )? {
-                NextHeader::Batch(LocatedHeader { header, .. }) => Some(
-                    header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp,
-                ),
-                NextHeader::End => Some(false),
-                NextHeader::Unreadable(_) => None,
-            },
-        )
+        let headers = self.headers_from(&file, from, self.size_bytes())?;
+        Ok(match self.find_batch_at_or_after(headers, entry.offset)? {
+            NextHeader::Batch(LocatedHeader { header, .. }) => {
+                Some(header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp)
+            }
+            NextHeader::End => Some(false),
+            NextHeader::Unreadable(_) => None,
+        })
     }
 
     /// Loads the largest timestamp from the time index, or from the batches if it is wrong.
@@ -296,24 +317,19 @@ impl Segment {
 
         // Trust the entry if its batch is unreadable, or retention could delete too early.
         if !is_empty && size > 0 && self.entry_is_valid(inner, max)? == Some(false) {
-            tracing::warn!(path = %inner.time_index.file.path().display(), "the last time index entry is wrong; looking for the largest timestamp");
-            max = self.scan_max_timestamp(
-                TimestampOffset {
-                    timestamp: -1,
-                    offset: self.base_offset,
-                },
-                (self.base_offset, 0),
-            )?;
+            tracing::warn!(
+                path = %inner.time_index.file.path().display(),
+                "the last time index entry is wrong; looking for the largest timestamp"
+            );
+            max = self.scan_all_timestamps()?;
         }
 
         // A truncated index has valid entries, but lacks the latest timestamps.
-        if inner.latest.next_offset().is_none()
-            && self
-                .scan_max_timestamp(max, inner.offset_index.last()?)?
-                .timestamp
-                > max.timestamp
-        {
-            max = self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?;
+        if inner.latest.next_offset().is_none() {
+            let max_of_tail = self.scan_max_timestamp(max, inner.offset_index.last()?)?;
+            if max_of_tail.timestamp > max.timestamp {
+                max = self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?;
+            }
         }
 
         inner.max_timestamp = Some(max);
@@ -322,18 +338,25 @@ impl Segment {
 
     pub(in crate::storage) fn has_index_entry(&self) -> Result<bool, StorageError> {
         let mut inner = self.inner();
-        Ok(inner.offset_index.last()?.1 > 0 || inner.time_index.last()?.timestamp > 0)
+        let (_, last_position) = inner.offset_index.last()?;
+        Ok(last_position > 0 || inner.time_index.last()?.timestamp > 0)
     }
 
     /// Verifies a loaded segment's largest timestamp, since its time index may be truncated.
     pub(in crate::storage) fn verify_max_timestamp(&self) -> Result<(), StorageError> {
         let mut inner = self.inner();
         if inner.latest.next_offset().is_none() {
-            self.load_max_timestamp(&mut inner)?;
-            let max = inner.max_timestamp()?;
-            inner.max_timestamp =
-                Some(self.scan_max_timestamp(max, inner.offset_index.lookup(max.offset)?)?);
+            self.rescan_max_timestamp(&mut inner)?;
         }
+        Ok(())
+    }
+
+    /// Looks for a larger timestamp in the batches after the one with the largest known timestamp.
+    pub(super) fn rescan_max_timestamp(&self, inner: &mut Inner) -> Result<(), StorageError> {
+        self.load_max_timestamp(inner)?;
+        let max = inner.max_timestamp()?;
+        let from = inner.offset_index.lookup(max.offset)?;
+        inner.max_timestamp = Some(self.scan_max_timestamp(max, from)?);
         Ok(())
     }
 
@@ -341,9 +364,11 @@ impl Segment {
     pub(in crate::storage) fn would_end_at(&self, end_offset: i64) -> Result<bool, StorageError> {
         let entry = {
             let mut inner = self.inner();
-            let last = inner.offset_index.last()?.0;
-            inner.offset_index.lookup(last - 1)?
+            // Start one entry earlier, because the last one may point to the last batch itself.
+            let (last_offset, _) = inner.offset_index.last()?;
+            inner.offset_index.lookup(last_offset - 1)?
         };
+
         let mut next_offset = self.base_offset;
         let mut would_end = None;
         self.visit_readable_headers(entry, |header| {
@@ -361,15 +386,12 @@ impl Segment {
         if next.base_offset <= offset {
             return Ok(offset);
         }
-        let (entry, mut end) = (
-            self.inner().offset_index.lookup(offset - 1)?,
-            self.base_offset,
-        );
+
+        let entry = self.inner().offset_index.lookup(offset - 1)?;
+        let mut end = self.base_offset;
         self.visit_readable_headers(entry, |header| {
-            end = if header.next_offset() <= offset {
-                end.max(header.next_offset())
-            } else {
-                end
+            if header.next_offset() <= offset {
+                end = end.max(header.next_offset());
             }
         })?;
         Ok(end)
@@ -395,10 +417,12 @@ impl Segment {
             return Ok(next_offset);
         }
 
+        // The headers do not end where the segment does, which compaction or corruption explains.
         self.survey(next_offset.min(end.offset), u64::MAX)?;
         match self.damage().pop() {
             Some(damage) if end.offset == i64::MAX => Err(damage.into()),
             Some(damage) if damage.bytes.end == end.position => Ok(end.offset),
+            // The scan above stopped at the damage, and intact batches follow it.
             Some(damage) if damage.bytes.end > position => {
                 let mut next_offset = damage.offsets.end;
                 self.visit_headers(damage.bytes.end, |header, _| {
@@ -418,6 +442,7 @@ impl Segment {
         if size == 0 {
             return Ok((self.base_offset, 0));
         }
+
         let last = self.inner().offset_index.last()?;
         let file = self.file()?;
         let mut next_offset = self.base_offset;
@@ -430,13 +455,12 @@ impl Segment {
         Ok((next_offset, end))
     }
 
-    /// Returns the timestamp, offset and leader epoch of the first record at or after
-    /// `starting_offset` whose timestamp is at least `timestamp`.
+    /// Returns the first record from `starting_offset` on whose timestamp is at least `timestamp`.
     pub(in crate::storage) fn find_offset_by_timestamp(
         &self,
         timestamp: i64,
         starting_offset: i64,
-    ) -> Result<Option<(i64, i64, i32)>, StorageError> {
+    ) -> Result<Option<FoundRecord>, StorageError> {
         let floor = {
             let mut inner = self.inner();
             let entry = inner.time_index.lookup(timestamp)?;
@@ -446,18 +470,18 @@ impl Segment {
                 self.base_offset
             }
         };
-        let is_it = |at, offset| at >= timestamp && offset >= starting_offset;
+
         self.find_record(
             floor.max(starting_offset),
             |header| header.max_timestamp >= timestamp,
-            is_it,
+            |record| record.timestamp >= timestamp && record.offset >= starting_offset,
         )
     }
 
-    /// Returns the timestamp, offset and epoch of the first record with the largest timestamp.
+    /// Returns the first record with the largest timestamp.
     pub(in crate::storage) fn find_max_timestamp(
         &self,
-    ) -> Result<Option<(i64, i64, i32)>, StorageError> {
+    ) -> Result<Option<FoundRecord>, StorageError> {
         let max = {
             let mut inner = self.inner();
             self.load_max_timestamp(&mut inner)?;
@@ -466,18 +490,19 @@ impl Segment {
         self.find_record(
             max.offset,
             |header| header.max_timestamp == max.timestamp,
-            |at, _| at == max.timestamp,
+            |record| record.timestamp == max.timestamp,
         )
     }
 
-    /// Returns the first record that matches `is_it`, starting with the batch at offset `from`.
-    /// Fails at a corrupt range, which might hide an earlier match.
+    /// Returns the first record that matches `is_wanted`, starting with the batch at offset `from`.
+    /// Searches only the batches that match `is_candidate`. Fails at a corrupt range, which might
+    /// hide an earlier match.
     fn find_record(
         &self,
         from: i64,
-        in_batch: impl Fn(&BatchHeader) -> bool,
-        is_it: impl Fn(i64, i64) -> bool,
-    ) -> Result<Option<(i64, i64, i32)>, StorageError> {
+        is_candidate: impl Fn(&BatchHeader) -> bool,
+        is_wanted: impl Fn(&FoundRecord) -> bool,
+    ) -> Result<Option<FoundRecord>, StorageError> {
         const STEP_BYTES: u64 = 16 << 10;
 
         let size = self.size_bytes();
@@ -490,7 +515,6 @@ impl Segment {
             offset: first.base_offset.min(from).max(self.base_offset),
         };
         let mut found = None;
-
         while found.is_none() {
             let verified = if at.position < size {
                 self.verify(at, size.min(at.position + STEP_BYTES))?
@@ -506,22 +530,18 @@ impl Segment {
 
             self.visit_whole_batches(at.position, verified.position, |batch, _| {
                 // The batches were just verified, so an error means a truncation.
-                if let Some(batch) = batch.ok().filter(|batch| in_batch(batch.header())) {
+                if let Some(batch) = batch.ok().filter(|batch| is_candidate(batch.header())) {
                     // The search of a batch stops at a malformed record.
-                    let mut summaries = batch.summaries(Default::default()).map_while(Result::ok);
-                    let record = summaries.find(|record| is_it(record.timestamp, record.offset));
-                    found = record.map(|record| {
-                        (
-                            record.timestamp,
-                            record.offset,
-                            batch.header().partition_leader_epoch,
-                        )
+                    let summaries = batch.summaries(Default::default()).map_while(Result::ok);
+                    let mut records = summaries.map(|record| FoundRecord {
+                        timestamp: record.timestamp,
+                        offset: record.offset,
+                        leader_epoch: batch.header().partition_leader_epoch,
                     });
+                    found = records.find(&is_wanted);
                 }
-
                 Ok::<_, StorageError>(found.is_none())
             })?;
-
             at = verified;
         }
 
@@ -555,13 +575,13 @@ impl Segment {
 
         let size = self.size_bytes();
         let mut has_passed_damage = false;
-        let mut goes_on = true;
+        let mut wants_more = true;
         let mut offset = match self.headers(&*self.file()?, from, size).next()? {
             NextHeader::Batch(first) => first.header.base_offset.max(self.base_offset),
             NextHeader::End | NextHeader::Unreadable(_) => self.base_offset,
         };
 
-        while goes_on {
+        while wants_more {
             let at = Boundary {
                 position: from,
                 offset,
@@ -573,24 +593,27 @@ impl Segment {
             };
 
             self.visit_whole_batches(from, next.position, |batch, _| {
-                goes_on = batch.map_or(Ok(false), |batch| {
-                    visit(
+                wants_more = match batch {
+                    Ok(batch) => visit(
                         batch.header(),
                         batch.header().is_control().then_some(&batch),
-                    )
-                })?;
-                Ok::<_, StorageError>(goes_on)
+                    )?,
+                    Err(_) => false,
+                };
+                Ok::<_, StorageError>(wants_more)
             })?;
 
             if let Some(damage) = self
                 .damage_from(next.position)
-                .filter(|damage| goes_on && start_boundary(damage).position <= next.position)
+                .filter(|damage| wants_more && start_boundary(damage).position <= next.position)
             {
                 has_passed_damage = true;
                 next = end_boundary(&damage);
             }
 
-            goes_on &= next.position > from;
+            if next.position <= from {
+                break;
+            }
             from = next.position;
             offset = next.offset;
         }
@@ -609,6 +632,7 @@ impl Segment {
         if from >= to {
             return Ok(());
         }
+
         let file = self.file()?;
         let mut batches = BatchScanner::new(&file, self.path(), from, to);
         loop {

@@ -20,7 +20,8 @@ use crate::storage::damage::{self, Damage, TaintedState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::scan::ReadWindow;
-use crate::storage::time_index::TimestampOffset;
+
+const SURVEY_READ_BYTES: u64 = 16 << 10;
 
 /// The known corrupt ranges of a segment, sorted by position.
 #[derive(Default)]
@@ -131,6 +132,7 @@ impl Segment {
             Ok(verified) if !walk.first_unverified || from.position == 0 => {
                 return self.check_for_missing_tail(verified, end);
             }
+            // A gap follows the first batch, whose offsets only the earlier batches can confirm.
             Ok(verified) => {
                 if self.is_damaged() || !self.follows_earlier_batches(&file, from, end)? {
                     self.survey(from.offset, from.position + 1)?;
@@ -138,13 +140,15 @@ impl Segment {
                 let damage = self
                     .damage_from(from.position)
                     .filter(|damage| damage.bytes.start < verified.position);
-                return damage.map_or_else(
-                    || self.check_for_missing_tail(verified, end),
-                    |damage| Ok(start_boundary(&damage)),
-                );
+                return match damage {
+                    Some(damage) => Ok(start_boundary(&damage)),
+                    None => self.check_for_missing_tail(verified, end),
+                };
             }
             Err(fault) => fault,
         };
+
+        // Confirm the fault with a survey, which records it.
         let reached = walk.at.position;
         self.survey(from.offset, reached + 1)?;
         if self
@@ -154,6 +158,7 @@ impl Segment {
             // The offset may come from a corrupt header, so rescan from the start.
             self.survey(self.base_offset, reached + 1)?;
         }
+
         // Finding no corruption means a concurrent truncation or a wrong `from` boundary.
         Ok(self
             .damage_from(from.position)
@@ -168,7 +173,7 @@ impl Segment {
         to: Boundary,
         end: Boundary,
     ) -> Result<bool, StorageError> {
-        let mut window = self.window(file, end.position, 16 << 10);
+        let mut window = self.window(file, end.position, SURVEY_READ_BYTES);
         let from = self.confirmed_boundary(&mut window, self.start(), to.offset, end)?;
 
         let mut walk = BatchWalker::new(&mut window, from, end);
@@ -186,28 +191,31 @@ impl Segment {
         let path = self.file.current_path();
         let end = self.end();
 
-        let next = self.damage_from(from.position);
-        if let Some(damage) = next
+        let next_damage = self.damage_from(from.position);
+        if let Some(damage) = next_damage
             .as_ref()
             .filter(|damage| damage.bytes.start <= from.position)
         {
             return Ok(end_boundary(damage));
         }
 
-        let on_disk = |file: File| {
+        let verify_on_disk = |file: File| {
             let mut window = ReadWindow::uncached(&file, &path, end.position);
-            BatchWalker::new(&mut window, from, next.as_ref().map_or(end, start_boundary))
-                .verify(until)
+            let stop = next_damage.as_ref().map_or(end, start_boundary);
+            BatchWalker::new(&mut window, from, stop).verify(until)
         };
 
         // Direct reads may be unsupported. The ordinary read below reports real errors.
-        let fault = match fs::uncached::open(&path).and_then(|file| file.map(on_disk).transpose()) {
+        let on_disk =
+            fs::uncached::open(&path).and_then(|file| file.map(verify_on_disk).transpose());
+        let fault = match on_disk {
             Ok(Some(Ok(verified))) => return self.check_for_missing_tail(verified, end),
             Ok(Some(Err(fault))) => Some(fault),
             Ok(None) | Err(_) => None,
         };
         let verified = self.verify(from, until)?;
 
+        // If only the direct read found a fault, the page cache still has the intact bytes.
         if let Some(fault) = fault.filter(|fault| fault.at.position < verified.position) {
             let path = path.display();
             let position = fault.at.position;
@@ -230,15 +238,16 @@ impl Segment {
         Ok(self
             .damage_from(verified.position)
             .filter(|damage| damage.bytes.start <= verified.position)
-            .map_or(verified, |it| end_boundary(&it)))
+            .map_or(verified, |damage| end_boundary(&damage)))
     }
 
     fn rewrite_from_page_cache(&self, bytes: Range<u64>) -> Result<(), StorageError> {
         {
-            let _untruncated = self.damage.list();
+            // This lock keeps a truncation from running between the read and the write.
+            let _known = self.damage.list();
             let file = self.file()?;
-            let mut content =
-                vec![0; bytes.end.min(self.size_bytes()).saturating_sub(bytes.start) as usize];
+            let len = bytes.end.min(self.size_bytes()).saturating_sub(bytes.start);
+            let mut content = vec![0; len as usize];
             let read = fs::read_at(&file, self.path(), &mut content, bytes.start)?;
             fs::write_at(&file, self.path(), &content[..read], bytes.start)?;
         }
@@ -255,7 +264,7 @@ impl Segment {
         }
 
         let file = self.file()?;
-        let mut window = self.window(&file, end.position, 16 << 10);
+        let mut window = self.window(&file, end.position, SURVEY_READ_BYTES);
         let floor = known
             .iter()
             .rfind(|damage| damage.offsets.start <= offset)
@@ -263,6 +272,7 @@ impl Segment {
         let mut at = self.confirmed_boundary(&mut window, floor, offset, end)?;
 
         while at.position < until.min(end.position) {
+            // Verify up to the next known corrupt range, and then skip it.
             let next = known.partition_point(|damage| damage.bytes.start < at.position);
             let stop = known.get(next).map_or(end, start_boundary);
             if stop.position == at.position {
@@ -294,19 +304,19 @@ impl Segment {
             )?;
 
             // If no offsets remain for these bytes, the batches after the gap are misplaced.
-            let begins = if at.offset <= fault.at.offset {
+            let damage_start = if at.offset <= fault.at.offset {
                 gap
             } else {
                 fault.at
             };
-            self.add_damage(&mut known, begins..at, fault.problem);
+            self.add_damage(&mut known, damage_start..at, fault.problem);
         }
 
-        let ends_soundly = at.position == end.position
+        let is_end_intact = at.position == end.position
             && known
                 .last()
                 .is_none_or(|damage| damage.bytes.end < end.position);
-        if ends_soundly && self.lacks_latest_timestamp(at.offset)? {
+        if is_end_intact && self.lacks_latest_timestamp(at.offset)? {
             self.record_missing_tail(&mut known, at..end);
         }
 
@@ -327,24 +337,29 @@ impl Segment {
         };
 
         let file = self.file()?;
-        let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
-        let Some((sound, is_padded)) =
-            find_trailing_batches(&mut windows, start_boundary(&last), end)?
+        let mut window = self.window(&file, end.position, u64::MAX);
+        let mut ahead = self.window(&file, end.position, 0);
+        let Some((intact, is_padded)) =
+            find_trailing_batches(&mut window, &mut ahead, start_boundary(&last), end)?
         else {
             return Ok(());
         };
 
         self.damage.forget(&mut known, |damage| *damage == last);
-        if last.bytes.start < sound.start.position {
-            self.add_damage(&mut known, start_boundary(&last)..sound.start, last.problem);
+        if last.bytes.start < intact.start.position {
+            self.add_damage(
+                &mut known,
+                start_boundary(&last)..intact.start,
+                last.problem,
+            );
         }
 
         if is_padded {
-            self.size.store(sound.end.position, Ordering::Release);
+            self.size.store(intact.end.position, Ordering::Release);
         } else {
             self.add_damage(
                 &mut known,
-                sound.end..end,
+                intact.end..end,
                 "the last batch is incomplete".to_owned(),
             );
         }
@@ -359,10 +374,9 @@ impl Segment {
             "the file is shorter than its index says".to_owned(),
         );
         // An empty byte range cannot be repaired in place.
-        known
-            .last_mut()
-            .into_iter()
-            .for_each(|damage| damage.taints = TaintedState::State);
+        if let Some(damage) = known.last_mut() {
+            damage.taints = TaintedState::State;
+        }
     }
 
     /// Records that the offsets from `offset` up to the next segment are lost.
@@ -374,10 +388,9 @@ impl Segment {
             Boundary { offset, ..end }..end,
             damage::MISSING_SEGMENT.to_owned(),
         );
-        known
-            .last_mut()
-            .into_iter()
-            .for_each(|damage| damage.taints = TaintedState::State);
+        if let Some(damage) = known.last_mut() {
+            damage.taints = TaintedState::State;
+        }
     }
 
     pub(in crate::storage) fn forget_holes(&self) {
@@ -398,10 +411,8 @@ impl Segment {
             segment_base_offset: self.base_offset,
             taints: TaintedState::Nothing,
         };
-        known.insert(
-            known.partition_point(|it| it.bytes.start < damage.bytes.start),
-            damage.clone(),
-        );
+        let index = known.partition_point(|other| other.bytes.start < damage.bytes.start);
+        known.insert(index, damage.clone());
         self.damage.is_present.store(true, Ordering::Release);
         damage.announce();
     }
@@ -435,11 +446,16 @@ impl Segment {
                 },
                 end,
             );
+
+            // Walk to the batch that the entry names. It must end exactly at the entry's offset.
             while walk.at.position < end.position
                 && walk.at.offset <= last_offset
                 && (is_distant || walk.at.position == position)
-                && walk.step(u64::MAX)?.is_ok()
-            {}
+            {
+                if walk.step(u64::MAX)?.is_err() {
+                    break;
+                }
+            }
             if walk.at.position > position && walk.at.offset == last_offset + 1 {
                 return Ok(walk.at);
             }
@@ -457,20 +473,10 @@ impl Segment {
     /// Returns whether the last time index entry refers to a lost batch at or after `next_offset`.
     /// If an existing batch has that timestamp, the entry itself is considered corrupt instead.
     fn lacks_latest_timestamp(&self, next_offset: i64) -> Result<bool, StorageError> {
-        let (last, none) = (
-            self.inner().time_index.last()?,
-            TimestampOffset {
-                timestamp: -1,
-                offset: self.base_offset,
-            },
-        );
+        let last = self.inner().time_index.last()?;
         let is_beyond =
             last.timestamp > 0 && (next_offset..self.end().offset).contains(&last.offset);
-        Ok(is_beyond
-            && self
-                .scan_max_timestamp(none, (self.base_offset, 0))?
-                .timestamp
-                < last.timestamp)
+        Ok(is_beyond && self.scan_all_timestamps()?.timestamp < last.timestamp)
     }
 
     /// Checks for lost batches if the file ends before the expected end offset, although compaction
@@ -506,12 +512,12 @@ impl Segment {
         self.survey(self.base_offset, u64::MAX)?;
         let (indexed_offset, _) = self.inner().offset_index.last()?;
         let is_short = self.is_shorter_than_index()?;
+
         let mut known = self.damage.list();
-        if is_short
-            && known
-                .last()
-                .is_none_or(|damage| damage.bytes.end < end.position)
-        {
+        let is_end_intact = known
+            .last()
+            .is_none_or(|damage| damage.bytes.end < end.position);
+        if is_short && is_end_intact {
             let (offset, position) = self.read_end()?;
             if position == end.position && (offset..end.offset).contains(&indexed_offset) {
                 self.record_missing_tail(&mut known, Boundary { position, offset }..end);
@@ -533,7 +539,7 @@ impl Segment {
             return Ok(false);
         }
         fs::write_at(&*self.file()?, self.path(), batches, damage.bytes.start)?;
-        self.damage.forget(&mut known, |it| it == damage);
+        self.damage.forget(&mut known, |other| other == damage);
         Ok(true)
     }
 }

@@ -59,16 +59,20 @@ impl Segment {
         self.bad_blocks
             .add(error.bad_block().unwrap_or(at.position));
         let file = self.file()?;
-        let is_last = end.offset == i64::MAX;
-        let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
-        let next = find_next_valid_boundary(&mut windows[0], at, end, |_, _| Ok(false))?;
-        if next != end || !is_last {
+        let mut window = self.window(&file, end.position, u64::MAX);
+        let mut ahead = self.window(&file, end.position, 0);
+
+        let next = find_next_valid_boundary(&mut window, at, end, |_, _| Ok(false))?;
+        let is_last_segment = end.offset == i64::MAX;
+        if next != end || !is_last_segment {
             return Ok(next);
         }
-        let next = find_trailing_batches(&mut windows, at, end)?
-            .map(|(batches, _)| batches.start)
-            .filter(|next| *next != at);
-        next.ok_or_else(|| error.clone())
+
+        // The search above misses batches that are followed by padding or a torn write.
+        match find_trailing_batches(&mut window, &mut ahead, at, end)? {
+            Some((batches, _)) if batches.start != at => Ok(batches.start),
+            _ => Err(error.clone()),
+        }
     }
 
     pub(in crate::storage) fn has_unreadable_txn_index(&self) -> bool {
@@ -100,22 +104,16 @@ impl Segment {
         mut txns: Vec<AbortedTxn>,
     ) -> Result<(), StorageError> {
         let index = &mut self.inner().txn_index;
-        for n in count..index.file.len() {
-            txns.push(
-                index
-                    .entry(n)
-                    .map_err(StorageError::into_damage_if_unreadable)?,
-            );
+        for later in count..index.file.len() {
+            let txn = index
+                .entry(later)
+                .map_err(StorageError::into_damage_if_unreadable)?;
+            txns.push(txn);
         }
 
         let path = index.file.path().to_owned();
-        fs::write_atomically(
-            &path,
-            &txns
-                .into_iter()
-                .flat_map(AbortedTxn::to_bytes)
-                .collect::<Vec<_>>(),
-        )?;
+        let content: Vec<u8> = txns.into_iter().flat_map(AbortedTxn::to_bytes).collect();
+        fs::write_atomically(&path, &content)?;
 
         *index = TxnIndex::new(path, self.base_offset)?;
         self.is_txn_index_unreadable.store(false, Ordering::Release);
@@ -150,10 +148,12 @@ impl Segment {
 
         let is_removed = |damage: &Damage| {
             damage.taints == TaintedState::Nothing
-                && readable.iter().any(|it| ranges_overlap(it, &damage.bytes))
+                && readable
+                    .iter()
+                    .any(|block| ranges_overlap(block, &damage.bytes))
         };
         let mut known = self.damage.list();
-        let gone: Vec<Damage> = known
+        let removed: Vec<Damage> = known
             .iter()
             .filter(|damage| is_removed(damage))
             .cloned()
@@ -170,7 +170,8 @@ impl Segment {
         }
 
         // The now readable bytes may still be corrupt.
-        gone.iter()
+        removed
+            .iter()
             .try_for_each(|damage| self.survey(damage.offsets.start, damage.bytes.end))?;
         Ok(!readable.is_empty())
     }

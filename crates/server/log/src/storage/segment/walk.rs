@@ -140,12 +140,8 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
     fn checksum(&mut self, mut from: u64, to: u64) -> Result<Option<u32>, StorageError> {
         let mut crc = 0;
         while from < to {
-            let piece = self.window.bytes(
-                from,
-                usize::try_from(to - from)
-                    .unwrap_or(READ_CHUNK_BYTES)
-                    .min(READ_CHUNK_BYTES),
-            )?;
+            let len = (to - from).min(READ_CHUNK_BYTES as u64) as usize;
+            let piece = self.window.bytes(from, len)?;
             if piece.is_empty() {
                 return Ok(None);
             }
@@ -164,12 +160,17 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
         let first = self.at.position;
         let mut first_end = None;
         let mut verified = self.at;
-        while self.at.position
-            < self
-                .end
-                .position
-                .min(until.saturating_add(self.gap.map_or(1, |_| GAP_CHECK_BYTES)))
-        {
+        loop {
+            let lookahead_bytes = if self.gap.is_some() {
+                GAP_CHECK_BYTES
+            } else {
+                1
+            };
+            let stop = self.end.position.min(until.saturating_add(lookahead_bytes));
+            if self.at.position >= stop {
+                break;
+            }
+
             let verified_to = if self.at.position == first {
                 u64::MAX
             } else {
@@ -178,6 +179,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
             if let Err(fault) = self.step(verified_to)? {
                 return Ok(Err(fault));
             }
+
             first_end.get_or_insert(self.at);
             self.first_unverified |= self.gap.is_some_and(|gap| gap.position > first);
             if self.at.position <= verified_to {
@@ -185,6 +187,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
             }
         }
 
+        // The gap may also lie between the only batch and the end.
         self.first_unverified |= first_end
             .is_some_and(|at| at.position == self.end.position && at.offset < self.end.offset);
         Ok(Ok(verified))
@@ -194,30 +197,17 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
 /// Returns the intact batches after `at` that end an unclosed file, and whether zeroes (not a
 /// partial batch) follow them. Both windows are on the same file.
 pub(super) fn find_trailing_batches(
-    [window, ahead]: &mut [ReadWindow<'_>; 2],
+    window: &mut ReadWindow<'_>,
+    ahead: &mut ReadWindow<'_>,
     at: Boundary,
     end: Boundary,
 ) -> Result<Option<(Range<Boundary>, bool)>, StorageError> {
-    let mut zeroes_from = end.position;
-    while zeroes_from > at.position {
-        let from = block_at(zeroes_from - 1).start.max(at.position);
-        let (bytes, None) = ahead.readable_bytes(from, (zeroes_from - from) as usize)? else {
-            break;
-        };
-        zeroes_from = from
-            + bytes
-                .iter()
-                .rposition(|byte| *byte != 0)
-                .map_or(0, |last| last as u64 + 1);
-        if zeroes_from > from {
-            break;
-        }
-    }
-
+    let zeroes_from = find_trailing_zeroes(ahead, at.position..end.position)?;
     if zeroes_from == at.position {
         return Ok(Some((at..at, true)));
     }
 
+    // Accept a run of batches if its last one is followed by zeroes or by a torn batch.
     let mut found = None;
     let first = find_next_valid_boundary(window, at, end, |_, position| {
         let mut walk = BatchWalker::new(ahead, Boundary { position, ..at }, end);
@@ -231,6 +221,8 @@ pub(super) fn find_trailing_batches(
         let is_padding = may_be_padding(next.position, end.position)
             || end.position - next.position >= BATCH_OVERHEAD as u64;
         let is_zeroes = next.position >= zeroes_from && is_padding;
+
+        // A torn batch begins with the next offset, and its length reaches the end of the data.
         let (bytes, _) = ahead.readable_bytes(next.position, LOG_OVERHEAD)?;
         let length = bytes
             .strip_prefix(&next.offset.to_be_bytes())
@@ -239,11 +231,31 @@ pub(super) fn find_trailing_batches(
         let is_torn = length.is_some_and(|length| {
             next.position + LOG_OVERHEAD as u64 + u64::from(length) >= zeroes_from
         });
+
         found = (is_zeroes || is_torn).then_some((next, is_zeroes));
         Ok(found.is_some())
     })?;
 
     Ok(found.map(|(next, is_zeroes)| (first..next, is_zeroes)))
+}
+
+/// Returns where the zeroes at the end of `range` begin. An unreadable block counts as not zero.
+fn find_trailing_zeroes(
+    window: &mut ReadWindow<'_>,
+    range: Range<u64>,
+) -> Result<u64, StorageError> {
+    let mut zeroes_from = range.end;
+    while zeroes_from > range.start {
+        let from = block_at(zeroes_from - 1).start.max(range.start);
+        let (bytes, None) = window.readable_bytes(from, (zeroes_from - from) as usize)? else {
+            break;
+        };
+        if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+            return Ok(from + last as u64 + 1);
+        }
+        zeroes_from = from;
+    }
+    Ok(zeroes_from)
 }
 
 /// Returns the first boundary after a fault `at` from which intact batches resume, or `end`.
@@ -254,13 +266,14 @@ pub(super) fn find_next_valid_boundary(
     end: Boundary,
     mut is_indexed: impl FnMut(i64, u64) -> Result<bool, StorageError>,
 ) -> Result<Boundary, StorageError> {
-    let may_begin = |bytes: &[u8]| {
-        let header = (bytes[HEADER_SIZE_UP_TO_MAGIC - 1] == 2)
-            .then(|| BatchHeader::parse(bytes).ok())
-            .flatten();
-        header
-            .map(|header| header.base_offset)
-            .filter(|offset| (at.offset..end.offset).contains(offset))
+    // Returns the base offset, if the bytes look like the header of a batch that belongs here.
+    let plausible_base_offset = |bytes: &[u8]| {
+        let magic = bytes[HEADER_SIZE_UP_TO_MAGIC - 1];
+        if magic != 2 {
+            return None;
+        }
+        let offset = BatchHeader::parse(bytes).ok()?.base_offset;
+        (at.offset..end.offset).contains(&offset).then_some(offset)
     };
 
     let mut position = at.position + 1;
@@ -272,16 +285,17 @@ pub(super) fn find_next_valid_boundary(
         }
 
         let mut headers = bytes.windows(BATCH_OVERHEAD).zip(position..end.position);
-        let Some(candidate) = headers.find_map(|(bytes, position)| {
-            Some(Boundary {
-                position,
-                offset: may_begin(bytes)?,
-            })
-        }) else {
+        let candidate = headers.find_map(|(bytes, position)| {
+            let offset = plausible_base_offset(bytes)?;
+            Some(Boundary { position, offset })
+        });
+        let Some(candidate) = candidate else {
             position += (bytes.len() - BATCH_OVERHEAD + 1) as u64;
             continue;
         };
 
+        // The candidate may be a batch within a record's value, so follow it until that is ruled
+        // out. Otherwise the search resumes where the run of batches ends.
         let mut walk = BatchWalker::new(window, candidate, end);
         position = loop {
             let before = walk.at.position;

@@ -44,7 +44,8 @@ impl Writeback {
 
     fn next_step(&self, size: u64) -> Range<u64> {
         let start = self.position.load(Ordering::Relaxed);
-        let end = size.min(start + STEP_BYTES.max(size.saturating_sub(start) / STEPS_PER_BACKLOG));
+        let backlog = size.saturating_sub(start);
+        let end = size.min(start + STEP_BYTES.max(backlog / STEPS_PER_BACKLOG));
         start..end - end % STEP_BYTES
     }
 }
@@ -53,22 +54,26 @@ impl Segment {
     /// Queues the segment for the directory's writeback thread if it has a full step to write.
     #[inline]
     pub(in crate::storage) fn schedule_writeback(self: &Arc<Segment>, dir: &Arc<DirHealth>) {
-        if !self.writeback.next_step(self.size_bytes()).is_empty()
-            && !self.writeback.is_queued.swap(true, Ordering::AcqRel)
-        {
-            let segment = Arc::downgrade(self);
-            let health = Arc::clone(dir);
-            dir.writeback_pool.submit(Box::new(move || {
-                let Some(segment) = segment.upgrade() else {
-                    return;
-                };
-                let written = health.note(segment.write_back_one_step());
-                segment.writeback.is_queued.store(false, Ordering::Release);
-                if written.unwrap_or(false) {
-                    segment.schedule_writeback(&health);
-                }
-            }));
+        if self.writeback.next_step(self.size_bytes()).is_empty() {
+            return;
         }
+        let was_queued = self.writeback.is_queued.swap(true, Ordering::AcqRel);
+        if was_queued {
+            return;
+        }
+
+        let segment = Arc::downgrade(self);
+        let health = Arc::clone(dir);
+        dir.writeback_pool.submit(Box::new(move || {
+            let Some(segment) = segment.upgrade() else {
+                return;
+            };
+            let written = health.note(segment.write_back_one_step());
+            segment.writeback.is_queued.store(false, Ordering::Release);
+            if written.unwrap_or(false) {
+                segment.schedule_writeback(&health);
+            }
+        }));
     }
 
     /// Writes all full steps on this thread, which paces a caller that copies faster than the disk.
@@ -77,6 +82,7 @@ impl Segment {
         Ok(())
     }
 
+    /// Returns false if nothing was written.
     fn write_back_one_step(&self) -> Result<bool, StorageError> {
         // The kernel reports a lost write only once, so this must not overlap with an fsync.
         let mut failed = self.failed_sync.lock();
@@ -84,6 +90,7 @@ impl Segment {
         if step.is_empty() || failed.is_some() {
             return Ok(false);
         }
+
         self.writeback
             .position
             .fetch_max(step.end, Ordering::Relaxed);

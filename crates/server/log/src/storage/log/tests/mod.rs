@@ -1278,7 +1278,9 @@ fn old_message_formats_are_rejected_not_truncated() {
     fs::create_dir_all(&dir).expect("created");
     let path = dir.join("00000000000000000000.log");
     // A message of magic 1: offset 0, key "k", value "v".
-    let old = b"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x18\x39\x26\x8c\x33\x01\x00\x00\x00\x01\x8b\xcf\xe5\x68\x00\x00\x00\x00\x01k\x00\x00\x00\x01v".to_vec();
+    let old = b"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x18\x39\x26\x8c\x33\x01\x00\
+                \x00\x00\x01\x8b\xcf\xe5\x68\x00\x00\x00\x00\x01k\x00\x00\x00\x01v"
+        .to_vec();
     fs::write(&path, &old).expect("written");
     let error = Log::open(fixture.options())
         .expect_err("refused")

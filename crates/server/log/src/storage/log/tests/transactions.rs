@@ -97,7 +97,7 @@ pub(super) fn read_committed(log: &Log) -> Vec<String> {
         let found = read.aborted_transactions.expect("asked for");
         let mut aborted: BTreeSet<(i64, i64)> = found
             .iter()
-            .map(|it| (it.first_offset, it.producer_id))
+            .map(|txn| (txn.first_offset, txn.producer_id))
             .collect();
         let mut skipping = BTreeSet::new();
         let before = offset;
@@ -340,8 +340,8 @@ fn readers_see_whole_transactions_in_histories_with_restarts_crashes_and_cuts() 
                 let active = log.active_producers();
                 active
                     .iter()
-                    .find(|it| it.producer_id == producer_id)
-                    .map_or(0, |it| it.last_sequence + 1)
+                    .find(|producer| producer.producer_id == producer_id)
+                    .map_or(0, |producer| producer.last_sequence + 1)
             };
 
             for step in 0..80 {
