@@ -91,9 +91,15 @@ pub struct LogDirsOptions {
 pub enum OpenError {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("failed to acquire lock on file {path}: another process is using the directory", path = path.display())]
+    #[error(
+        "failed to acquire lock on file {path}: another process is using the directory",
+        path = path.display()
+    )]
     Locked { path: PathBuf },
-    #[error("no meta.properties file in {path}: the directory is not formatted", path = path.display())]
+    #[error(
+        "no meta.properties file in {path}: the directory is not formatted",
+        path = path.display()
+    )]
     NotFormatted { path: PathBuf },
     #[error("{0}")]
     Inconsistent(String),
@@ -147,6 +153,22 @@ struct Dir {
 }
 
 impl Dir {
+    /// Returns a directory that is neither locked nor loaded.
+    fn new(path: &Path, id: Uuid) -> Dir {
+        Dir {
+            path: path.to_owned(),
+            id,
+            health: Arc::default(),
+            had_clean_shutdown: false,
+            cordoned: AtomicBool::new(false),
+            loaded: AtomicBool::new(false),
+            gone: Mutex::default(),
+            renames_are_unsynced: AtomicBool::new(false),
+            naming: None,
+            lock: Mutex::new(None),
+        }
+    }
+
     fn gone(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
         self.gone.lock()
     }
@@ -160,9 +182,9 @@ impl Dir {
         let Some(naming) = &self.naming else {
             return Ok(None);
         };
-        let turn = naming.lock();
+        let guard = naming.lock();
         letter_case::check_case_collision(&self.path, &topic_partition.to_string())?;
-        Ok(Some(turn))
+        Ok(Some(guard))
     }
 
     fn unlock(&self) {
@@ -208,14 +230,9 @@ impl LogDirs {
     /// Fails if the `meta.properties` files are inconsistent or belong to another node.
     pub fn is_first_opening(options: &LogDirsOptions) -> Result<bool, OpenError> {
         check_meta_properties(options)?;
-        let lacks_id = |dir: &Path| {
-            matches!(
-                MetaProperties::read(dir),
-                Ok(Some(MetaProperties {
-                    directory_id: None,
-                    ..
-                }))
-            )
+        let lacks_id = |dir: &Path| match MetaProperties::read(dir) {
+            Ok(Some(properties)) => properties.directory_id.is_none(),
+            Ok(None) | Err(_) => false,
         };
         let is_first = |dir: &PathBuf| !fs::exists(&dir.join(LOCK_FILE)) || lacks_id(dir);
         Ok(options
@@ -233,11 +250,11 @@ impl LogDirs {
             Some(path) => Some(open_dir(path, &options)?.0),
             None => None,
         };
+
         let mut dirs = Vec::new();
         let mut clusters = BTreeSet::new();
         let mut broker_epochs = BTreeSet::new();
         let mut replicated_times = Vec::new();
-
         for path in &options.dirs {
             match open_dir(path, &options) {
                 Ok((dir, cluster_id, last_shutdown)) => {
@@ -247,30 +264,17 @@ impl LogDirs {
                     dirs.push(dir);
                 }
                 Err(OpenError::Storage(error)) if options.dirs.len() > 1 => {
-                    let health = Arc::new(DirHealth::default());
-                    health.fail(&error);
-
-                    dirs.push(Dir {
-                        path: path.clone(),
-                        id: Uuid::ZERO,
-                        health,
-                        had_clean_shutdown: false,
-                        cordoned: AtomicBool::new(false),
-                        loaded: AtomicBool::new(false),
-                        gone: Mutex::default(),
-                        renames_are_unsynced: AtomicBool::new(false),
-                        naming: None,
-                        lock: Mutex::new(None),
-                    });
+                    let dir = Dir::new(path, Uuid::ZERO);
+                    dir.health.fail(&error);
+                    dirs.push(dir);
                 }
                 Err(error) => return Err(error),
             }
         }
 
-        if let Some(error) = dirs
-            .first()
-            .and_then(|dir| dir.health.error())
-            .filter(|_| clusters.is_empty())
+        // Without a cluster id, no directory could be opened.
+        if clusters.is_empty()
+            && let Some(error) = dirs.first().and_then(|dir| dir.health.error())
         {
             return Err(error.into());
         }
@@ -282,6 +286,7 @@ impl LogDirs {
             ));
         };
 
+        // The last shutdown counts as clean only if all directories agree on its broker epoch.
         let mut broker_epochs = broker_epochs.into_iter();
         let previous_broker_epoch = match (broker_epochs.next(), broker_epochs.next()) {
             (Some(epoch), None) => epoch,
@@ -365,10 +370,10 @@ impl LogDirs {
 
     /// Sets which directories are cordoned (accept no new replicas). Existing replicas stay.
     pub fn set_cordoned(&self, is_cordoned: impl Fn(&Path) -> bool) {
-        self.dirs.iter().for_each(|dir| {
+        for dir in &self.dirs {
             dir.cordoned
-                .store(is_cordoned(&dir.path), Ordering::Relaxed)
-        });
+                .store(is_cordoned(&dir.path), Ordering::Relaxed);
+        }
     }
 
     /// Returns the durations of all segment flushes in all directories.
@@ -399,7 +404,6 @@ impl LogDirs {
     /// Returns why the node cannot continue: its metadata directory has failed, or every directory
     /// has.
     pub fn fatal_failure(&self, metadata_dir: &Path) -> Option<String> {
-        let failed = |dir: &&Dir| !dir.health.is_online();
         let reason = |dir: &Dir| {
             dir.health
                 .error()
@@ -408,8 +412,7 @@ impl LogDirs {
 
         if let Some(dir) = self
             .all_dirs()
-            .filter(failed)
-            .find(|dir| dir.path == metadata_dir)
+            .find(|dir| !dir.health.is_online() && dir.path == metadata_dir)
         {
             return Some(format!(
                 "the metadata log directory {} has failed{}",
@@ -418,10 +421,10 @@ impl LogDirs {
             ));
         }
 
-        let last = self
-            .dirs
-            .last()
-            .filter(|_| self.dirs.iter().all(|dir| failed(&dir)))?;
+        if self.dirs.iter().any(|dir| dir.health.is_online()) {
+            return None;
+        }
+        let last = self.dirs.last()?;
         Some(format!(
             "every log directory has failed, the last {}{}",
             last.path.display(),
@@ -476,7 +479,7 @@ impl LogDirs {
         let logs = self.hosted();
         logs.iter()
             .filter(|(_, hosted)| hosted.dir == dir)
-            .map(|(tp, hosted)| (tp.clone(), hosted.log.clone()))
+            .map(|(topic_partition, hosted)| (topic_partition.clone(), hosted.log.clone()))
             .collect()
     }
 
@@ -496,14 +499,13 @@ impl LogDirs {
 
     /// Applies a new `producer.id.expiration.ms` to all open and future logs.
     pub fn set_producer_id_expiration_ms(&self, expiration_ms: i64) {
-        if self
+        let old_ms = self
             .producer_id_expiration_ms
-            .swap(expiration_ms, Ordering::Relaxed)
-            != expiration_ms
-        {
-            self.logs()
-                .iter()
-                .for_each(|log| log.set_producer_id_expiration_ms(expiration_ms));
+            .swap(expiration_ms, Ordering::Relaxed);
+        if old_ms != expiration_ms {
+            for log in self.logs() {
+                log.set_producer_id_expiration_ms(expiration_ms);
+            }
         }
     }
 
@@ -518,13 +520,11 @@ impl LogDirs {
     /// (`log.flush.scheduler.interval.ms`).
     pub fn flush_dirty_logs(&self) {
         for log in self.logs() {
-            let overdue = log.recovery_point() < log.log_end_offset()
-                && self
-                    .options
-                    .clock
-                    .monotonic_ms()
-                    .saturating_sub(log.last_flush_time_ms())
-                    >= log.config().flush_ms.max(0).cast_unsigned();
+            let overdue = log.is_dirty() && {
+                let now_ms = self.options.clock.monotonic_ms();
+                let unflushed_ms = now_ms.saturating_sub(log.last_flush_time_ms());
+                unflushed_ms >= log.config().flush_ms.max(0).cast_unsigned()
+            };
             // Ignore the error, which has already taken the directory offline.
             let _ = if overdue {
                 log.flush()
@@ -538,10 +538,15 @@ impl LogDirs {
     /// `log-start-offset-checkpoint`. Called every minute.
     pub fn checkpoint_offsets(&self) {
         // Ignore errors, which have already taken the directory offline.
-        self.logs().iter().for_each(|log| drop(log.flush_rolled()));
+        for log in self.logs() {
+            let _ = log.flush_rolled();
+        }
+
         // Ignore errors: either the directory is now offline, or it is full and the next call
         // retries.
-        (0..self.dirs.len()).for_each(|index| drop(self.checkpoint_dir_offsets(index)));
+        for index in 0..self.dirs.len() {
+            let _ = self.checkpoint_dir_offsets(index);
+        }
     }
 
     /// Makes the log start offsets in the directory at `path` durable, unless its disk is full.
@@ -590,6 +595,7 @@ impl LogDirs {
     /// `gone`.
     fn checkpoint_dir(&self, index: usize) -> Result<(), StorageError> {
         let gone = std::mem::take(&mut *self.dirs[index].gone());
+        // Try all files, even if one fails.
         let results = [
             self.checkpoint_dir_offsets(index),
             self.checkpoint_dir_high_watermarks(index),
@@ -673,34 +679,7 @@ impl LogDirs {
             // This only saves time. Closing a log syncs what is left, and reports the error.
             dir.health.checkpoints.mark_small_files_due();
             let _ = self.sync_small_files(index);
-            let logs = self.logs_in(index);
-            let futures = self
-                .future_replicas()
-                .into_iter()
-                .filter(|future| future.log.dir().parent() == Some(&dir.path));
-            let logs: Vec<_> = logs
-                .into_iter()
-                .chain(futures.map(|future| (future.topic_partition, future.log)))
-                .collect();
-            let all_at_once =
-                logs.iter().filter(|(_, log)| log.is_dirty()).count() > SYNCFS_FILE_THRESHOLD;
-
-            let closed = logs.iter().try_for_each(|(_, log)| {
-                let _paused = log.cleaning().abort_and_pause();
-                if all_at_once {
-                    log.close_unsynced()
-                } else {
-                    log.flush().and_then(|()| log.close())
-                }
-            });
-
-            let closed = match all_at_once {
-                true => closed.and_then(|()| dir.health.note(fs::sync_file_system(&dir.path))),
-                false => closed,
-            };
-            if all_at_once && closed.is_ok() {
-                logs.iter().for_each(|(_, log)| log.mark_synced());
-            }
+            let closed = self.close_logs(index);
 
             // Unresolved duplicate logs are not flushed or checkpointed, so the shutdown is
             // unclean.
@@ -711,15 +690,45 @@ impl LogDirs {
                     .all(|duplicate| duplicate.dir != index);
 
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
-                let _ = dir.health.note(clean_shutdown::write(
-                    &dir.path,
-                    broker_epoch,
-                    self.replicated_ms(),
-                ));
+                let written = clean_shutdown::write(&dir.path, broker_epoch, self.replicated_ms());
+                let _ = dir.health.note(written);
             }
         }
 
         dir.unlock();
+    }
+
+    /// Syncs and closes the logs of a directory, including its future replicas.
+    fn close_logs(&self, index: usize) -> Result<(), StorageError> {
+        let dir = &self.dirs[index];
+        let mut logs: Vec<_> = self
+            .logs_in(index)
+            .into_iter()
+            .map(|(_, log)| log)
+            .collect();
+        for future in self.future_replicas() {
+            if future.log.dir().parent() == Some(&dir.path) {
+                logs.push(future.log);
+            }
+        }
+
+        let dirty_count = logs.iter().filter(|log| log.is_dirty()).count();
+        let syncs_file_system = dirty_count > SYNCFS_FILE_THRESHOLD;
+        for log in &logs {
+            let _paused = log.cleaning().abort_and_pause();
+            if syncs_file_system {
+                log.close_unsynced()?;
+            } else {
+                log.flush()?;
+                log.close()?;
+            }
+        }
+
+        if syncs_file_system {
+            dir.health.note(fs::sync_file_system(&dir.path))?;
+            logs.iter().for_each(|log| log.mark_synced());
+        }
+        Ok(())
     }
 }
 
@@ -826,16 +835,10 @@ fn open_dir(
 
     let last_shutdown = clean_shutdown::read(path)?;
     let dir = Dir {
-        path: path.to_owned(),
-        id,
-        health: Arc::default(),
         had_clean_shutdown: last_shutdown.is_clean,
-        cordoned: AtomicBool::new(false),
-        loaded: AtomicBool::new(false),
-        gone: Mutex::default(),
-        renames_are_unsynced: AtomicBool::new(false),
         naming: letter_case::is_case_insensitive(path).then(Mutex::default),
         lock: Mutex::new(Some(lock)),
+        ..Dir::new(path, id)
     };
     Ok((dir, properties.cluster_id, last_shutdown))
 }

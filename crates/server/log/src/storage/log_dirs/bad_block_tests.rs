@@ -232,7 +232,8 @@ fn a_log_without_a_sound_replica_keeps_all_that_is_readable_through_restarts() {
         let twin = filled_replica();
         let path = replica.segment(segment);
         let before = sound.content();
-        let bad = [&replica, &twin].map(|it| BadSector::new(&it.segment(segment), 3 * BLOCK_BYTES));
+        let bad = [&replica, &twin]
+            .map(|replica| BadSector::new(&replica.segment(segment), 3 * BLOCK_BYTES));
 
         for is_clean in [true, false] {
             replica.scrub();
@@ -488,7 +489,10 @@ fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
 
         replica = replica.restart(|dir| {
             let found = run_check(dir).1;
-            assert!(matches!(&found[..], [Finding { path: of, repair: Repair::Lossless(_), .. }] if *of == path), "{found:?}");
+            let is_repairable = |finding: &Finding| {
+                finding.path == path && matches!(finding.repair, Repair::Lossless(_))
+            };
+            assert!(found.len() == 1 && is_repairable(&found[0]), "{found:?}");
         });
         lookups(&replica);
         replica.scrub();
@@ -517,7 +521,7 @@ fn a_start_rebuilds_the_other_files_of_a_log_that_it_cannot_read() {
         let bad: Vec<_> = files
             .iter()
             .filter(|path| path.to_string_lossy().ends_with(suffix))
-            .map(|it| BadSector::new(it, 0))
+            .map(|path| BadSector::new(path, 0))
             .collect();
         replica.scrub();
         assert!(!bad.is_empty() && is_online(&replica), "{suffix}");
@@ -551,7 +555,7 @@ fn check_reports_a_bad_block_and_accept_loss_removes_it() {
             let (log, found) = run_check(dir);
             let named: Vec<_> = found
                 .iter()
-                .map(|it| (&it.path, it.position, &it.repair))
+                .map(|finding| (&finding.path, finding.position, &finding.repair))
                 .collect();
             assert_eq!(
                 (named, log.repairable),
@@ -711,11 +715,12 @@ fn recovery_leaves_a_bad_block_to_the_repair_and_fails_only_at_the_log_end() {
 #[test]
 fn aborted_records_stay_hidden_after_recovery_has_skipped_a_bad_block() {
     let [replica, last_replica, sound] = [false; 3].map(transactional_replica);
-    let _bad = [&replica, &last_replica].map(|it| BadSector::new(&it.segment(1), 0));
-    let [replica, last_replica] = [replica, last_replica].map(|it| kill(it).restart(|_| {}));
+    let _bad = [&replica, &last_replica].map(|replica| BadSector::new(&replica.segment(1), 0));
+    let [replica, last_replica] =
+        [replica, last_replica].map(|replica| kill(replica).restart(|_| {}));
     [&replica, &last_replica]
         .iter()
-        .for_each(|it| it.log().update_high_watermark(i64::MAX));
+        .for_each(|replica| replica.log().update_high_watermark(i64::MAX));
     assert_eq!(
         replica.log().aborted_transactions(0, 80).expect("read"),
         sound.log().aborted_transactions(0, 80).expect("read")

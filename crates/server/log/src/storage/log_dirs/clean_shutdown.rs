@@ -34,6 +34,7 @@ pub(super) fn read(dir: &Path) -> Result<LastShutdown, StorageError> {
         Some(content) => (true, Some(content)),
         None => (false, read(LOADING_MARKER_FILE)?),
     };
+
     // Older releases leave an empty file, which means a clean stop with an unknown epoch.
     let json: Option<serde_json::Value> =
         content.and_then(|content| serde_json::from_slice(&content).ok());
@@ -117,10 +118,12 @@ impl LogDirs {
         let end_offset = self
             .log(topic_partition)
             .map_or(0, |log| log.log_end_offset());
-        if end_offset < recovery_point
-            && !self.has_offline_directory()
-            && self.previous_broker_epoch.swap(-1, Ordering::AcqRel) >= 0
-        {
+        if end_offset >= recovery_point || self.has_offline_directory() {
+            return;
+        }
+
+        let was_clean = self.previous_broker_epoch.swap(-1, Ordering::AcqRel) >= 0;
+        if was_clean {
             tracing::warn!(
                 "{topic_partition} ends at offset {end_offset} but its recovery point is \
                  {recovery_point}, so the last stop does not count as clean"

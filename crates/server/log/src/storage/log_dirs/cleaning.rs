@@ -105,13 +105,14 @@ impl LogDirs {
         cleaned
     }
 
+    /// Compacts the log that needs it most, and returns whether its cleaned offset advanced.
     fn clean_filthiest(&self) -> bool {
-        // A thread that is selecting a log may be stuck on a hung disk.
-        let is_abandoned = self
+        // A thread that is selecting a log may be stuck on a hung disk, so do not wait for it then.
+        let has_hung_dir = self
             .dirs
             .iter()
             .any(|dir| dir.health.is_offline_after_hang());
-        let choosing = (!is_abandoned).then(|| self.cleaners.choosing.lock());
+        let choosing = (!has_hung_dir).then(|| self.cleaners.choosing.lock());
         let Some((hosted, cleanable)) = self.filthiest() else {
             return false;
         };
@@ -119,11 +120,13 @@ impl LogDirs {
             return false;
         };
         drop(choosing);
-        let gets_ahead = self.clean_log(&hosted, &cleanable);
+
+        let has_advanced = self.clean_log(&hosted, &cleanable);
         drop(running);
+
         // If the write fails, the part missing from the checkpoint is compacted again.
         let _ = self.write_cleaner_checkpoint(hosted.dir);
-        gets_ahead
+        has_advanced
     }
 
     /// Returns the logs in online directories whose policy includes compaction, sorted by
@@ -154,6 +157,8 @@ impl LogDirs {
             .collect()
     }
 
+    /// Returns the log with the highest dirty ratio among those that are due, and updates the
+    /// metrics. Source: `LogCleanerManager.grabFilthiestCompactedLog`.
     fn filthiest(&self) -> Option<(HostedLog, Cleanable)> {
         let now_ms = self.options.clock.now_ms();
         let mut compacted = self.compacted();
@@ -175,7 +180,11 @@ impl LogDirs {
             };
             if found.checkpoint_is_invalid {
                 let start = found.first_dirty_offset;
-                tracing::warn!(topic_partition = %hosted.log.topic_partition(), start, "the cleaner's checkpoint lies outside the log");
+                tracing::warn!(
+                    topic_partition = %hosted.log.topic_partition(),
+                    start,
+                    "the cleaner's checkpoint lies outside the log"
+                );
                 hosted.log.cleaning().set_cleaned_to(Some(start));
             }
 
@@ -185,7 +194,8 @@ impl LogDirs {
             let is_wanted = found.is_wanted(hosted.log.config().min_cleanable_dirty_ratio);
 
             // Retries come last, so that many logs without space cannot starve the others.
-            let rank = ratio - f64::from(hosted.log.cleaning().space_wait().is_some());
+            let is_retry = hosted.log.cleaning().space_wait().is_some();
+            let rank = if is_retry { ratio - 1.0 } else { ratio };
             if !is_wanted {
                 hosted.log.cleaning().set_space_wait(None);
             } else if !self.waits_for_space(&hosted.log)
@@ -195,7 +205,7 @@ impl LogDirs {
             }
         }
 
-        self.metrics(|metrics| {
+        self.update_metrics(|metrics| {
             metrics.max_dirty_percent = 100.0 * max_ratio;
             metrics.max_compaction_delay_ms = max_overdue_ms;
             metrics.last_run_ms = now_ms;
@@ -257,10 +267,14 @@ impl LogDirs {
                 );
 
                 if counts.without_key > 0 {
-                    tracing::info!(%topic_partition, count = counts.without_key, "records without a key were removed");
+                    tracing::info!(
+                        %topic_partition,
+                        count = counts.without_key,
+                        "records without a key were removed"
+                    );
                 }
 
-                self.metrics(|metrics| {
+                self.update_metrics(|metrics| {
                     metrics.recopy_percent =
                         100.0 * counts.bytes_kept as f64 / counts.bytes_read.max(1) as f64;
                     metrics.clean_time_ms = clean_time_ms;
@@ -274,7 +288,11 @@ impl LogDirs {
             }
             // The new segment is removed again, so the disk is not full for appends.
             Err(CleanError::Storage(error)) if error.is_full() => {
-                tracing::warn!(%topic_partition, %error, "no space to compact the log, trying again later");
+                tracing::warn!(
+                    %topic_partition,
+                    %error,
+                    "no space to compact the log, trying again later"
+                );
                 log.cleaning().set_space_wait(Some(SpaceWait {
                     free_bytes: free + reserved_bytes(total),
                     until_ms: self.due_ms(NO_SPACE_BACKOFF_MS),
@@ -286,7 +304,11 @@ impl LogDirs {
                 false
             }
             Err(error @ (CleanError::Unreadable { .. } | CleanError::TooLarge { .. })) => {
-                tracing::error!(%topic_partition, %error, "failed to compact the log; skipping it until a restart");
+                tracing::error!(
+                    %topic_partition,
+                    %error,
+                    "failed to compact the log; skipping it until a restart"
+                );
                 log.cleaning().mark_uncleanable();
                 false
             }
@@ -297,22 +319,22 @@ impl LogDirs {
     /// (`log.retention.check.interval.ms`). Returns the number of deleted segments.
     pub fn delete_old_segments(&self) -> usize {
         let cleaner_deletes = self.cleaner_config().enable;
-        let mine = |log: &&Arc<Log>| {
-            !(cleaner_deletes && log.config().cleanup_policy.compact) || log.is_tiered()
-        };
-        let delete = |log: &Arc<Log>| {
+        let mut deleted = 0;
+        for log in self.logs() {
+            if log.dir_health().unresponsive_ms() != 0 {
+                continue;
+            }
+            if cleaner_deletes && log.config().cleanup_policy.compact && !log.is_tiered() {
+                continue;
+            }
+
             if log.offset_awaiting_confirmation().is_some() {
                 log.wake_tier();
             }
-            log.delete_old_segments().ok()
-        };
-        // Ignore errors, which have already taken the directory offline.
-        self.logs()
-            .iter()
-            .filter(|log| log.dir_health().unresponsive_ms() == 0)
-            .filter(mine)
-            .filter_map(delete)
-            .sum()
+            // Ignore errors, which have already taken the directory offline.
+            deleted += log.delete_old_segments().unwrap_or(0);
+        }
+        deleted
     }
 
     /// Applies retention to compacted logs. A log that is being cleaned keeps its segments until
@@ -339,28 +361,24 @@ impl LogDirs {
         })
     }
 
-    fn metrics(&self, update: impl FnOnce(&mut CleanerMetrics)) {
+    fn update_metrics(&self, update: impl FnOnce(&mut CleanerMetrics)) {
         update(&mut self.cleaners.metrics.lock());
     }
 
     /// Returns the metrics for the metrics endpoint.
     pub fn cleaner_metrics(&self) -> CleanerMetrics {
         let mut metrics = self.cleaners.metrics.lock().clone();
-        metrics.uncleanable = self
-            .dirs
-            .iter()
-            .enumerate()
-            .map(|(index, dir)| {
-                let logs = self
-                    .logs_in(index)
-                    .into_iter()
-                    .filter(|(_, log)| log.is_uncleanable());
-                (
-                    dir.path.clone(),
-                    logs.map(|(topic_partition, _)| topic_partition).collect(),
-                )
-            })
-            .collect();
+        metrics.uncleanable.clear();
+        for (index, dir) in self.dirs.iter().enumerate() {
+            let partitions = self
+                .logs_in(index)
+                .into_iter()
+                .filter(|(_, log)| log.is_uncleanable())
+                .map(|(topic_partition, _)| topic_partition);
+            metrics
+                .uncleanable
+                .push((dir.path.clone(), partitions.collect()));
+        }
         metrics
     }
 }

@@ -364,47 +364,54 @@ fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
     type Reader = fn(&Replica, i64) -> bool;
 
     let readers: [(&str, Reader); 7] = [
-        ("a consumer", |it, offset| {
+        ("a consumer", |replica, offset| {
             is_damage(
-                &it.log()
+                &replica
+                    .log()
                     .read(offset, 100, true, FetchIsolation::TransactionCommitted),
             )
         }),
-        ("a follower", |it, offset| {
-            is_damage(&it.log().read(offset, 100, true, FetchIsolation::LogEnd))
+        ("a follower", |replica, offset| {
+            is_damage(
+                &replica
+                    .log()
+                    .read(offset, 100, true, FetchIsolation::LogEnd),
+            )
         }),
-        ("a coordinator", |it, offset| {
-            is_damage(&it.log().read_verified(offset, 100))
+        ("a coordinator", |replica, offset| {
+            is_damage(&replica.log().read_verified(offset, 100))
         }),
-        ("a search by time", |it, offset| {
-            it.log()
+        ("a search by time", |replica, offset| {
+            replica
+                .log()
                 .offset_for_timestamp(START_MS + offset / 2)
                 .is_err_and(|error| error.is_damage())
         }),
-        ("the cleaner", |it, _| {
-            it.log().update_config(config(true));
-            !it.dirs.clean()
-                && it
+        ("the cleaner", |replica, _| {
+            replica.log().update_config(config(true));
+            !replica.dirs.clean()
+                && replica
                     .dirs
                     .cleaner_metrics()
                     .uncleanable
                     .iter()
                     .any(|(_, logs)| logs.contains(&tp(0)))
         }),
-        ("a move", |it, _| {
+        ("a move", |replica, _| {
             assert!(
-                it.dirs
-                    .begin_move(&tp(0), it.node.dirs[1].path())
+                replica
+                    .dirs
+                    .begin_move(&tp(0), replica.node.dirs[1].path())
                     .expect("begun")
             );
-            (0..100).any(|_| it.dirs.copy_to_future(&tp(0), 1000).is_err())
-                && it
+            (0..100).any(|_| replica.dirs.copy_to_future(&tp(0), 1000).is_err())
+                && replica
                     .dirs
                     .promote_future(&tp(0))
                     .is_ok_and(|log| log.is_none())
         }),
-        ("the scrub", |it, _| {
-            it.scrub();
+        ("the scrub", |replica, _| {
+            replica.scrub();
             true
         }),
     ];
@@ -417,7 +424,7 @@ fn every_reader_of_a_log_stops_at_damage_and_the_directory_stays_online() {
             .log()
             .damage()
             .into_iter()
-            .map(|it| (it.path, it.bytes.start, it.offsets))
+            .map(|damage| (damage.path, damage.bytes.start, damage.offsets))
             .collect();
         assert_eq!(
             found,
@@ -1187,7 +1194,7 @@ fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
             own.log()
                 .damage()
                 .iter()
-                .all(|it| it.is_hole() && it.offsets == (3..6)),
+                .all(|damage| damage.is_hole() && damage.offsets == (3..6)),
             "{case}"
         );
 

@@ -21,7 +21,6 @@ use super::{
 use crate::storage::config::LogConfig;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::load_progress::LoadProgress;
 use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
 use crate::storage::truncated_records::TruncatedRecords;
 
@@ -73,10 +72,8 @@ impl LogDirs {
                     let dir = &self.dirs[index];
                     // A full disk is fatal here too, because a partly loaded directory must not be
                     // written.
-                    if let Ok(checkpoints) = dir
-                        .health
-                        .check()
-                        .and_then(|()| dir.health.note(self.load_dir(index, config)))
+                    if dir.health.check().is_ok()
+                        && let Ok(checkpoints) = dir.health.note(self.load_dir(index, config))
                     {
                         dir.loaded.store(true, Ordering::Release);
                         recovery_points.lock().push(checkpoints.recovery_points);
@@ -110,6 +107,7 @@ impl LogDirs {
         clean_shutdown::begin_loading(dir)?;
         let checkpoints = Checkpoints::read(dir)?;
         let (found, futures) = self.find_logs(dir)?;
+
         let count = found.len();
         let path = dir.path.display();
         let progress = &self.options.progress;
@@ -129,65 +127,16 @@ impl LogDirs {
             }
         }
 
-        let next = AtomicUsize::new(0);
-        let loaded = AtomicUsize::new(0);
-        let said_ms = Mutex::new(began_ms);
-        let has_failed = AtomicBool::new(false);
-        let work = || -> Result<(), StorageError> {
-            while let Some((path, topic_partition)) =
-                found.get(next.fetch_add(1, Ordering::Relaxed))
-            {
-                if has_failed.load(Ordering::Acquire) {
-                    return Ok(());
-                }
-                self.load_log(index, path, topic_partition, &checkpoints, config)
-                    .inspect_err(|_| has_failed.store(true, Ordering::Release))?;
-                progress.logs_loaded.fetch_add(1, Ordering::AcqRel);
-                self.log_progress(
-                    dir,
-                    loaded.fetch_add(1, Ordering::Relaxed) + 1,
-                    count,
-                    &said_ms,
-                    progress,
-                );
-            }
-
-            Ok(())
-        };
-
-        let work = &work;
-        let threads = self
-            .options
-            .recovery_threads_per_data_dir
-            .clamp(1, count.max(1));
-
-        std::thread::scope(|scope| {
-            let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-            let results: Vec<_> = workers
-                .into_iter()
-                .map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
-                .collect();
-            results.into_iter().collect::<Result<(), _>>()
-        })?;
+        self.load_logs(index, &found, &checkpoints, config, began_ms)?;
 
         for (path, topic_partition) in futures {
-            let options =
-                self.log_options(dir, path, &topic_partition, config(&topic_partition.topic));
-            let log = Log::load(
-                LogOptions {
-                    had_clean_shutdown: dir.had_clean_shutdown,
-                    ..options
-                },
-                false,
-            )?;
-
-            self.futures().insert(
-                topic_partition,
-                HostedLog {
-                    dir: index,
-                    log: Arc::new(log),
-                },
-            );
+            let options = LogOptions {
+                had_clean_shutdown: dir.had_clean_shutdown,
+                ..self.log_options(dir, path, &topic_partition, config(&topic_partition.topic))
+            };
+            let log = Arc::new(Log::load(options, false)?);
+            self.futures()
+                .insert(topic_partition, HostedLog { dir: index, log });
             progress.logs_loaded.fetch_add(1, Ordering::AcqRel);
         }
 
@@ -199,6 +148,54 @@ impl LogDirs {
         }
 
         Ok(checkpoints)
+    }
+
+    /// Loads the `found` logs of a directory on its recovery threads, which all stop at an error.
+    fn load_logs(
+        &self,
+        index: usize,
+        found: &LogPaths,
+        checkpoints: &Checkpoints,
+        config: TopicConfigLookup<'_>,
+        began_ms: u64,
+    ) -> Result<(), StorageError> {
+        let next = AtomicUsize::new(0);
+        let loaded = AtomicUsize::new(0);
+        let logged_ms = Mutex::new(began_ms);
+        let has_failed = AtomicBool::new(false);
+        let work = || -> Result<(), StorageError> {
+            while let Some((path, topic_partition)) =
+                found.get(next.fetch_add(1, Ordering::Relaxed))
+            {
+                if has_failed.load(Ordering::Acquire) {
+                    return Ok(());
+                }
+                self.load_log(index, path, topic_partition, checkpoints, config)
+                    .inspect_err(|_| has_failed.store(true, Ordering::Release))?;
+
+                self.options
+                    .progress
+                    .logs_loaded
+                    .fetch_add(1, Ordering::AcqRel);
+                let loaded = loaded.fetch_add(1, Ordering::Relaxed) + 1;
+                self.log_progress(&self.dirs[index], loaded, found.len(), &logged_ms);
+            }
+            Ok(())
+        };
+
+        let threads = self
+            .options
+            .recovery_threads_per_data_dir
+            .clamp(1, found.len().max(1));
+        std::thread::scope(|scope| {
+            let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+            // Join all workers before looking at their results, so that no panic is lost.
+            let results: Vec<_> = workers
+                .into_iter()
+                .map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
+                .collect();
+            results.into_iter().collect()
+        })
     }
 
     /// Returns the logs in a directory, and the future replicas there. Schedules directories that
@@ -228,7 +225,10 @@ impl LogDirs {
                 );
                 dir.health.truncated_record_dirs().push(path);
             } else if name.ends_with(STRAY_DIR_SUFFIX) || name.ends_with(FUTURE_DIR_SUFFIX) {
-                tracing::warn!(path = %path.display(), "skipping a stray or unfinished replica directory");
+                tracing::warn!(
+                    path = %path.display(),
+                    "skipping a stray or unfinished replica directory"
+                );
             } else if let Some(topic_partition) = parse_topic_partition_name(&path) {
                 found.push((path, topic_partition));
             } else {
@@ -248,19 +248,15 @@ impl LogDirs {
         config: TopicConfigLookup<'_>,
     ) -> Result<(), StorageError> {
         let dir = &self.dirs[index];
+        let offset_in = |file: &BTreeMap<TopicPartition, i64>| file.get(topic_partition).copied();
+        let log_start_offset = offset_in(&checkpoints.log_start_offsets);
+        let cleaned_to = offset_in(&checkpoints.cleaned_to);
+
         let options = LogOptions {
-            log_start_offset: checkpoints
-                .log_start_offsets
-                .get(topic_partition)
-                .copied()
-                .unwrap_or(0),
-            recovery_point: checkpoints
-                .recovery_points
-                .get(topic_partition)
-                .copied()
-                .unwrap_or(0),
+            log_start_offset: log_start_offset.unwrap_or(0),
+            recovery_point: offset_in(&checkpoints.recovery_points).unwrap_or(0),
             had_clean_shutdown: dir.had_clean_shutdown,
-            was_compacted: checkpoints.cleaned_to.contains_key(topic_partition),
+            was_compacted: cleaned_to.is_some(),
             ..self.log_options(
                 dir,
                 path.to_owned(),
@@ -268,52 +264,24 @@ impl LogDirs {
                 config(&topic_partition.topic),
             )
         };
+        let log = Arc::new(Log::load(options, log_start_offset.is_some())?);
 
-        let log = Log::load(
-            options,
-            checkpoints.log_start_offsets.contains_key(topic_partition),
-        )?;
-        log.update_high_watermark(
-            checkpoints
-                .high_watermarks
-                .get(topic_partition)
-                .copied()
-                .unwrap_or(0),
-        );
-
-        log.cleaning().set_cleaned_to(
-            checkpoints
-                .cleaned_to
-                .get(topic_partition)
-                .map(|offset| log.log_end_offset().min(*offset)),
-        );
-        self.add_loaded_log(
-            topic_partition,
-            HostedLog {
-                dir: index,
-                log: Arc::new(log),
-            },
-        );
-
+        log.update_high_watermark(offset_in(&checkpoints.high_watermarks).unwrap_or(0));
+        log.cleaning()
+            .set_cleaned_to(cleaned_to.map(|offset| offset.min(log.log_end_offset())));
+        self.add_loaded_log(topic_partition, HostedLog { dir: index, log });
         Ok(())
     }
 
     /// Logs a progress message from time to time, unless progress is shown in another way.
-    fn log_progress(
-        &self,
-        dir: &Dir,
-        loaded: usize,
-        count: usize,
-        said_ms: &Mutex<u64>,
-        progress: &LoadProgress,
-    ) {
-        if progress.is_shown.load(Ordering::Relaxed) {
+    fn log_progress(&self, dir: &Dir, loaded: usize, count: usize, logged_ms: &Mutex<u64>) {
+        if self.options.progress.is_shown.load(Ordering::Relaxed) {
             return;
         }
         let now_ms = self.options.clock.monotonic_ms();
-        let mut said_ms = said_ms.lock();
-        if now_ms.saturating_sub(*said_ms) >= PROGRESS_INTERVAL_MS {
-            *said_ms = now_ms;
+        let mut logged_ms = logged_ms.lock();
+        if now_ms.saturating_sub(*logged_ms) >= PROGRESS_INTERVAL_MS {
+            *logged_ms = now_ms;
             let what = if dir.had_clean_shutdown {
                 "loaded"
             } else {

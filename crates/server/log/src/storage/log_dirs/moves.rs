@@ -135,30 +135,10 @@ impl LogDirs {
         topic_partition: &TopicPartition,
         path: &Path,
     ) -> Result<bool, MoveError> {
-        const MAX_UNIQUE_SUFFIX_LEN: usize = 1 + 32;
-
         // Bound the map, because these replicas may never be assigned to this broker.
         const MAX_PREFERRED_DIR_ENTRIES: usize = 100_000;
 
-        let name_len =
-            topic_partition.to_string().len() + MAX_UNIQUE_SUFFIX_LEN + FUTURE_DIR_SUFFIX.len();
-        if name_len > 255 {
-            return Err(MoveError::NameTooLong);
-        }
-
-        let same = |known: &Path| {
-            known == path || std::path::absolute(known).is_ok_and(|known| known == path)
-        };
-        let Some(wanted) = self.dirs.iter().position(|dir| same(&dir.path)) else {
-            return Err(MoveError::UnknownDirectory(path.display().to_string()));
-        };
-        if !self.dirs[wanted].health.is_online() {
-            return Err(MoveError::Offline);
-        }
-
-        if self.dirs[wanted].cordoned.load(Ordering::Relaxed) {
-            return Err(MoveError::Cordoned);
-        }
+        let wanted = self.check_destination(topic_partition, path)?;
 
         let _turn = self.moves.turn();
         let current = {
@@ -193,7 +173,7 @@ impl LogDirs {
         }
 
         // An offline directory may hold another future log, which could reappear later.
-        if self.dirs.iter().any(|dir| !dir.health.is_online()) {
+        if self.has_offline_directory() {
             return Err(MoveError::Offline);
         }
 
@@ -210,6 +190,36 @@ impl LogDirs {
         })?);
         self.register_future_log(topic_partition, HostedLog { dir: wanted, log });
         Ok(true)
+    }
+
+    /// Returns the index of the log directory at `path`, if it can take a copy of the partition.
+    fn check_destination(
+        &self,
+        topic_partition: &TopicPartition,
+        path: &Path,
+    ) -> Result<usize, MoveError> {
+        const MAX_UNIQUE_SUFFIX_LEN: usize = 1 + 32;
+        const MAX_FILE_NAME_LEN: usize = 255;
+
+        let name_len =
+            topic_partition.to_string().len() + MAX_UNIQUE_SUFFIX_LEN + FUTURE_DIR_SUFFIX.len();
+        if name_len > MAX_FILE_NAME_LEN {
+            return Err(MoveError::NameTooLong);
+        }
+
+        let is_wanted = |known: &Path| {
+            known == path || std::path::absolute(known).is_ok_and(|known| known == path)
+        };
+        let Some(index) = self.dirs.iter().position(|dir| is_wanted(&dir.path)) else {
+            return Err(MoveError::UnknownDirectory(path.display().to_string()));
+        };
+        if !self.dirs[index].health.is_online() {
+            return Err(MoveError::Offline);
+        }
+        if self.dirs[index].cordoned.load(Ordering::Relaxed) {
+            return Err(MoveError::Cordoned);
+        }
+        Ok(index)
     }
 
     /// Registers `future` and pauses compaction of its source log.
@@ -237,12 +247,15 @@ impl LogDirs {
     /// Cancels an unfinished move and deletes the copy.
     pub fn cancel_move(&self, topic_partition: &TopicPartition) -> Result<(), MoveError> {
         // Lock only if this partition is moving, to avoid blocking on another move's I/O.
-        let Some(_turn) = self.future(topic_partition).map(|_| self.moves.turn()) else {
+        if self.future(topic_partition).is_none() {
             return Ok(());
-        };
-        Ok(self
-            .end_move(topic_partition)
-            .map_or(Ok(()), |future| self.discard(topic_partition, &future))?)
+        }
+
+        let _turn = self.moves.turn();
+        if let Some(future) = self.end_move(topic_partition) {
+            self.discard(topic_partition, &future)?;
+        }
+        Ok(())
     }
 
     /// Aborts a move whose future log does not match the current log, and marks it as stray.
@@ -254,11 +267,16 @@ impl LogDirs {
         let path = dir
             .path
             .join(unique_dir_name(topic_partition, STRAY_DIR_SUFFIX));
-        tracing::warn!(%topic_partition, path = %path.display(), "the source replica of a move is missing; marking the future replica as stray");
-        dir.health
-            .check()
-            .and_then(|()| future.log.set_aside(&path))
-            .map(|()| start_retention(&path, future.log.topic_id()))
+        tracing::warn!(
+            %topic_partition,
+            path = %path.display(),
+            "the source replica of a move is missing; marking the future replica as stray"
+        );
+
+        dir.health.check()?;
+        future.log.set_aside(&path)?;
+        start_retention(&path, future.log.topic_id());
+        Ok(())
     }
 
     /// Marks future logs without a current log as stray, unless `is_assigned` accepts them.
@@ -298,17 +316,22 @@ impl LogDirs {
             self.future(topic_partition)
                 .filter(|_| self.directory_of(topic_partition).is_none())
         };
-        let Some(_turn) = abandoned().map(|_| self.moves.turn()) else {
+        // Check before locking too, to avoid blocking on another move's I/O.
+        if abandoned().is_none() {
             return Ok(());
-        };
+        }
+        let _turn = self.moves.turn();
         let Some(future) = abandoned() else {
             return Ok(());
         };
+
         if directory != Some(self.dirs[future.dir].id) || future.log.topic_id() != Some(topic_id) {
             return self.mark_future_stray(topic_partition);
         }
-        tracing::warn!(%topic_partition, "the source replica of a move is missing; promoting the \
-                                          future replica");
+        tracing::warn!(
+            %topic_partition,
+            "the source replica of a move is missing; promoting the future replica"
+        );
         self.install(topic_partition, &future, None).map(drop)
     }
 
@@ -335,14 +358,17 @@ impl LogDirs {
         }
 
         if !self.is_online(&future) {
-            tracing::warn!(%topic_partition, "cancelling the replica move: the destination log \
-                                              directory is offline");
+            tracing::warn!(
+                %topic_partition,
+                "cancelling the replica move: the destination log directory is offline"
+            );
             self.end_move(topic_partition);
             return Ok(None);
         }
 
         if future.dir == current.dir || future.log.topic_id() != current.log.topic_id() {
-            return self.mark_future_stray(topic_partition).map(|()| None);
+            self.mark_future_stray(topic_partition)?;
+            return Ok(None);
         }
 
         Ok(Some((current, future)))
@@ -366,7 +392,8 @@ impl LogDirs {
     }
 
     /// Copies up to about `max_bytes` from the current log to the future one. Returns the number of
-    /// bytes copied, 0 if nothing is left.
+    /// bytes copied, 0 if nothing is left, or 1 if the current log has changed and the caller must
+    /// try again.
     pub fn copy_to_future(
         &self,
         topic_partition: &TopicPartition,
@@ -384,6 +411,7 @@ impl LogDirs {
         let start = current.log_start_offset();
         let local_start = current.local_log_start_offset();
         let end = current.log_end_offset();
+
         truncate_diverged(&current, &future)?;
         if future.log_end_offset() > end {
             future.truncate_to(end)?;
@@ -440,12 +468,14 @@ impl LogDirs {
     #[doc(hidden)]
     pub fn announced_directory_of(&self, topic_partition: &TopicPartition) -> Option<Uuid> {
         let is_announced = self.moves.announced().contains(topic_partition);
-        let future = is_announced.then(|| self.future(topic_partition)).flatten();
-        let future =
-            future.filter(|future| self.is_online(future) && self.log(topic_partition).is_some());
-        future
-            .map(|future| self.dirs[future.dir].id)
-            .or_else(|| self.directory_of(topic_partition))
+        if is_announced
+            && let Some(future) = self.future(topic_partition)
+            && self.is_online(&future)
+            && self.log(topic_partition).is_some()
+        {
+            return Some(self.dirs[future.dir].id);
+        }
+        self.directory_of(topic_partition)
     }
 
     /// Replaces the current log by the future one if the copy is complete, and returns the new
@@ -458,15 +488,22 @@ impl LogDirs {
         let Some((current, future)) = self.current_and_future_logs(topic_partition)? else {
             return Ok(None);
         };
+
         truncate_diverged(&current.log, &future.log)?;
         if future.log.log_end_offset() != current.log.log_end_offset() {
             return Ok(None);
         }
+
         let log = self.install(topic_partition, &future, Some(&current.log))?;
         // The partition must get its new log even if the old disk fails now.
         if let Err(error) = self.discard(topic_partition, &current) {
-            tracing::warn!(%topic_partition, %error, "the old log of a moved replica could not be removed");
+            tracing::warn!(
+                %topic_partition,
+                %error,
+                "the old log of a moved replica could not be removed"
+            );
         }
+
         let from = self.dirs[current.dir].path.display();
         let to = self.dirs[future.dir].path.display();
         tracing::info!(%topic_partition, %from, %to, "moved the replica");
@@ -514,11 +551,8 @@ impl LogDirs {
             (LOG_START_OFFSET_CHECKPOINT, log_start_offset),
             (HIGH_WATERMARK_CHECKPOINT, high_watermark),
         ] {
-            dir.health.note_unless_full(dir.health.checkpoints.set(
-                name,
-                topic_partition,
-                offset,
-            ))?;
+            let written = dir.health.checkpoints.set(name, topic_partition, offset);
+            dir.health.note_unless_full(written)?;
         }
 
         let continue_producers =
@@ -528,6 +562,7 @@ impl LogDirs {
         continue_producers(&future.log)?;
         future.log.close()?;
         let from = make_room(&future.log.dir())?;
+
         let path = dir.path.join(topic_partition.to_string());
         let options = LogOptions {
             log_start_offset,
@@ -546,11 +581,12 @@ impl LogDirs {
             });
 
         // On failure, undo the rename so that the copy does not conflict with the current log.
-        let log = Arc::new(
-            dir.health
-                .note(opened)
-                .inspect_err(|_| drop(fs::rename(&path, &from)))?,
-        );
+        let log = dir
+            .health
+            .note(opened)
+            .inspect_err(|_| drop(fs::rename(&path, &from)))?;
+        let log = Arc::new(log);
+
         log.cleaning()
             .set_cleaned_to(source.cleaning().cleaned_to());
         self.hosted_logs_mut().insert(
@@ -560,7 +596,6 @@ impl LogDirs {
                 log: log.clone(),
             },
         );
-
         log.wake_tier();
 
         // Adding the partition to `gone` triggers an early rewrite of the checkpoints.
@@ -576,19 +611,22 @@ fn truncate_diverged(current: &Log, future: &Log) -> Result<(), StorageError> {
         let latest = current
             .latest_epoch()
             .map(|latest| (latest, current.log_end_offset()));
-        let Some((common, end)) = current.end_offset_for_epoch(epoch).or(latest) else {
+        let Some((common_epoch, current_end)) = current.end_offset_for_epoch(epoch).or(latest)
+        else {
             return Ok(());
         };
-        if common == epoch && future.log_end_offset() <= end {
+        if common_epoch == epoch && future.log_end_offset() <= current_end {
             return Ok(());
         }
 
-        let own_end = match future.end_offset_for_epoch(common) {
-            Some((found, own_end)) if found == common => own_end.min(end),
-            Some((_, own_end)) => own_end,
-            None => end,
+        let future_end = match future.end_offset_for_epoch(common_epoch) {
+            Some((found, future_end)) if found == common_epoch => future_end.min(current_end),
+            Some((_, future_end)) => future_end,
+            None => current_end,
         };
-        if !future.truncate_to(own_end)? && future.latest_epoch() == Some(epoch) {
+        // Stop if nothing has changed, because the next round would be the same.
+        let was_truncated = future.truncate_to(future_end)?;
+        if !was_truncated && future.latest_epoch() == Some(epoch) {
             return Ok(());
         }
     }

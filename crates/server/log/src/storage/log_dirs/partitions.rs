@@ -44,11 +44,11 @@ struct CreationGuard<'a> {
 
 impl<'a> CreationGuard<'a> {
     fn new(dirs: &'a LogDirs, topic_partition: &'a TopicPartition) -> CreationGuard<'a> {
-        let has_lapsed =
+        let has_expired =
             |dir: &Option<usize>| dir.is_some_and(|index| !dirs.dirs[index].health.is_online());
         loop {
             let mut claims = dirs.claims();
-            if claims.get(topic_partition).is_none_or(has_lapsed) {
+            if claims.get(topic_partition).is_none_or(has_expired) {
                 claims.insert(topic_partition.clone(), None);
                 return CreationGuard {
                     dirs,
@@ -100,46 +100,27 @@ impl LogDirs {
         let known = self.hosted().get(topic_partition).cloned();
         if let Some(hosted) = known {
             self.dirs[hosted.dir].health.check()?;
-            return match hosted.log.topic_id() {
-                Some(found) if found != topic_id => Err(LogDirsError::InconsistentTopicId {
-                    topic_partition: topic_partition.clone(),
-                    found,
-                    wanted: topic_id,
-                }),
-                found => {
-                    if found.is_none() {
-                        hosted.log.adopt_topic_id(topic_id)?;
-                        hosted.log.dir_health().checkpoints.mark_small_files_due();
-                    }
-                    // The log was loaded with a possibly stale config from before the restart.
-                    hosted.log.update_config(config);
-                    Ok(hosted.log.clone())
+            match hosted.log.topic_id() {
+                Some(found) if found == topic_id => {}
+                Some(found) => {
+                    return Err(LogDirsError::InconsistentTopicId {
+                        topic_partition: topic_partition.clone(),
+                        found,
+                        wanted: topic_id,
+                    });
                 }
-            };
+                None => {
+                    hosted.log.adopt_topic_id(topic_id)?;
+                    hosted.log.dir_health().checkpoints.mark_small_files_due();
+                }
+            }
+            // The log was loaded with a possibly stale config from before the restart.
+            hosted.log.update_config(config);
+            return Ok(hosted.log);
         }
 
-        let online = || (0..self.dirs.len()).filter(|&index| self.dirs[index].health.is_online());
-        let preferred = self
-            .preferred()
-            .remove(topic_partition)
-            .filter(|&index| self.dirs[index].health.is_online());
-        let wanted = || directory.and_then(|id| online().find(|&index| self.dirs[index].id == id));
-
-        let emptiest = || {
-            let logs = self.hosted();
-            let futures = self.futures();
-            // All directories may be cordoned if the controller's view was stale. Pick one anyway.
-            online().min_by_key(|&index| {
-                (
-                    self.dirs[index].placement_penalty(),
-                    logs.count_in(index) + futures.count_in(index),
-                )
-            })
-        };
-
-        let index = preferred
-            .or_else(wanted)
-            .or_else(emptiest)
+        let index = self
+            .choose_dir(topic_partition, directory)
             .ok_or(LogDirsError::AllOffline)?;
         let dir = &self.dirs[index];
         claim.set_dir_index(index);
@@ -149,10 +130,9 @@ impl LogDirs {
             self.checkpoint_dir(index)?;
         }
 
-        let path = dir.path.join(topic_partition.to_string());
-
         // If the directory exists already, its content is unknown, so the log is opened as after an
         // unclean stop.
+        let path = dir.path.join(topic_partition.to_string());
         let options = LogOptions {
             topic_id: Some(topic_id),
             ..self.log_options(dir, path, topic_partition, config)
@@ -174,6 +154,33 @@ impl LogDirs {
 
         dir.health.checkpoints.mark_small_files_due();
         Ok(log)
+    }
+
+    /// Returns the index of the directory for a new log; see [`LogDirs::create`].
+    fn choose_dir(
+        &self,
+        topic_partition: &TopicPartition,
+        directory: Option<Uuid>,
+    ) -> Option<usize> {
+        let online = || (0..self.dirs.len()).filter(|&index| self.dirs[index].health.is_online());
+        let preferred = self
+            .preferred()
+            .remove(topic_partition)
+            .filter(|&index| self.dirs[index].health.is_online());
+        let assigned =
+            || directory.and_then(|id| online().find(|&index| self.dirs[index].id == id));
+
+        let emptiest = || {
+            let logs = self.hosted();
+            let futures = self.futures();
+            // All directories may be cordoned if the controller's view was stale. Pick one anyway.
+            online().min_by_key(|&index| {
+                let log_count = logs.count_in(index) + futures.count_in(index);
+                (self.dirs[index].placement_penalty(), log_count)
+            })
+        };
+
+        preferred.or_else(assigned).or_else(emptiest)
     }
 
     /// Returns whether a missing log can be created: false if it may be in an offline directory.
@@ -245,12 +252,14 @@ impl LogDirs {
         let topic_partition = hosted.log.topic_partition();
         dir.health.check()?;
         dir.gone().insert(topic_partition.clone());
+
         let _paused = hosted.log.cleaning().abort_and_pause();
         let path = dir.path.join(unique_dir_name(topic_partition, suffix));
         let from = hosted.log.dir();
         hosted.log.mark_closed(path.clone());
         dir.health.note(fs::rename_unsynced(&from, &path))?;
         dir.renames_are_unsynced.store(true, Ordering::Release);
+
         if suffix == STRAY_DIR_SUFFIX {
             start_retention(&path, hosted.log.topic_id());
         }
@@ -269,6 +278,24 @@ impl LogDirs {
             }
         }
 
+        self.remove_deleted_partitions(now_ms);
+        self.prune_truncated_record_dirs();
+
+        for (index, dir) in self.dirs.iter().enumerate() {
+            let checkpoints = &dir.health.checkpoints;
+            // A failure takes the directory offline. If it is only full, the next call tries again.
+            if self.sync_small_files(index).is_err() {
+                checkpoints.mark_small_files_due();
+            }
+            let is_due =
+                checkpoints.starts_are_due.swap(false, Ordering::AcqRel) || !dir.gone().is_empty();
+            if is_due && self.checkpoint_dir(index).is_err() {
+                checkpoints.mark_starts_due();
+            }
+        }
+    }
+
+    fn remove_deleted_partitions(&self, now_ms: u64) {
         let due: Vec<PathBuf> = self
             .deleted()
             .extract_if(.., |(due_ms, _)| *due_ms <= now_ms)
@@ -287,20 +314,6 @@ impl LogDirs {
                 tracing::warn!(%error, "cannot remove a deleted partition");
             }
         }
-
-        self.prune_truncated_record_dirs();
-        for (index, dir) in self.dirs.iter().enumerate() {
-            let checkpoints = &dir.health.checkpoints;
-            // A failure takes the directory offline. If it is only full, the next call tries again.
-            if self.sync_small_files(index).is_err() {
-                checkpoints.mark_small_files_due();
-            }
-            let is_due =
-                checkpoints.starts_are_due.swap(false, Ordering::AcqRel) || !dir.gone().is_empty();
-            if is_due && self.checkpoint_dir(index).is_err() {
-                checkpoints.mark_starts_due();
-            }
-        }
     }
 
     /// Syncs the renames of deleted partitions, and the small files of the logs if any are due.
@@ -310,18 +323,25 @@ impl LogDirs {
         if dir.renames_are_unsynced.swap(false, Ordering::AcqRel) {
             health.note(fs::sync_dir(path))?;
         }
-        let are_synced = &health.checkpoints.are_small_files_synced;
+
         // Waiting for a stalled disk would hold up the work of the other directories.
-        if health.may_block() || are_synced.swap(true, Ordering::AcqRel) {
+        if health.may_block() {
+            return Ok(());
+        }
+        let were_synced = health
+            .checkpoints
+            .are_small_files_synced
+            .swap(true, Ordering::AcqRel);
+        if were_synced {
             return Ok(());
         }
 
         let hosted = self.logs_in(index);
         let logs = hosted.iter().map(|(_, log)| &**log);
-        let new: Vec<&Log> = logs.clone().filter(|log| log.has_unsynced_id()).collect();
-        if new.len() > SYNCFS_FILE_THRESHOLD {
+        let new_logs: Vec<&Log> = logs.clone().filter(|log| log.has_unsynced_id()).collect();
+        if new_logs.len() > SYNCFS_FILE_THRESHOLD {
             health.note(fs::sync_file_system(path))?;
-            new.into_iter().for_each(Log::topic_id_is_synced);
+            new_logs.into_iter().for_each(Log::topic_id_is_synced);
         }
 
         let due: Vec<&Log> = logs.filter(|log| log.prepare_small_files()).collect();

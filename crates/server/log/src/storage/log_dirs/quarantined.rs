@@ -54,11 +54,8 @@ impl LogDirs {
     }
 
     fn read_entry(&self, path: &Path) -> Option<QuarantineEntry> {
-        let (name, marker, clock) = (
-            parse_stray_name(path)?,
-            Marker::read(path),
-            &self.options.clock,
-        );
+        let name = parse_stray_name(path)?;
+        let marker = Marker::read(path);
         let known = self
             .quarantined
             .lock()
@@ -66,30 +63,29 @@ impl LogDirs {
             .and_then(|entries| entries.get(path))
             .cloned();
         let known = known.filter(|known| known.marker == marker);
-        let kinds = [
-            (path.join(DAMAGED_DIR), QuarantineEntry::DAMAGED),
-            (
-                TruncatedRecords::segments_dir(path),
-                QuarantineEntry::TRUNCATED,
-            ),
-        ];
 
-        let kind = kinds
-            .iter()
-            .find(|(dir, _)| fs::is_dir(dir))
-            .map_or(QuarantineEntry::STRAY, |(_, kind)| *kind);
+        let kind = if fs::is_dir(&path.join(DAMAGED_DIR)) {
+            QuarantineEntry::DAMAGED
+        } else if fs::is_dir(&TruncatedRecords::segments_dir(path)) {
+            QuarantineEntry::TRUNCATED
+        } else {
+            QuarantineEntry::STRAY
+        };
 
         // A stray can have thousands of files, and does not grow.
-        let bytes = known
-            .as_ref()
-            .filter(|_| kind == QuarantineEntry::STRAY)
-            .map_or_else(|| quarantine::size_bytes(path, 2), |it| it.bytes);
+        let bytes = match &known {
+            Some(known) if kind == QuarantineEntry::STRAY => known.bytes,
+            _ => quarantine::size_bytes(path, 2),
+        };
+
+        let clock = &self.options.clock;
         let age_ms = marker.map_or(0, |marker| {
             clock.now_ms().saturating_sub(marker.since_ms).max(0)
         });
-        let since_monotonic_ms = known.map_or(clock.monotonic_ms().cast_signed() - age_ms, |it| {
-            it.since_monotonic_ms
-        });
+        let since_monotonic_ms = match known {
+            Some(known) => known.since_monotonic_ms,
+            None => clock.monotonic_ms().cast_signed() - age_ms,
+        };
 
         Some(QuarantineEntry {
             path: path.to_owned(),

@@ -46,7 +46,7 @@ pub struct LogRebuild<'a> {
     /// The offsets to copy from the leader, if none of the local batches is kept.
     recopy: Option<Range<i64>>,
     /// For a compacted or backfilled log, the offset at which copying switches to local batches.
-    own_from: Cell<Option<i64>>,
+    local_from: Cell<Option<i64>>,
     /// Allows a compacted log to fall back to local batches if its source is corrupt.
     pub mixes: bool,
 }
@@ -70,16 +70,18 @@ impl LogDirs {
                 .cleaning()
                 .cleaned_to()
                 .is_some_and(|offset| offset > log.local_log_start_offset());
-        let active = log
+
+        let active_base_offset = log
             .all_segments()
             .last()
             .map_or(start, |segment| segment.base_offset());
-        let own_from = is_compacted.then(|| {
+        let local_from = is_compacted.then(|| {
             damage
                 .iter()
                 .map(|damage| damage.offsets.end)
-                .fold(active, i64::max)
+                .fold(active_base_offset, i64::max)
         });
+
         let sources = if is_compacted {
             &sources[..sources.len().min(1)]
         } else {
@@ -90,13 +92,14 @@ impl LogDirs {
                 "no other replica is in sync".to_owned(),
             ));
         }
+
         // Fail early if no replica has the corrupt range.
         for damage in damage.iter().filter(|damage| !damage.offsets.is_empty()) {
             intact_batches(log, sources, damage.offsets.start.max(start), |_| true)?;
         }
 
         let rebuild = self.open_copy(log, sources, start)?;
-        rebuild.own_from.set(own_from);
+        rebuild.local_from.set(local_from);
         Ok(rebuild)
     }
 
@@ -131,11 +134,10 @@ impl LogDirs {
         let current = current.ok_or_else(|| repair_error("the log was moved or deleted"))?;
         let truncations = log.truncations();
 
-        let dir = &self.dirs[current.dir].path;
-
         // Require 25% headroom, so that the copy does not fill the disk.
+        let dir = &self.dirs[current.dir].path;
         let needed = log.size_bytes() + log.size_bytes() / 4;
-        let available = fs::space(dir)?.1;
+        let (_, available) = fs::space(dir)?;
         if needed > available {
             return Err(repair_error(format_args!(
                 "rebuilding the log needs {needed} bytes in {}, but only {available} are free",
@@ -168,7 +170,7 @@ impl LogDirs {
             current,
             copy,
             truncations,
-            own_from: Cell::new(None),
+            local_from: Cell::new(None),
             backfill: None,
             recopy: None,
             mixes: false,
@@ -185,12 +187,12 @@ impl LogDirs {
         start: i64,
     ) -> Result<LogRebuild<'a>, RepairError> {
         let mut rebuild = self.begin_rebuild(log, sources)?;
-        let own_start = log.local_log_start_offset();
+        let local_start = log.local_log_start_offset();
         rebuild.copy.log.truncate_fully_and_start_at(start)?;
         rebuild
-            .own_from
-            .set(rebuild.own_from.get().or(Some(own_start)));
-        rebuild.backfill = Some(start..own_start);
+            .local_from
+            .set(rebuild.local_from.get().or(Some(local_start)));
+        rebuild.backfill = Some(start..local_start);
         Ok(rebuild)
     }
 }
@@ -210,7 +212,8 @@ impl LogRebuild<'_> {
             {
                 return Err(repair_error("the log changed during the rebuild"));
             }
-            if fs::space(&copy.dir())?.1 < MIN_FREE_BYTES {
+            let (_, free_bytes) = fs::space(&copy.dir())?;
+            if free_bytes < MIN_FREE_BYTES {
                 return Err(repair_error(
                     "the disk has too little space for a new copy of the log",
                 ));
@@ -218,16 +221,21 @@ impl LogRebuild<'_> {
         } else if copy.log_end_offset() < current.local_log_start_offset() {
             copy.begin_as_copy_of(current)?;
         }
+
         copy.write_back(i64::MAX)?;
         let offset = copy.log_end_offset();
-        if let Some(own_from) = self.own_from.get().filter(|own_from| offset < *own_from) {
+        if let Some(local_from) = self
+            .local_from
+            .get()
+            .filter(|local_from| offset < *local_from)
+        {
             let end = current.log_end_offset();
-            return match self.fetch(own_from, |header| header.next_offset() <= end) {
+            return match self.fetch(local_from, |header| header.next_offset() <= end) {
                 Ok(true) => Ok(true),
                 // The source compacted away the rest of the range, so skip it locally too.
-                Ok(false) => self.copy_local_batches(own_from),
+                Ok(false) => self.copy_local_batches(local_from),
                 Err(error @ RepairError::NoSource(_))
-                    if self.mixes && self.sources.iter().any(|it| it.is_damaged()) =>
+                    if self.mixes && self.sources.iter().any(|source| source.is_damaged()) =>
                 {
                     if self.switch_to_local_log()? {
                         Ok(true)
@@ -277,7 +285,7 @@ impl LogRebuild<'_> {
         let first_open = || {
             copy.active_producers()
                 .iter()
-                .map(|it| it.current_txn_start_offset)
+                .map(|producer| producer.current_txn_start_offset)
                 .filter(|offset| *offset >= 0)
                 .min()
         };
@@ -301,21 +309,21 @@ impl LogRebuild<'_> {
             "{}: the other replica is damaged too; copying from the local log from offset {offset}",
             current.topic_partition()
         );
-        self.own_from.set(Some(offset));
+        self.local_from.set(Some(offset));
         Ok(true)
     }
 
+    /// Appends the log's own batches at `offset`, or those of a source if they are corrupt. Returns
+    /// false if there were none.
     fn copy_local_batches(&self, offset: i64) -> Result<bool, RepairError> {
         let current = &self.current.log;
         let copy = &self.copy.log;
-        match current.read_verified(
-            offset,
-            COPY_STEP_BYTES.min(copy.config().segment_bytes.max(0) as usize),
-        ) {
-            Ok(batches) => copy
-                .append_as_follower(&batches)
-                .map(|_| !batches.is_empty())
-                .map_err(repair_error),
+        let max_bytes = COPY_STEP_BYTES.min(copy.config().segment_bytes.max(0) as usize);
+        match current.read_verified(offset, max_bytes) {
+            Ok(batches) => {
+                copy.append_as_follower(&batches).map_err(repair_error)?;
+                Ok(!batches.is_empty())
+            }
             Err(ReadError::Storage(error)) if error.is_damage() => {
                 let damage = current
                     .damage()
@@ -332,17 +340,21 @@ impl LogRebuild<'_> {
         }
     }
 
-    /// Appends the next source batches below `end` that satisfy `fit`. Returns false if none.
-    fn fetch(&self, end: i64, fit: impl Fn(&BatchHeader) -> bool) -> Result<bool, RepairError> {
+    /// Appends the next source batches below `end` that are wanted. Returns false if none.
+    fn fetch(
+        &self,
+        end: i64,
+        is_wanted: impl Fn(&BatchHeader) -> bool,
+    ) -> Result<bool, RepairError> {
         let copy = &self.copy.log;
         let batches = intact_batches(
             &self.current.log,
             self.sources,
             copy.log_end_offset(),
-            |it| it.base_offset < end && fit(it),
+            |header| header.base_offset < end && is_wanted(header),
         )?;
         for (header, bytes) in &batches {
-            if self.own_from.get().is_none() && header.base_offset > copy.log_end_offset() {
+            if self.local_from.get().is_none() && header.base_offset > copy.log_end_offset() {
                 return Err(missing_offset_error(copy.log_end_offset()));
             }
             copy.append_as_follower(bytes).map_err(repair_error)?;
@@ -383,15 +395,9 @@ impl LogRebuild<'_> {
         // Appends are blocked now, so stop fetching from other replicas.
         self.sources = &[];
         while self.step()? {}
+
         let _turn = dirs.moves.turn();
-        let is_current = dirs
-            .log(topic_partition)
-            .is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
-        let is_complete = match self.recopy {
-            Some(_) => self.copy.log.log_end_offset() >= current.log_end_offset(),
-            None => self.copy.log.log_end_offset() == current.log_end_offset(),
-        };
-        if !is_current || !is_complete || current.truncations() != self.truncations {
+        if !self.is_ready_to_replace() {
             return Err(repair_error("the log changed during the rebuild"));
         }
 
@@ -399,14 +405,16 @@ impl LogRebuild<'_> {
         let _paused = current.cleaning().abort_and_pause();
         let damage = current.damage();
         let is_repair = (self.backfill.is_none() && self.recopy.is_none()) || !damage.is_empty();
-        let aside = is_repair
+        let quarantine_dir = is_repair
             .then(|| damage::create_quarantine_dir(&current.dir(), topic_partition))
             .transpose()?;
 
-        if let (Some(aside), None) = (&aside, self.own_from.get()) {
-            damage.iter().try_for_each(|damage| {
-                damage::quarantine(&damage.path, damage.bytes.clone(), aside)
-            })?;
+        if let Some(quarantine_dir) = &quarantine_dir
+            && self.local_from.get().is_none()
+        {
+            for damage in &damage {
+                damage::quarantine(&damage.path, damage.bytes.clone(), quarantine_dir)?;
+            }
         }
 
         let dir = &dirs.dirs[self.current.dir];
@@ -417,9 +425,11 @@ impl LogRebuild<'_> {
                 .join(unique_dir_name(topic_partition, FUTURE_DIR_SUFFIX));
             has_made_room.set(true);
             fs::rename(copy, &future)?;
-            match self.own_from.get().and(aside.as_ref()) {
+            match self.local_from.get().and(quarantine_dir.as_ref()) {
                 // The copy lacks the old log's intact batches too, so quarantine the whole log.
-                Some(aside) => current.set_aside(&damage::unique_path(&aside.join("log")))?,
+                Some(quarantine_dir) => {
+                    current.set_aside(&damage::unique_path(&quarantine_dir.join("log")))?
+                }
                 None => dirs.discard(topic_partition, &self.current)?,
             }
             Ok(future)
@@ -429,46 +439,66 @@ impl LogRebuild<'_> {
             .iter()
             .any(|damage| damage.taints != TaintedState::Nothing);
         let knows_producers = self.recopy.is_none() && !is_tainted;
-        let start = match self.backfill.as_ref().or(self.recopy.as_ref()) {
-            // A tiered log's start offset may have advanced into the backfilled range.
-            Some(copied) if current.is_tiered() => copied.start.max(current.log_start_offset()),
-            Some(copied) => copied.start,
-            None => current.earliest_start(),
-        };
-
         let installed = dirs.promote_copy(
             topic_partition,
             &self.copy,
-            start,
+            self.new_log_start_offset(),
             current,
             knows_producers.then_some(current),
             make_room,
         );
-
-        if let (Err(error), true) = (&installed, has_made_room.get()) {
+        if let Err(error) = &installed
+            && has_made_room.get()
+        {
             // The log may be closed now, so only a restart can recover.
             dir.health.fail(&error.to_fatal());
         }
 
         let log = installed?;
-        if self.own_from.get().is_some() || self.recopy.is_some() {
-            log.cleaning().set_cleaned_to(
-                current
-                    .cleaning()
-                    .cleaned_to()
-                    .filter(|_| !log.config().cleanup_policy.compact),
-            );
+        self.update_cleaning_and_move(&log);
+        Ok(log)
+    }
+
+    /// Returns whether the copy is complete, and its original is unchanged and still in use.
+    fn is_ready_to_replace(&self) -> bool {
+        let current = &self.current.log;
+        let is_current = self
+            .dirs
+            .log(current.topic_partition())
+            .is_some_and(|log| Arc::ptr_eq(&log, current) && !log.is_frozen());
+        let is_complete = match self.recopy {
+            Some(_) => self.copy.log.log_end_offset() >= current.log_end_offset(),
+            None => self.copy.log.log_end_offset() == current.log_end_offset(),
+        };
+        is_current && is_complete && current.truncations() == self.truncations
+    }
+
+    fn new_log_start_offset(&self) -> i64 {
+        let current = &self.current.log;
+        match self.backfill.as_ref().or(self.recopy.as_ref()) {
+            // A tiered log's start offset may have advanced into the backfilled range.
+            Some(copied) if current.is_tiered() => copied.start.max(current.log_start_offset()),
+            Some(copied) => copied.start,
+            None => current.earliest_start(),
+        }
+    }
+
+    /// Restarts the compaction and any move of the new `log`, as far as its records have changed.
+    fn update_cleaning_and_move(&self, log: &Log) {
+        // The batches of another replica may be less compacted than the local ones were.
+        if self.local_from.get().is_some() || self.recopy.is_some() {
+            let cleaned_to = self.current.log.cleaning().cleaned_to();
+            log.cleaning()
+                .set_cleaned_to(cleaned_to.filter(|_| !log.config().cleanup_policy.compact));
         }
 
-        if let Some(future) = dirs.future(topic_partition) {
+        if let Some(future) = self.dirs.future(log.topic_partition()) {
             log.cleaning().pause();
             // Ignore the error, which takes that directory offline and aborts the move.
             let _ = future
                 .log
                 .truncate_fully_and_start_at(log.log_start_offset());
         }
-
-        Ok(log)
     }
 }
 

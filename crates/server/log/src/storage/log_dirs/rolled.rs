@@ -18,14 +18,10 @@ impl LogDirs {
     /// Syncs the rolled segments of a partition, and those of its copy if it is being moved.
     #[doc(hidden)]
     pub fn flush_rolled(&self, topic_partition: &TopicPartition) {
-        let future = self
-            .futures()
-            .get(topic_partition)
-            .map(|hosted| hosted.log.clone());
-        // Ignore errors, which have already taken the directory offline.
-        self.log(topic_partition)
-            .into_iter()
-            .chain(future)
-            .for_each(|log| drop(log.flush_rolled()));
+        let future = self.future(topic_partition).map(|hosted| hosted.log);
+        for log in self.log(topic_partition).into_iter().chain(future) {
+            // Ignore errors, which have already taken the directory offline.
+            let _ = log.flush_rolled();
+        }
     }
 }

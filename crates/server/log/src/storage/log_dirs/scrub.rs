@@ -23,6 +23,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 
 use super::LogDirs;
+use crate::storage::errors::StorageError;
 use crate::storage::log::Log;
 use crate::storage::meta_properties::META_PROPERTIES;
 use crate::storage::segment::{Boundary, Segment};
@@ -52,9 +53,8 @@ impl LogDirs {
     #[doc(hidden)]
     pub fn verify_checkpointed_damage(&self) {
         for dir in &self.dirs {
-            for (name, offset) in
-                checkpoint::read_offsets(&dir.path.join(DAMAGE_CHECKPOINT)).unwrap_or_default()
-            {
+            let offsets = checkpoint::read_offsets(&dir.path.join(DAMAGE_CHECKPOINT));
+            for (name, offset) in offsets.unwrap_or_default() {
                 if let Some(log) = self.log(&name) {
                     let _ = log.read_verified(offset.max(log.log_start_offset()), 1);
                 }
@@ -96,15 +96,18 @@ impl Scrub {
         };
 
         let content = String::from_utf8_lossy(&content);
-        let (began_ms, place) = match content.split_whitespace().collect::<Vec<_>>()[..] {
+        let (began_ms, resume_at) = match content.split_whitespace().collect::<Vec<_>>()[..] {
             [began_ms] => (began_ms.parse().ok(), None),
             [began_ms, topic, partition, offset] => {
-                let place = partition
+                let resume_at = partition
                     .parse()
                     .ok()
                     .map(|partition| TopicPartition::new(topic, partition))
                     .zip(offset.parse().ok());
-                (began_ms.parse().ok().filter(|_| place.is_some()), place)
+                (
+                    began_ms.parse().ok().filter(|_| resume_at.is_some()),
+                    resume_at,
+                )
             }
             _ => (None, None),
         };
@@ -114,7 +117,7 @@ impl Scrub {
             .filter(|&began_ms| began_ms <= scrub.now_ms())
             .unwrap_or(0);
 
-        if let Some((first, offset)) = place {
+        if let Some((first, offset)) = resume_at {
             scrub.left = scrub.partitions().split_off(&first);
             scrub.offset = if scrub.left.contains(&first) {
                 offset
@@ -153,61 +156,39 @@ impl Scrub {
 
     /// Starts a new scrub, abandoning any scrub in progress.
     pub fn begin(&mut self) {
-        (self.began_ms, self.left, self.offset, self.within) =
-            (self.now_ms(), self.partitions(), 0, None);
+        self.began_ms = self.now_ms();
+        self.left = self.partitions();
+        self.offset = 0;
+        self.within = None;
     }
 
     /// Verifies about `bytes` more bytes, and returns the number verified.
     pub fn step(&mut self, bytes: u64) -> u64 {
-        let Some(log) = self.left.first().map(|first| self.dirs.log(first)) else {
+        let Some(topic_partition) = self.left.first() else {
             return 0;
         };
 
         // Compaction may have merged the next segment into an earlier segment.
-        let segments = log.iter().flat_map(|log| log.all_segments());
-        let segment = segments
-            .into_iter()
+        let log = self.dirs.log(topic_partition);
+        let segment = log
+            .iter()
+            .flat_map(|log| log.all_segments())
             .find(|segment| segment.end().offset > self.offset && segment.size_bytes() > 0);
-
-        let Some(segment) = segment else {
+        let (Some(log), Some(segment)) = (log, segment) else {
             self.left.pop_first();
             self.offset = 0;
             self.within = None;
             return 0;
         };
 
-        let within = self
-            .within
-            .take()
-            .filter(|(known, _)| known.as_ptr() == Arc::as_ptr(&segment));
-        let from = within.map_or(segment.start(), |(_, at)| at);
+        let from = match self.within.take() {
+            Some((known, at)) if known.as_ptr() == Arc::as_ptr(&segment) => at,
+            _ => segment.start(),
+        };
         let end = segment.end();
-        let is_listed = |log: &Arc<Log>| {
-            log.is_open()
-                && log
-                    .all_segments()
-                    .iter()
-                    .any(|it| Arc::ptr_eq(it, &segment))
-        };
-
-        // Missing files are expected if the log was moved or deleted concurrently. Waiting for the
-        // writer lock lets a running segment swap update the segment list first.
-        let in_use = || {
-            log.as_ref()
-                .filter(|log| log.is_open_after_pending_write() && is_listed(log))
-        };
-
         if from.position == 0 {
-            if !fs::exists(segment.path()) && in_use().is_some() && !fs::exists(segment.path()) {
-                damage::report_damage(
-                    segment.path(),
-                    0,
-                    format_args!(
-                        "(the file was deleted): its records are readable only while it stays open"
-                    ),
-                );
-            }
-            log.iter().for_each(|log| log.retry_bad_blocks_of(&segment));
+            report_if_deleted(&log, &segment);
+            log.retry_bad_blocks_of(&segment);
         }
 
         let scrubbed = segment
@@ -218,42 +199,20 @@ impl Scrub {
                 }
                 Ok(next)
             });
-
         let next = scrubbed.unwrap_or_else(|error| {
-            // A scrub read error takes the directory offline only if a test write fails too.
-            if let Some(log) = in_use().filter(|_| !error.is_damage()) {
-                let position = if error.path == segment.path() {
-                    from.position
-                } else {
-                    0
-                };
-
-                damage::report_damage(
-                    &error.path,
-                    position,
-                    format_args!(
-                        "or later ({}): the scrub skips the rest of this file",
-                        error.reason
-                    ),
-                );
-                log.test_write();
-            }
-
+            report_read_error(&log, &segment, from.position, &error);
             end
         });
 
-        if (from.position + 1..end.position).contains(&next.position) {
+        if from.position < next.position && next.position < end.position {
             self.within = Some((Arc::downgrade(&segment), next));
         } else {
-            self.offset = end.offset;
-            if log.is_some_and(|log| {
-                log.all_segments()
-                    .last()
-                    .is_some_and(|it| Arc::ptr_eq(it, &segment))
-            }) {
-                // Leave later appends to the next scrub.
-                self.offset = i64::MAX;
-            }
+            let segments = log.all_segments();
+            let is_active = segments
+                .last()
+                .is_some_and(|last| Arc::ptr_eq(last, &segment));
+            // Leave later appends to the next scrub.
+            self.offset = if is_active { i64::MAX } else { end.offset };
         }
 
         next.position.saturating_sub(from.position)
@@ -261,15 +220,53 @@ impl Scrub {
 
     /// Saves the scrub progress. A failure only causes some rescanning after a restart.
     pub fn checkpoint(&self) {
-        let place = self
+        let resume_at = self
             .left
             .first()
             .map(|first| format!("{} {} {}\n", first.topic, first.partition, self.offset));
         if self.dirs.dirs[self.dir].health.is_online() {
             let _ = fs::write(
                 &self.path(),
-                format!("{}\n{}", self.began_ms, place.unwrap_or_default()).as_bytes(),
+                format!("{}\n{}", self.began_ms, resume_at.unwrap_or_default()).as_bytes(),
             );
         }
     }
+}
+
+/// Missing files are expected if the log was moved or deleted concurrently. Waiting for the writer
+/// lock lets a running segment swap update the segment list first.
+fn is_in_use(log: &Log, segment: &Arc<Segment>) -> bool {
+    log.is_open_after_pending_write() && log.is_open() && log.has_segment(segment)
+}
+
+fn report_if_deleted(log: &Log, segment: &Arc<Segment>) {
+    // Look again after the wait, because a swap removes the file only briefly.
+    if !fs::exists(segment.path()) && is_in_use(log, segment) && !fs::exists(segment.path()) {
+        damage::report_damage(
+            segment.path(),
+            0,
+            format_args!(
+                "(the file was deleted): its records are readable only while it stays open"
+            ),
+        );
+    }
+}
+
+/// Reports an error of a scrub that began at `position`. It takes the directory offline only if a
+/// test write fails too.
+fn report_read_error(log: &Log, segment: &Arc<Segment>, position: u64, error: &StorageError) {
+    if !is_in_use(log, segment) || error.is_damage() {
+        return;
+    }
+
+    let is_in_records = error.path == segment.path();
+    damage::report_damage(
+        &error.path,
+        if is_in_records { position } else { 0 },
+        format_args!(
+            "or later ({}): the scrub skips the rest of this file",
+            error.reason
+        ),
+    );
+    log.test_write();
 }

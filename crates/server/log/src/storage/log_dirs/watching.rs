@@ -50,15 +50,14 @@ impl LogDirs {
             let dir = self.all_dirs().find(|dir| {
                 dir.path == path && dir.health.is_online() && dir.health.unresponsive_ms() == 0
             })?;
-            let (turn, path) = (
-                Arc::clone(&dir.health.write_test).lock_owned().await,
-                path.to_owned(),
-            );
+            let guard = Arc::clone(&dir.health.write_test).lock_owned().await;
+            let path = path.to_owned();
 
             // A quota does not show in the free space, and may leave enough for a small file.
             let content = vec![1; if dir.health.is_full() { 1 << 20 } else { 4096 }];
             let write = move || {
-                let _turn = turn;
+                // The thread keeps the lock beyond the timeout, until the write has ended.
+                let _guard = guard;
                 let file = path.join(WRITE_TEST_FILE);
                 fs::space(&path).is_ok_and(has_room)
                     && fs::write_synced(&file, &content)

@@ -43,7 +43,9 @@ struct BitFlip {
 
 impl BitFlip {
     fn is_in_file_type(&self, extension: &str) -> bool {
-        self.path.extension().is_some_and(|it| it == extension)
+        self.path
+            .extension()
+            .is_some_and(|found| found == extension)
     }
 
     /// Returns whether a finding reports this file at or before the flipped bit.
@@ -72,10 +74,10 @@ impl Model {
         drop(log);
 
         let flippable = |path: &PathBuf| {
-            let is_kind = path.extension().is_some_and(|it| {
+            let is_kind = path.extension().is_some_and(|extension| {
                 ["log", "index", "timeindex", "txnindex", "snapshot"]
                     .iter()
-                    .any(|kind| it == *kind)
+                    .any(|kind| extension == *kind)
             });
             is_kind || path.ends_with(checkpoint::LEADER_EPOCH_CHECKPOINT)
         };
@@ -89,7 +91,7 @@ impl Model {
 
         // Half of the flips hit the logs, whose headers matter most.
         if self.random.one_in(2) {
-            paths.retain(|path| path.extension().is_some_and(|it| it == "log"));
+            paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
         }
 
         if paths.is_empty() {
@@ -98,7 +100,9 @@ impl Model {
 
         let path = paths.swap_remove(self.random.below(paths.len() as u64) as usize);
         let content = fs::read(&path).expect("read");
-        let byte = if path.extension().is_some_and(|it| it == "log") && self.random.one_in(2) {
+        let byte = if path.extension().is_some_and(|extension| extension == "log")
+            && self.random.one_in(2)
+        {
             let batches: Vec<usize> = LocatedBatch::parse_all(&content)
                 .iter()
                 .map(|batch| batch.position)
@@ -281,7 +285,7 @@ impl Model {
         let logs = fs::list(&self.dir())
             .expect("listed")
             .into_iter()
-            .filter(|path| path.extension().is_some_and(|it| it == "log"));
+            .filter(|path| path.extension().is_some_and(|extension| extension == "log"));
         logs.filter_map(|path| {
             let content = fs::read(&path).expect("read");
             let found = LocatedBatch::parse_all(&content).into_iter().find(|batch| {

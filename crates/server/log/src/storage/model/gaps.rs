@@ -108,11 +108,10 @@ fn gaps_that_another_program_left_between_segments_stay() {
     drop(log);
 
     // Kafka and older releases both remove `.deleted` files at startup.
-    for path in fs::list(&dir)
-        .expect("listed")
-        .iter()
-        .filter(|path| path.extension().is_some_and(|it| it == "deleted"))
-    {
+    for path in fs::list(&dir).expect("listed").iter().filter(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "deleted")
+    }) {
         fs::remove_file(path).expect("removed");
     }
 

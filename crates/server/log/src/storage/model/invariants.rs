@@ -236,12 +236,12 @@ fn indexes_agree_with_the_log(model: &mut Model, log: &Log, found: &LogContent) 
         let first = found
             .records
             .iter()
-            .find(|it| it.timestamp >= target)
-            .map(|it| it.offset);
+            .find(|record| record.timestamp >= target)
+            .map(|record| record.offset);
         let searched = log
             .offset_for_timestamp(target)
             .expect("searched")
-            .map(|it| it.offset);
+            .map(|found| found.offset);
         assert_eq!(searched, first, "timestamp {target}");
     }
 }
@@ -316,7 +316,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
     let active: BTreeMap<i64, i32> = log
         .active_producers()
         .iter()
-        .map(|it| (it.producer_id, it.last_sequence))
+        .map(|producer| (producer.producer_id, producer.last_sequence))
         .collect_map();
 
     let mut last: BTreeMap<i64, (i64, i32)> = BTreeMap::new();
@@ -601,9 +601,9 @@ pub(super) fn check_retention(model: &Model, start: i64, size_bytes: u64) {
 
 pub(super) fn assert_no_leftover_files(log: &Log) {
     for path in fs::list(&log.dir()).expect("listed") {
-        let is_left_over = path
-            .extension()
-            .is_some_and(|it| it == "swap" || it == "cleaned" || it == "deleted");
+        let is_left_over = path.extension().is_some_and(|extension| {
+            extension == "swap" || extension == "cleaned" || extension == "deleted"
+        });
         assert!(
             !is_left_over || path.to_string_lossy().contains(".unsynced."),
             "{}",

@@ -232,7 +232,7 @@ fn an_interrupted_swap_leaves_each_segment_with_its_own_transaction_index() {
                 finding
                     .path
                     .extension()
-                    .is_some_and(|it| it == "txnindex")
+                    .is_some_and(|extension| extension == "txnindex")
                     .then_some(finding),
             )
         };

@@ -55,7 +55,7 @@ fn a_truncated_producer_snapshot_does_not_reappear() {
         let last: Vec<(i64, i32)> = log
             .active_producers()
             .iter()
-            .map(|it| (it.producer_id, it.last_sequence))
+            .map(|producer| (producer.producer_id, producer.last_sequence))
             .collect();
         assert_eq!(last, [(1, 1), (2, 0)], "seed {seed}");
     }
@@ -114,7 +114,7 @@ fn producer_state_survives_an_index_rebuild() {
     let last: Vec<(i64, i32)> = log
         .active_producers()
         .iter()
-        .map(|it| (it.producer_id, it.last_sequence))
+        .map(|producer| (producer.producer_id, producer.last_sequence))
         .collect();
     assert_eq!(last, [(1, 1), (2, 2)]);
 }

@@ -357,12 +357,12 @@ impl Replica {
         let is_rolled = log
             .all_segments()
             .iter()
-            .any(|it| it.base_offset() == point);
+            .any(|segment| segment.base_offset() == point);
         // A point before the first segment declares no record to be synced.
         let covers_nothing = log
             .all_segments()
             .iter()
-            .all(|it| it.base_offset() >= point);
+            .all(|segment| segment.base_offset() >= point);
         assert!(
             covers_nothing || point <= log.recovery_point() + i64::from(is_rolled),
             "{}\nthe checkpointed recovery point is {point}: {log:?}",

@@ -145,8 +145,9 @@ impl Model {
     fn lose_a_file(&mut self) {
         let paths: Vec<PathBuf> = fs::list(&self.dir()).expect("listed");
         let is_derived = |path: &&PathBuf| {
-            path.extension()
-                .is_some_and(|it| it == "index" || it == "timeindex" || it == "snapshot")
+            path.extension().is_some_and(|extension| {
+                extension == "index" || extension == "timeindex" || extension == "snapshot"
+            })
         };
         let derived: Vec<&PathBuf> = paths.iter().filter(is_derived).collect();
         if derived.is_empty() {
@@ -164,7 +165,7 @@ impl Model {
         let paths = fs::list(&self.dir()).expect("listed");
         let Some(active) = paths
             .iter()
-            .rfind(|path| path.extension().is_some_and(|it| it == "log"))
+            .rfind(|path| path.extension().is_some_and(|extension| extension == "log"))
         else {
             return;
         };
