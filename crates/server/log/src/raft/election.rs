@@ -187,15 +187,15 @@ impl Engine {
             return;
         }
 
-        // Ignore responses to requests of an earlier epoch.
-        if self.handle_common_response(
+        let must_ignore = self.handle_common_response(
             answer.error,
             answer.leader_id,
             answer.epoch,
             now_ms,
             commands,
-        ) || epoch != self.epoch
-        {
+        );
+        // Also ignore responses to requests of an earlier epoch.
+        if must_ignore || epoch != self.epoch {
             return;
         }
 
@@ -242,6 +242,7 @@ impl Engine {
         {
             return true;
         }
+
         let was_out_of_date = epoch > self.epoch
             || matches!(
                 error,
@@ -282,7 +283,10 @@ impl Engine {
             }
             Some(leader_id) => {
                 // An unattached replica may know the leader's ID only from before a restart.
-                if matches!(self.state, EpochState::Unattached { leader_id: Some(known), .. } if known == leader_id)
+                if let EpochState::Unattached {
+                    leader_id: known, ..
+                } = self.state
+                    && known == Some(leader_id)
                 {
                     self.become_follower(leader_id, epoch, now_ms, commands);
                 }
@@ -331,11 +335,12 @@ impl Engine {
     /// Differs: Kafka waits for the fetch timeout. Starting early is safe, because the other voters
     /// reject a pre-vote while the leader responds to them.
     pub(super) fn handle_leader_loss(&mut self, ended_id: i32, ended_epoch: i32, now_ms: u64) {
-        let is_gone =
+        let is_own_leader =
             matches!(&self.state, EpochState::Follower { leader_id, .. } if *leader_id == ended_id);
-        if !is_gone || ended_epoch != self.epoch || self.early_election_epoch == self.epoch {
+        if !is_own_leader || ended_epoch != self.epoch || self.early_election_epoch == self.epoch {
             return;
         }
+
         self.early_election_epoch = self.epoch;
         let early_election_ms = self.early_election_ms(Some(ended_id), now_ms);
         if let EpochState::Follower {
@@ -391,12 +396,13 @@ impl Engine {
             return;
         }
 
-        if self.leaderless.0 != epoch {
-            self.leaderless = (epoch, BTreeSet::new());
+        if self.leaderless_epoch != epoch {
+            self.leaderless_epoch = epoch;
+            self.leaderless_voters.clear();
         }
-
-        self.leaderless.1.insert(voter_id);
-        if self.leaderless.1.len() + 1 < voters.majority() {
+        self.leaderless_voters.insert(voter_id);
+        // This voter counts too.
+        if self.leaderless_voters.len() + 1 < voters.majority() {
             return;
         }
 
@@ -415,11 +421,11 @@ impl Engine {
     /// Returns when this voter may start an early election, staggered to avoid split votes.
     fn early_election_ms(&self, ended_id: Option<i32>, now_ms: u64) -> u64 {
         let voters = self.voter_set();
-        let before = voters
+        let voters_ahead = voters
             .iter()
             .filter(|voter| Some(voter.key.id) != ended_id && voter.key.id < self.options.local.id)
             .count();
-        now_ms + before as u64 * SUCCESSOR_BACKOFF_STEP_MS
+        now_ms + voters_ahead as u64 * SUCCESSOR_BACKOFF_STEP_MS
     }
 
     pub(super) fn become_prospective(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
@@ -457,7 +463,7 @@ impl Engine {
 
     /// After a lost or timed-out pre-vote, returns to the known leader or becomes unattached.
     pub(super) fn abandon_pre_vote(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
-        let voters = self.voter_set().len();
+        let voter_count = self.voter_set().len();
         let EpochState::Prospective {
             leader_id,
             voted,
@@ -470,7 +476,7 @@ impl Engine {
 
         let leader_id = *leader_id;
         let voted = *voted;
-        let is_lost = ballot.is_lost(voters);
+        let is_lost = ballot.is_lost(voter_count);
         let deadline_ms = *election_deadline_ms;
         if let Some(leader_id) = leader_id {
             self.become_follower(leader_id, self.epoch, now_ms, commands);
@@ -501,6 +507,7 @@ impl Engine {
             self.become_leader(now_ms, commands);
             return;
         }
+
         self.persist(commands);
         commands.push(Command::RequestVotes {
             epoch: self.epoch,
@@ -525,6 +532,7 @@ impl Engine {
         // The high watermark is unknown until a record of the new epoch is committed.
         self.high_watermark = None;
         self.persist(commands);
+
         let granting = voters
             .iter()
             .filter(|voter| granting.contains(&voter.key.id))
@@ -535,6 +543,7 @@ impl Engine {
             granting,
         )];
 
+        // The voter set may list outdated endpoints for this node.
         let mut current = voters.clone();
         if let (Some(endpoints), Some(voter)) =
             (&self.local_endpoints, voters.get(self.options.local.id))
@@ -550,6 +559,7 @@ impl Engine {
         if kraft_version > 0 && (!self.voters.is_in_log() || current != voters) {
             records.push(RaftRecord::KRaftVersion(kraft_version));
             records.push(RaftRecord::Voters(current.clone()));
+            // These two records follow the LeaderChange record.
             self.voters
                 .add_kraft_version(epoch_start_offset + 1, kraft_version);
             self.voters.add_voters(epoch_start_offset + 2, current);

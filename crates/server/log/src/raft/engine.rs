@@ -165,8 +165,9 @@ pub struct Engine {
     pub(super) refused_leader: Option<(i32, i32)>,
     /// The last epoch with an early election, which is scheduled at most once per epoch.
     pub(super) early_election_epoch: i32,
-    /// An epoch, and the voters that reported knowing no leader in it.
-    pub(super) leaderless: (i32, BTreeSet<i32>),
+    /// The voters that reported knowing no leader in `leaderless_epoch`.
+    pub(super) leaderless_voters: BTreeSet<i32>,
+    pub(super) leaderless_epoch: i32,
     /// True until the first [`Event::Tick`].
     is_starting: bool,
     random: Random,
@@ -194,61 +195,45 @@ impl Engine {
             now_ms + options.election_timeout_ms + random.below(options.election_timeout_ms.max(1));
         let election_deadline_ms = if is_voter { deadline_ms } else { NO_DEADLINE };
 
-        let (epoch, state) = if log_end.last_epoch > stored.epoch {
-            (
-                log_end.last_epoch,
-                EpochState::Unattached {
-                    leader_id: None,
-                    voted: None,
-                    election_deadline_ms,
-                },
-            )
-        } else if stored.leader_id == Some(options.local.id) {
+        let epoch = stored.epoch.max(log_end.last_epoch);
+        let QuorumState {
+            leader_id, voted, ..
+        } = stored;
+        let state = if epoch > stored.epoch {
+            // The stored leader and vote belong to an earlier epoch.
+            EpochState::Unattached {
+                leader_id: None,
+                voted: None,
+                election_deadline_ms,
+            }
+        } else if leader_id == Some(options.local.id) {
             // A restarted leader may have lost records that it sent, so it needs a new epoch.
-            (
-                stored.epoch,
-                EpochState::Resigned {
-                    election_deadline_ms: deadline_ms,
-                },
-            )
-        } else if is_voter && stored.voted == Some(options.local) {
-            (
-                stored.epoch,
-                EpochState::Candidate {
-                    ballot: Ballot::of(options.local.id),
-                    election_deadline_ms,
-                },
-            )
-        } else {
-            let QuorumState {
-                epoch,
+            EpochState::Resigned {
+                election_deadline_ms: deadline_ms,
+            }
+        } else if is_voter && voted == Some(options.local) {
+            EpochState::Candidate {
+                ballot: Ballot::of(options.local.id),
+                election_deadline_ms,
+            }
+        } else if let Some(leader_id) = leader_id
+            && voters
+                .latest()
+                .is_some_and(|voters| voters.get(leader_id).is_some())
+        {
+            EpochState::Follower {
                 leader_id,
                 voted,
-            } = stored;
-
-            let state = match leader_id {
-                Some(leader_id)
-                    if voters
-                        .latest()
-                        .is_some_and(|voters| voters.get(leader_id).is_some()) =>
-                {
-                    let fetch_deadline_ms = now_ms + options.fetch_timeout_ms;
-                    EpochState::Follower {
-                        leader_id,
-                        voted,
-                        fetch_deadline_ms,
-                        has_fetched: false,
-                    }
-                }
-                // The address of a leader outside the voter set is unknown.
-                leader_id => EpochState::Unattached {
-                    leader_id,
-                    voted,
-                    election_deadline_ms,
-                },
-            };
-
-            (epoch, state)
+                fetch_deadline_ms: now_ms + options.fetch_timeout_ms,
+                has_fetched: false,
+            }
+        } else {
+            // The address of a leader outside the voter set is unknown.
+            EpochState::Unattached {
+                leader_id,
+                voted,
+                election_deadline_ms,
+            }
         };
 
         Engine {
@@ -264,7 +249,8 @@ impl Engine {
             committed: 0,
             refused_leader: None,
             early_election_epoch: -1,
-            leaderless: (epoch, BTreeSet::new()),
+            leaderless_voters: BTreeSet::new(),
+            leaderless_epoch: epoch,
             is_starting: true,
             random,
         }
@@ -491,16 +477,19 @@ impl Engine {
     fn tick(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
         // A single voter elects itself immediately, but only at startup. If it loses leadership
         // later, another leader exists and must not be disrupted.
-        if std::mem::take(&mut self.is_starting) && self.is_only_voter() && !self.is_leader() {
+        let is_first_tick = std::mem::take(&mut self.is_starting);
+        if is_first_tick && self.is_only_voter() && !self.is_leader() {
             self.become_candidate(now_ms, commands);
             return;
         }
-        if self
+
+        let is_due = self
             .next_deadline_ms()
-            .is_none_or(|deadline_ms| now_ms < deadline_ms)
-        {
+            .is_some_and(|deadline_ms| now_ms >= deadline_ms);
+        if !is_due {
             return;
         }
+
         match &self.state {
             EpochState::Leader(_) if self.was_removed() => self.resign(now_ms, commands),
             EpochState::Leader(_) => self.tick_as_leader(now_ms, commands),
@@ -551,6 +540,7 @@ impl Engine {
         let EpochState::Leader(leadership) = &self.state else {
             return;
         };
+
         let successors = leadership.successors(&voters, self.options.local);
         commands.push(Command::LostLeadership { epoch: self.epoch });
         if !successors.is_empty() {
@@ -559,6 +549,7 @@ impl Engine {
                 successors,
             });
         }
+
         let election_deadline_ms = self.election_deadline(now_ms);
         self.state = EpochState::Resigned {
             election_deadline_ms,

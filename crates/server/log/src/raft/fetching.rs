@@ -100,8 +100,8 @@ impl Engine {
         } else {
             self.leader_only_error(asked.epoch, asked.from)
         };
-        let mut content = FetchedContent::Records(Bytes::new());
 
+        let mut content = FetchedContent::Records(Bytes::new());
         if error == ErrorCode::None {
             content = match self.difference(asked, log) {
                 Some(difference) => difference,
@@ -145,13 +145,14 @@ impl Engine {
         from: ReplicaKey,
         now_ms: u64,
     ) -> ErrorCode {
-        let refusal = self.leader_only_error(epoch, from);
-        if let (EpochState::Leader(leadership), Some(voters), ErrorCode::None) =
-            (&mut self.state, self.voters.latest(), refusal)
+        let error = self.leader_only_error(epoch, from);
+        if error == ErrorCode::None
+            && let EpochState::Leader(leadership) = &mut self.state
+            && let Some(voters) = self.voters.latest()
         {
             leadership.heard_from(voters, from, now_ms);
         }
-        refusal
+        error
     }
 
     /// Records a replica's fetch offset as its durable log end.
@@ -184,21 +185,22 @@ impl Engine {
         now_ms: u64,
     ) -> Result<Vec<Command>, FetchError> {
         let mut commands = Vec::new();
-        if self.handle_common_response(
+        let must_ignore = self.handle_common_response(
             answer.error,
             answer.leader_id,
             answer.epoch,
             now_ms,
             &mut commands,
-        ) || !matches!(self.state, EpochState::Follower { .. })
-        {
+        );
+        if must_ignore || !matches!(self.state, EpochState::Follower { .. }) {
             return Ok(commands);
         }
 
         // A stale response could truncate records that have been committed since.
-        if (asked.epoch, asked.fetch_offset, asked.last_fetched_epoch)
-            != (self.epoch, self.log_end.end_offset, self.log_end.last_epoch)
-        {
+        let is_stale = asked.epoch != self.epoch
+            || asked.fetch_offset != self.log_end.end_offset
+            || asked.last_fetched_epoch != self.log_end.last_epoch;
+        if is_stale {
             return Ok(commands);
         }
 
@@ -260,6 +262,7 @@ impl Engine {
                 .find(|id| id.end_offset == offset)
                 .map(|id| id.epoch));
         }
+
         let bytes = log.read(offset - 1, 1)?;
         Ok(read_batches(&bytes)
             .next()
@@ -357,9 +360,10 @@ impl Engine {
 
         log.append_as_follower(&records[..size_bytes])?;
         log.flush()?;
-        batches
-            .iter()
-            .for_each(|batch| note_voters(&mut self.voters, batch));
+
+        for batch in &batches {
+            note_voters(&mut self.voters, batch);
+        }
         self.log_end = LogEnd {
             last_epoch: log.last_epoch(),
             end_offset: log.end_offset(),
@@ -424,17 +428,17 @@ impl Engine {
         }
 
         if let (Some(earliest), Some(latest)) = (earliest, latest) {
-            let is_cut_off = fetch_offset < log.start_offset()
-                || fetch_offset == log.start_offset() && last_fetched_epoch != earliest.epoch
+            let is_before_log_start = fetch_offset < log.start_offset()
+                || (fetch_offset == log.start_offset() && last_fetched_epoch != earliest.epoch)
                 || last_fetched_epoch < earliest.epoch;
-            if is_cut_off {
+            if is_before_log_start {
                 return Some(FetchedContent::Snapshot(latest));
             }
         }
 
         let end = self.end_of_epoch(log, last_fetched_epoch);
-        (end.last_epoch != last_fetched_epoch || end.end_offset < fetch_offset)
-            .then_some(FetchedContent::Diverging(end))
+        let diverges = end.last_epoch != last_fetched_epoch || end.end_offset < fetch_offset;
+        diverges.then_some(FetchedContent::Diverging(end))
     }
 
     /// Returns the largest epoch up to `epoch` and its end offset, or else the log end.
@@ -459,10 +463,10 @@ pub fn note_voters(history: &mut VoterHistory, batch: &LogBatch) {
     let BatchContent::Control(records) = &batch.content else {
         return;
     };
-    for (record, at) in records.iter().zip(batch.base_offset..) {
+    for (record, offset) in records.iter().zip(batch.base_offset..) {
         match record {
-            RaftRecord::Voters(voters) => history.add_voters(at, voters.clone()),
-            RaftRecord::KRaftVersion(version) => history.add_kraft_version(at, *version),
+            RaftRecord::Voters(voters) => history.add_voters(offset, voters.clone()),
+            RaftRecord::KRaftVersion(version) => history.add_kraft_version(offset, *version),
             _ => {}
         }
     }

@@ -71,14 +71,15 @@ impl Leadership {
         end_offset: i64,
         now_ms: u64,
     ) {
-        let is_voter = voters.contains(from);
-        let key = voters
-            .get(from.id)
-            .filter(|_| is_voter)
-            .map_or(from, |voter| voter.key);
+        // A voter is tracked under its key in the voter set, which may lack a directory id.
+        let key = match voters.get(from.id) {
+            Some(voter) if voter.key.matches(from) => voter.key,
+            _ => from,
+        };
         if key != from {
             self.directories.insert(from.id, from.directory_id);
         }
+
         let progress = self.progress.entry(key).or_default();
         progress.end_offset = Some(fetch_offset);
         progress.last_fetch_ms = Some(now_ms);
@@ -152,6 +153,8 @@ impl Leadership {
                 }
             })
             .collect();
+
+        // In descending order, a majority is at or beyond the last of its entries.
         offsets.sort_unstable_by(|a, b| b.cmp(a));
         let offset = offsets
             .get(voters.majority().saturating_sub(1))
@@ -174,6 +177,7 @@ impl Leadership {
                 }
             })
             .collect();
+
         contacts.sort_unstable_by(|a, b| b.cmp(a));
         contacts
             .get(voters.majority().saturating_sub(1))
@@ -196,7 +200,7 @@ impl Leadership {
         let is_silent = |key: &ReplicaKey| {
             self.progress(*key)
                 .last_fetch_ms
-                .is_none_or(|at| now_ms.saturating_sub(at) >= timeout_ms)
+                .is_none_or(|fetch_ms| now_ms.saturating_sub(fetch_ms) >= timeout_ms)
         };
         others.filter(is_silent).collect()
     }
@@ -222,7 +226,7 @@ impl Leadership {
 fn is_expired(progress: &Progress, now_ms: u64) -> bool {
     progress
         .last_fetch_ms
-        .is_none_or(|at| now_ms.saturating_sub(at) >= OBSERVER_SESSION_TIMEOUT_MS)
+        .is_none_or(|fetch_ms| now_ms.saturating_sub(fetch_ms) >= OBSERVER_SESSION_TIMEOUT_MS)
 }
 
 fn is_same_replica(voter: &Voter, replica: ReplicaKey) -> bool {

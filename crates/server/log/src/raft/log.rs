@@ -58,6 +58,7 @@ pub trait RaftLog {
 pub struct MemoryLog {
     batches: Vec<(super::control::LogBatch, Bytes)>,
     start_offset: i64,
+    /// The number of batches that survive a crash.
     durable: usize,
     /// Makes appends fail as on a full disk.
     #[cfg(test)]
@@ -91,13 +92,13 @@ impl MemoryLog {
 impl RaftLog for MemoryLog {
     fn append_as_leader(&mut self, batch: &[u8], epoch: i32) -> Result<(), RaftLogError> {
         self.append_as_follower(batch)?;
-        match self.last_epoch() == epoch {
-            true => Ok(()),
-            false => Err(RaftLogError::Failed(format!(
+        if self.last_epoch() != epoch {
+            return Err(RaftLogError::Failed(format!(
                 "cannot append a batch with epoch {} in epoch {epoch}",
                 self.last_epoch()
-            ))),
+            )));
         }
+        Ok(())
     }
 
     fn append_as_follower(&mut self, batches: &[u8]) -> Result<(), RaftLogError> {

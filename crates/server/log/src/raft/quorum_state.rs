@@ -28,14 +28,16 @@ impl QuorumState {
         if kraft_version > 0 {
             let directory = self.voted.map_or(Uuid::ZERO, |voted| voted.directory_id);
             return format!(
-                "{{\"leaderId\":{leader},\"leaderEpoch\":{},\"votedId\":{voted},\"votedDirectoryId\":\"{directory}\",\"data_version\":1}}",
+                "{{\"leaderId\":{leader},\"leaderEpoch\":{},\"votedId\":{voted},\
+                 \"votedDirectoryId\":\"{directory}\",\"data_version\":1}}",
                 self.epoch
             );
         }
+
         let voters: Vec<Value> = voters.map(|id| json!({ "voterId": id })).collect();
         format!(
-            "{{\"clusterId\":\"\",\"leaderId\":{leader},\"leaderEpoch\":{},\"votedId\":{voted},\"appliedOffset\":0,\"currentVoters\":{},\
-             \"data_version\":0}}",
+            "{{\"clusterId\":\"\",\"leaderId\":{leader},\"leaderEpoch\":{},\"votedId\":{voted},\
+             \"appliedOffset\":0,\"currentVoters\":{},\"data_version\":0}}",
             self.epoch,
             Value::Array(voters)
         )
@@ -101,7 +103,10 @@ mod tests {
     use super::*;
 
     /// Written by Apache Kafka 4.3.
-    const GOLDEN: &str = r#"{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}"#;
+    const GOLDEN: &str = concat!(
+        r#"{"leaderId":1,"leaderEpoch":1,"votedId":-1,"#,
+        r#""votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}"#
+    );
 
     #[test]
     fn kafkas_file_round_trips() {

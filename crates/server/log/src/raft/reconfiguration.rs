@@ -84,13 +84,10 @@ impl Engine {
         }
 
         let high_watermark = self.high_watermark.ok_or(VoterChangeRefusal::NotReady)?;
-        let latest = self
-            .voters
-            .latest_entry()
-            .filter(|&(offset, _)| offset < high_watermark);
-        let mut voters = latest
-            .map(|(_, voters)| voters.clone())
-            .ok_or(VoterChangeRefusal::NotReady)?;
+        let mut voters = match self.voters.latest_entry() {
+            Some((offset, committed)) if offset < high_watermark => committed.clone(),
+            _ => return Err(VoterChangeRefusal::NotReady),
+        };
 
         match change {
             VoterChange::Add(voter) => {
@@ -98,9 +95,9 @@ impl Engine {
                     return Err(VoterChangeRefusal::Duplicate);
                 }
                 let progress = leadership.progress(voter.key);
-                let is_following = progress
-                    .last_fetch_ms
-                    .is_some_and(|at| now_ms.saturating_sub(at) < MAX_LAST_FETCH_AGE_MS);
+                let is_following = progress.last_fetch_ms.is_some_and(|fetch_ms| {
+                    now_ms.saturating_sub(fetch_ms) < MAX_LAST_FETCH_AGE_MS
+                });
                 if !is_following || progress.last_caught_up_ms.is_none() {
                     return Err(VoterChangeRefusal::Lagging);
                 }

@@ -29,13 +29,8 @@ impl SnapshotId {
     /// Parses a snapshot file name.
     pub fn from_file_name(name: &str) -> Option<SnapshotId> {
         let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
-        if offset.len() != 20
-            || epoch.len() != 10
-            || !offset
-                .bytes()
-                .chain(epoch.bytes())
-                .all(|byte| byte.is_ascii_digit())
-        {
+        let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        if offset.len() != 20 || epoch.len() != 10 || !is_digits(offset) || !is_digits(epoch) {
             return None;
         }
         Some(SnapshotId {
@@ -78,7 +73,9 @@ impl Snapshot {
         let mut header = vec![RaftRecord::SnapshotHeader {
             last_contained_log_timestamp_ms: self.last_contained_log_timestamp_ms,
         }];
-        if let (Some(voters), true) = (&self.voters, self.kraft_version > 0) {
+        if self.kraft_version > 0
+            && let Some(voters) = &self.voters
+        {
             header.push(RaftRecord::KRaftVersion(self.kraft_version));
             header.push(RaftRecord::Voters(voters.clone()));
         }
@@ -87,13 +84,7 @@ impl Snapshot {
         let mut bytes = control_batch(0, epoch, now_ms, &header)?.to_vec();
         let mut rest = self.values.as_slice();
         while !rest.is_empty() {
-            let mut size = 0;
-            let fits = rest.iter().take(BATCH_RECORDS).take_while(|value| {
-                let first = size == 0;
-                size += value.len() + 16;
-                first || size <= BATCH_BYTES
-            });
-            let (batch, later) = rest.split_at(fits.count());
+            let (batch, later) = rest.split_at(count_fitting_in_batch(rest));
             bytes.extend_from_slice(&data_batch(offset, epoch, now_ms, batch.iter().cloned())?);
             offset += batch.len() as i64;
             rest = later;
@@ -144,6 +135,21 @@ impl Snapshot {
     }
 }
 
+/// Returns how many of `values` go into the next batch. The first one always does.
+fn count_fitting_in_batch(values: &[Bytes]) -> usize {
+    /// An estimate of the bytes that a record needs besides its value.
+    const RECORD_OVERHEAD: usize = 16;
+
+    let mut size = 0;
+    for (count, value) in values.iter().enumerate() {
+        size += value.len() + RECORD_OVERHEAD;
+        if count == BATCH_RECORDS || (count > 0 && size > BATCH_BYTES) {
+            return count;
+        }
+    }
+    values.len()
+}
+
 /// When to take snapshots and which to keep.
 #[derive(Debug, Clone, Copy)]
 pub struct SnapshotPolicy {
@@ -190,15 +196,13 @@ impl SnapshotPolicy {
         let [oldest, _, ..] = snapshots else {
             return false;
         };
-        let total = log_bytes
-            + snapshots
-                .iter()
-                .map(|snapshot| snapshot.size_bytes)
-                .sum::<u64>();
-        let too_large = self.retention_bytes >= 0 && total > self.retention_bytes as u64;
-        too_large
-            || self.retention_ms >= 0
-                && now_ms.saturating_sub(oldest.last_timestamp_ms) > self.retention_ms
+
+        let snapshot_bytes: u64 = snapshots.iter().map(|snapshot| snapshot.size_bytes).sum();
+        let total_bytes = log_bytes + snapshot_bytes;
+        let age_ms = now_ms.saturating_sub(oldest.last_timestamp_ms);
+        let is_too_large = self.retention_bytes >= 0 && total_bytes > self.retention_bytes as u64;
+        let is_too_old = self.retention_ms >= 0 && age_ms > self.retention_ms;
+        is_too_large || is_too_old
     }
 }
 
@@ -216,11 +220,13 @@ mod tests {
 
     /// The `00000000000000000000-0000000000.checkpoint` of a formatted Apache Kafka 4.1.1 node:
     /// header and footer batch.
-    const GOLDEN: &str = "00000000000000000000009a0000000002f6f241f8002000000002000001a205ab7914000001a205ab7914ffffffffffffffffffffffff\
-                          ffff000000032a0000000800000003160000000001a205ab790800001e00000208000000050a000000010000820100000408000000066e\
-                          00000200000001020e9e9ef12b431e9bc225c73c1c4895020b434f4e54524f4c4c45520a6c6f63616c686f73744a950000000001000000\
-                          0000000000000000030000003f0000000002da2ffd1b002000000000000001a205ab791a000001a205ab791affffffffffffffffffffff\
-                          ffffff000000011a00000008000000040600000000";
+    const GOLDEN: &str = "\
+        00000000000000000000009a0000000002f6f241f8002000000002000001a205ab7914000001a205ab7914ff\
+        ffffffffffffffffffffffffff000000032a0000000800000003160000000001a205ab790800001e00000208\
+        000000050a000000010000820100000408000000066e00000200000001020e9e9ef12b431e9bc225c73c1c48\
+        95020b434f4e54524f4c4c45520a6c6f63616c686f73744a9500000000010000000000000000000000030000\
+        003f0000000002da2ffd1b002000000000000001a205ab791a000001a205ab791affffffffffffffffffffff\
+        ffffff000000011a00000008000000040600000000";
 
     fn golden_voters() -> VoterSet {
         let directory_id = "Ag6enxK0Mem8InHHPBxIlQ".parse().expect("a UUID");

@@ -48,7 +48,7 @@ impl Engine {
         }
 
         let mut upgraded = VoterSet::default();
-        let mut silent = Vec::new();
+        let mut unreported = Vec::new();
         for configured in self.voter_set().iter() {
             let voter = if configured.key.id == self.options.local.id {
                 let endpoints = self
@@ -75,15 +75,15 @@ impl Engine {
                     }
                     upgraded.insert(voter);
                 }
-                None => silent.push(configured.key.id.to_string()),
+                None => unreported.push(configured.key.id.to_string()),
             }
         }
 
-        if silent.is_empty() {
+        if unreported.is_empty() {
             return Ok(upgraded);
         }
 
-        let (noun, verb) = if silent.len() == 1 {
+        let (noun, verb) = if unreported.len() == 1 {
             ("Voter", "has")
         } else {
             ("Voters", "have")
@@ -92,7 +92,7 @@ impl Engine {
             "{noun} {} {verb} not reported to the active controller. Every voter must run, with a \
              release that can upgrade kraft.version; try again some seconds after the last one has \
              started.",
-            silent.join(", ")
+            unreported.join(", ")
         ))
     }
 
@@ -104,6 +104,7 @@ impl Engine {
         if let EpochState::Leader(leadership) = &mut self.state {
             leadership.rekey_voter_progress(&configured, &voters);
         }
+
         let offset = self.log_end.end_offset;
         self.voters
             .add_kraft_version(offset, DYNAMIC_QUORUM_VERSION);
@@ -143,12 +144,13 @@ fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result
     let is_shared = others
         .iter()
         .any(|other| other.endpoints.first() == Some(endpoint));
-    let is_hidden = is_local_host(&endpoint.host)
+    let is_unreachable = is_local_host(&endpoint.host)
         && configured
             .endpoints
             .first()
             .is_some_and(|known| !is_local_host(&known.host));
-    if is_shared || is_hidden {
+
+    if is_shared || is_unreachable {
         return Err(format!(
             "Voter {} advertises {}:{}, where other nodes cannot reach it. Put its address into \
              its advertised.listeners as {}://HOST:PORT, and restart it.",

@@ -196,13 +196,12 @@ impl VoterHistory {
             .range(..=offset)
             .next_back()
             .map_or(0, |(_, &version)| version);
-        (
-            kraft_version,
-            self.sets
-                .range(..=offset)
-                .next_back()
-                .map(|(_, voters)| voters),
-        )
+        let voters = self
+            .sets
+            .range(..=offset)
+            .next_back()
+            .map(|(_, voters)| voters);
+        (kraft_version, voters)
     }
 
     /// Returns the current voter set and the offset of its record.
