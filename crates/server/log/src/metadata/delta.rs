@@ -81,10 +81,10 @@ impl MetadataDelta {
                 created: known.is_none(),
             };
 
+            // The images do not show how a leader was elected in between.
             for &index in &changes.partitions {
-                if let Some((before, after)) = known
-                    .and_then(|known| known.partition(index))
-                    .zip(topic.partition(index))
+                if let Some(before) = known.and_then(|known| known.partition(index))
+                    && let Some(after) = topic.partition(index)
                     && before.leader_epoch != after.leader_epoch
                 {
                     delta
@@ -109,11 +109,12 @@ impl MetadataDelta {
         delta.controllers = changed_keys(&image.cluster.controllers, &next.cluster.controllers);
         delta.configs = changed_keys(&image.configs.by_resource, &next.configs.by_resource);
 
-        let is_of_deleted = |resource: &ConfigResource| {
+        let is_deleted_topic = |resource: &ConfigResource| {
             resource.type_ == ConfigResourceType::Topic
                 && next.topics.topic(&resource.name).is_none()
         };
-        delta.configs.retain(|resource| !is_of_deleted(resource));
+        delta.configs.retain(|resource| !is_deleted_topic(resource));
+
         delta.features = image.features != next.features;
         delta.client_quotas = image.client_quotas != next.client_quotas;
         delta.producer_ids = image.producer_ids != next.producer_ids;

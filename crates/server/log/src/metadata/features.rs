@@ -83,9 +83,8 @@ impl MetadataVersion {
 
     /// Like [`MetadataVersion::name`], but also covers the unstable, unreleased level.
     pub fn name_of_any(self) -> Option<&'static str> {
-        self.name().or_else(|| {
-            (self == MetadataVersion::UNSTABLE.0).then_some(MetadataVersion::UNSTABLE.1)
-        })
+        let (unstable, unstable_name) = MetadataVersion::UNSTABLE;
+        self.name().or((self == unstable).then_some(unstable_name))
     }
 
     /// Returns all levels and their names, oldest first, including the unstable level.
@@ -100,18 +99,22 @@ impl MetadataVersion {
     /// Returns the level with this name (`4.1-IV0`), or the last level of a release (`4.1`,
     /// `4.1.1`). Source: `fromVersionString`.
     pub fn from_release(text: &str) -> Option<MetadataVersion> {
-        let words: Vec<&str> = text.trim_end_matches('.').split('.').collect();
-        let release = if words.len() > 2 {
-            words[..2].join(".")
+        let parts: Vec<&str> = text.trim_end_matches('.').split('.').collect();
+        let release = if parts.len() > 2 {
+            parts[..2].join(".")
         } else {
             text.to_owned()
         };
         if let Some((level, _)) = MetadataVersion::all().find(|(_, name)| *name == release) {
             return Some(level);
         }
-        let of_release = |name: &str| name.split_once('-').is_some_and(|(of, _)| of == release);
+
+        let is_of_release = |name: &str| {
+            name.split_once('-')
+                .is_some_and(|(prefix, _)| prefix == release)
+        };
         MetadataVersion::all()
-            .filter(|(level, name)| of_release(name) && *level <= LATEST_METADATA_VERSION)
+            .filter(|(level, name)| is_of_release(name) && *level <= LATEST_METADATA_VERSION)
             .map(|(level, _)| level)
             .last()
     }
@@ -261,7 +264,7 @@ impl Feature {
     pub fn dependencies_of(&self, level: i16) -> impl Iterator<Item = (&'static str, i16)> {
         self.dependencies
             .iter()
-            .filter(move |(of, ..)| *of == level)
+            .filter(move |(dependent_level, ..)| *dependent_level == level)
             .map(|&(_, name, needed)| (name, needed))
     }
 }

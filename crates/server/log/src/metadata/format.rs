@@ -19,7 +19,7 @@ use crate::raft::snapshot::{Snapshot, SnapshotId};
 use crate::raft::voters::{KRAFT_VERSIONS, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::log_dirs::CLUSTER_METADATA_DIR;
+use crate::storage::log_dirs::{CLUSTER_METADATA_DIR, java_date};
 use crate::storage::meta_properties::{META_PROPERTIES, MetaProperties};
 
 /// The name of the file with a new cluster's bootstrap metadata records.
@@ -45,9 +45,15 @@ pub struct FormatOptions {
 pub enum FormatError {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("{path} is not formatted, but other log directories are; is a disk not mounted?", path = path.display())]
+    #[error(
+        "{path} is not formatted, but other log directories are; is a disk not mounted?",
+        path = path.display()
+    )]
     PartlyFormatted { path: PathBuf },
-    #[error("{path} holds logs but no {META_PROPERTIES}; refusing to format it", path = path.display())]
+    #[error(
+        "{path} holds logs but no {META_PROPERTIES}; refusing to format it",
+        path = path.display()
+    )]
     HoldsLogs { path: PathBuf },
     #[error("cannot write {what}: {reason}")]
     Unwritable { what: &'static str, reason: String },
@@ -62,19 +68,19 @@ pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatEr
         .filter(|dir| !is_formatted(dir))
         .collect();
 
-    match missing.first() {
-        None => return Ok(false),
-        Some(_) if missing.len() < options.log_dirs.len() => {
+    if missing.is_empty() {
+        return Ok(false);
+    }
+    if missing.len() < options.log_dirs.len() {
+        for dir in missing {
             // An unreadable directory might already be formatted. It goes offline when it is
             // opened.
-            let is_absent = |dir: &&&PathBuf| fs::size(&dir.join(META_PROPERTIES)).is_ok();
-            return missing.iter().find(is_absent).map_or(Ok(false), |path| {
-                Err(FormatError::PartlyFormatted {
-                    path: path.to_path_buf(),
-                })
-            });
+            let is_readable = fs::size(&dir.join(META_PROPERTIES)).is_ok();
+            if is_readable {
+                return Err(FormatError::PartlyFormatted { path: dir.clone() });
+            }
         }
-        Some(_) => {}
+        return Ok(false);
     }
 
     for dir in &options.log_dirs {
@@ -165,45 +171,22 @@ impl Formatting {
     /// Formats the directories crash-safely: all files are written to every directory before any
     /// directory is atomically marked as formatted.
     pub fn write(&self, directories: &[NewDirectory]) -> Result<(), FormatError> {
-        let now_ms = self.now_ms;
-        let unwritable = |what| {
-            move |error: crate::raft::control::RaftRecordError| FormatError::Unwritable {
-                what,
-                reason: error.to_string(),
-            }
-        };
-        let values: Result<Vec<_>, _> = self
-            .bootstrap
-            .iter()
-            .map(VersionedRecord::to_value)
-            .collect();
-        let values = values.map_err(|error| FormatError::Unwritable {
-            what: BOOTSTRAP,
-            reason: error.to_string(),
-        })?;
-        let bootstrap = Snapshot {
-            values,
-            ..Snapshot::default()
-        };
-        let bootstrap = bootstrap
-            .to_bytes(0, now_ms)
-            .map_err(unwritable(BOOTSTRAP))?;
+        let bootstrap = self.bootstrap_bytes()?;
 
         // All new files become durable together. Then one rename per directory marks it as
         // formatted.
         let mut unsynced: Vec<PathBuf> = Vec::new();
         let mut renames: Vec<(PathBuf, PathBuf)> = Vec::new();
-        let date = format_java_date(now_ms);
+        let date = java_date(self.now_ms);
 
         for directory in directories {
             let dir = &directory.path;
             fs::create_dir_all(dir)?;
             fs::write(&dir.join(BOOTSTRAP), &bootstrap)?;
-            let cluster_id = self.cluster_id.clone();
-            let node_id = self.node_id;
+
             let meta = MetaProperties {
-                cluster_id,
-                node_id,
+                cluster_id: self.cluster_id.clone(),
+                node_id: self.node_id,
                 directory_id: Some(directory.id),
             };
             let path = dir.join(META_PROPERTIES);
@@ -212,61 +195,82 @@ impl Formatting {
             unsynced.extend([dir.join(BOOTSTRAP), tmp.clone()]);
             renames.push((tmp, path));
 
-            if let (true, Some(voters)) = (directory.is_metadata, &self.voters) {
+            if directory.is_metadata
+                && let Some(voters) = &self.voters
+            {
                 let metadata_dir = dir.join(CLUSTER_METADATA_DIR);
-                fs::create_dir_all(&metadata_dir)?;
-                let first = Snapshot {
-                    last_contained_log_timestamp_ms: now_ms,
-                    kraft_version: self.kraft_version,
-                    voters: Some(voters.clone()),
-                    values: Vec::new(),
-                };
-                let first = first
-                    .to_bytes(0, now_ms)
-                    .map_err(unwritable("the first snapshot"))?;
-                let path = metadata_dir.join(
-                    SnapshotId {
-                        end_offset: 0,
-                        epoch: 0,
-                    }
-                    .file_name(),
-                );
-
-                // An earlier attempt may have left this file, which is read-only.
-                fs::remove_file(&path)?;
-                fs::write(&path, &first)?;
-                fs::make_read_only(&path)?;
-                unsynced.extend([path, metadata_dir]);
+                let snapshot_path = self.write_first_snapshot(&metadata_dir, voters)?;
+                unsynced.extend([snapshot_path, metadata_dir]);
             }
         }
 
         // Also sync the parents, so that all directories exist before any is marked as formatted.
-        let mut dirs: Vec<&Path> = directories
+        let dirs: Vec<&Path> = directories
             .iter()
             .map(|directory| directory.path.as_path())
             .collect();
-        dirs.extend(
-            directories
-                .iter()
-                .filter_map(|directory| directory.path.parent())
-                .filter(|parent| !parent.as_os_str().is_empty()),
-        );
-        dirs.sort_unstable();
-        dirs.dedup();
-        unsynced.extend(dirs.iter().map(|dir| dir.to_path_buf()));
+        let mut dirs_and_parents: Vec<&Path> = dirs
+            .iter()
+            .filter_map(|dir| dir.parent())
+            .filter(|parent| !parent.as_os_str().is_empty())
+            .collect();
+        dirs_and_parents.extend(&dirs);
+        dirs_and_parents.sort_unstable();
+        dirs_and_parents.dedup();
+        unsynced.extend(dirs_and_parents.iter().map(|dir| dir.to_path_buf()));
         fs::sync_together(&unsynced)?;
 
         for (tmp, path) in &renames {
             fs::rename_unsynced(tmp, path)?;
         }
-
-        fs::sync_together(
-            &directories
-                .iter()
-                .map(|directory| directory.path.as_path())
-                .collect::<Vec<_>>(),
-        )?;
+        fs::sync_together(&dirs)?;
         Ok(())
+    }
+
+    /// Returns the content of [`BOOTSTRAP`].
+    fn bootstrap_bytes(&self) -> Result<Vec<u8>, FormatError> {
+        let values = self
+            .bootstrap
+            .iter()
+            .map(VersionedRecord::to_value)
+            .collect::<Result<_, _>>()
+            .map_err(|error| unwritable(BOOTSTRAP, error))?;
+        let snapshot = Snapshot {
+            values,
+            ..Snapshot::default()
+        };
+        snapshot
+            .to_bytes(0, self.now_ms)
+            .map_err(|error| unwritable(BOOTSTRAP, error))
+    }
+
+    /// Writes the snapshot with the initial voters, without a sync, and returns its path.
+    fn write_first_snapshot(
+        &self,
+        metadata_dir: &Path,
+        voters: &VoterSet,
+    ) -> Result<PathBuf, FormatError> {
+        fs::create_dir_all(metadata_dir)?;
+        let snapshot = Snapshot {
+            last_contained_log_timestamp_ms: self.now_ms,
+            kraft_version: self.kraft_version,
+            voters: Some(voters.clone()),
+            values: Vec::new(),
+        };
+        let content = snapshot
+            .to_bytes(0, self.now_ms)
+            .map_err(|error| unwritable("the first snapshot", error))?;
+        let id = SnapshotId {
+            end_offset: 0,
+            epoch: 0,
+        };
+        let path = metadata_dir.join(id.file_name());
+
+        // An earlier attempt may have left this file, which is read-only.
+        fs::remove_file(&path)?;
+        fs::write(&path, &content)?;
+        fs::make_read_only(&path)?;
+        Ok(path)
     }
 }
 
@@ -325,9 +329,11 @@ pub fn serve_bootstrap_records(is_ephemeral: bool, random: &mut Random) -> Vec<V
     records
 }
 
-fn format_java_date(now_ms: i64) -> String {
-    let timestamp = jiff::Timestamp::from_millisecond(now_ms).unwrap_or_default();
-    timestamp.strftime("%a %b %d %H:%M:%S UTC %Y").to_string()
+fn unwritable(what: &'static str, error: impl ToString) -> FormatError {
+    FormatError::Unwritable {
+        what,
+        reason: error.to_string(),
+    }
 }
 
 #[cfg(test)]
@@ -368,10 +374,7 @@ mod tests {
             MetaProperties::read(&dir.path().join("a")).expect("read"),
             Some(a)
         );
-        assert_eq!(
-            format_java_date(1_795_429_724_112),
-            "Mon Nov 23 10:28:44 UTC 2026"
-        );
+        assert_eq!(java_date(1_795_429_724_112), "Mon Nov 23 10:28:44 UTC 2026");
     }
 
     #[test]

@@ -264,18 +264,18 @@ impl PartitionRegistration {
         self.directories.get(index).copied()
     }
 
-    /// Returns the replicas whose directory is offline or whose broker fails the `there` predicate.
+    /// Returns the replicas whose directory is offline or whose broker is not `is_available`.
     pub fn offline_replicas(
         &self,
         cluster: &ClusterImage,
-        there: impl Fn(&BrokerRegistration) -> bool,
+        is_available: impl Fn(&BrokerRegistration) -> bool,
     ) -> Vec<i32> {
-        let is_offline = |place: usize, replica: i32| {
+        let is_offline = |index: usize, replica: i32| {
             cluster.broker(replica).is_none_or(|broker| {
-                !there(broker)
+                !is_available(broker)
                     || self
                         .directories
-                        .get(place)
+                        .get(index)
                         .is_some_and(|&directory| !broker.has_online_directory(directory))
             })
         };
@@ -283,7 +283,7 @@ impl PartitionRegistration {
             .replicas
             .iter()
             .enumerate()
-            .filter(|&(place, &replica)| is_offline(place, replica));
+            .filter(|&(index, &replica)| is_offline(index, replica));
         offline.map(|(_, &replica)| replica).collect()
     }
 
@@ -367,6 +367,8 @@ impl TopicsImage {
         let Some(topic) = self.by_name.get_mut(&by_id.name) else {
             return;
         };
+
+        // With this second reference, `make_mut` would always copy the topic.
         drop(by_id);
         Arc::make_mut(topic)
             .partitions

@@ -85,7 +85,8 @@ impl MetadataLoader {
         for record in batch.records {
             match record {
                 MetadataRecord::BeginTransaction(_) => {
-                    if self.transaction.replace(self.delta.clone()).is_some() {
+                    let unfinished = self.transaction.replace(self.delta.clone());
+                    if unfinished.is_some() {
                         return Err(ReplayError::Transaction("BeginTransactionRecord"));
                     }
                 }
@@ -100,16 +101,15 @@ impl MetadataLoader {
                         .take()
                         .ok_or(ReplayError::Transaction("AbortTransactionRecord"))?;
                 }
-                record => self
-                    .transaction
-                    .as_mut()
-                    .unwrap_or(&mut self.delta)
-                    .replay(record)?,
+                record => match &mut self.transaction {
+                    Some(transaction) => transaction.replay(record)?,
+                    None => self.delta.replay(record)?,
+                },
             }
         }
 
-        let last = batch.base_offset + batch.records.len() as i64 - 1;
-        self.passed(last, batch.epoch, batch.timestamp_ms);
+        let last_offset = batch.base_offset + batch.records.len() as i64 - 1;
+        self.passed(last_offset, batch.epoch, batch.timestamp_ms);
         Ok(())
     }
 

@@ -47,7 +47,10 @@ struct RecordType {
 }
 
 macro_rules! records {
-    ($(#[$attribute:meta])* enum $enum:ident; $($variant:ident $message:ident $key:literal $name:literal),* $(,)?) => {
+    (
+        $(#[$attribute:meta])* enum $enum:ident;
+        $($variant:ident $message:ident $key:literal $name:literal),* $(,)?
+    ) => {
         $(#[$attribute])*
         #[derive(Debug, Clone, PartialEq)]
         pub enum $enum {
@@ -65,7 +68,11 @@ macro_rules! records {
         impl $enum {
             fn variant_type(&self) -> RecordType {
                 match self {
-                    $($enum::$variant(_) => RecordType { key: $key, name: $name, highest_version: $message::VERSIONS.max },)*
+                    $($enum::$variant(_) => RecordType {
+                        key: $key,
+                        name: $name,
+                        highest_version: $message::VERSIONS.max,
+                    },)*
                 }
             }
 
@@ -89,7 +96,8 @@ macro_rules! records {
             fn read_variant(value: Bytes) -> Result<($enum, i16), RecordError> {
                 let (key, version, body) = read_frame(value)?;
                 match key {
-                    $($key => decode::<$message>(version, body).map(|(record, version)| (record.into(), version)),)*
+                    $($key => decode::<$message>(version, body)
+                        .map(|(record, version)| (record.into(), version)),)*
                     _ => Err(RecordError::UnknownType(key)),
                 }
             }
@@ -123,7 +131,8 @@ records! {
     RemoveAccessControlEntry RemoveAccessControlEntryRecord 19 "REMOVE_ACCESS_CONTROL_ENTRY_RECORD",
     NoOp NoOpRecord 20 "NO_OP_RECORD",
     ZkMigrationState ZkMigrationStateRecord 21 "ZK_MIGRATION_STATE_RECORD",
-    RemoveUserScramCredential RemoveUserScramCredentialRecord 22 "REMOVE_USER_SCRAM_CREDENTIAL_RECORD",
+    RemoveUserScramCredential RemoveUserScramCredentialRecord 22
+        "REMOVE_USER_SCRAM_CREDENTIAL_RECORD",
     BeginTransaction BeginTransactionRecord 23 "BEGIN_TRANSACTION_RECORD",
     EndTransaction EndTransactionRecord 24 "END_TRANSACTION_RECORD",
     AbortTransaction AbortTransactionRecord 25 "ABORT_TRANSACTION_RECORD",
@@ -220,18 +229,18 @@ impl MetadataRecord {
 
     /// Returns the record's value, with its body at `version`.
     pub fn to_value(&self, version: i16) -> Result<Bytes, EncodeError> {
-        self.later().map_or_else(
-            || self.variant_value(version),
-            |later| later.variant_value(version),
-        )
+        match self.later() {
+            Some(later) => later.variant_value(version),
+            None => self.variant_value(version),
+        }
     }
 
     /// Returns the record's body as Kafka's tools print it.
     pub fn to_json(&self, version: i16) -> serde_json::Value {
-        self.later().map_or_else(
-            || self.variant_json(version),
-            |later| later.variant_json(version),
-        )
+        match self.later() {
+            Some(later) => later.variant_json(version),
+            None => self.variant_json(version),
+        }
     }
 
     /// Returns the number of the record's type.
@@ -307,7 +316,8 @@ mod tests {
         ),
         (
             "PARTITION_RECORD",
-            "0103020000000073dcac0907294e3ab25fbc90deb6e70202000000010200000001010100000001000000000000000002020e9e9ef12b431e9bc225c73c1c489500",
+            "0103020000000073dcac0907294e3ab25fbc90deb6e7020200000001020000000101010000000100\
+             0000000000000002020e9e9ef12b431e9bc225c73c1c489500",
         ),
         (
             "PARTITION_CHANGE_RECORD",
@@ -339,7 +349,8 @@ mod tests {
         ),
         (
             "CLIENT_QUOTA_RECORD",
-            "010e00030a636c69656e742d69640000057573657206616c696365001370726f64756365725f627974655f7261746540900000000000000000",
+            "010e00030a636c69656e742d69640000057573657206616c696365001370726f64756365725f6279\
+             74655f7261746540900000000000000000",
         ),
         (
             "ACCESS_CONTROL_ENTRY_RECORD",

@@ -67,37 +67,31 @@ impl MetadataDelta {
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::RegisterBroker(record) => self.register_broker(record),
-            MetadataRecord::UnregisterBroker(record) => return self.unregister_broker(record),
-            MetadataRecord::Topic(record) => return self.topic(record),
-            MetadataRecord::Partition(record) => return self.partition(record),
-            MetadataRecord::Config(record) => return self.config(record),
-            MetadataRecord::PartitionChange(record) => return self.replay_partition_change(record),
+            MetadataRecord::UnregisterBroker(record) => self.unregister_broker(record)?,
+            MetadataRecord::Topic(record) => self.replay_topic(record)?,
+            MetadataRecord::Partition(record) => self.replay_partition(record)?,
+            MetadataRecord::Config(record) => self.replay_config(record)?,
+            MetadataRecord::PartitionChange(record) => self.replay_partition_change(record)?,
             MetadataRecord::FenceBroker(record) => {
-                return self.change_broker(
-                    "FenceBrokerRecord",
-                    record.id,
-                    record.epoch,
-                    |broker| broker.fenced = true,
-                );
+                self.change_broker("FenceBrokerRecord", record.id, record.epoch, |broker| {
+                    broker.fenced = true
+                })?;
             }
             MetadataRecord::UnfenceBroker(record) => {
-                return self.change_broker(
-                    "UnfenceBrokerRecord",
-                    record.id,
-                    record.epoch,
-                    |broker| broker.fenced = false,
-                );
+                self.change_broker("UnfenceBrokerRecord", record.id, record.epoch, |broker| {
+                    broker.fenced = false
+                })?;
             }
-            MetadataRecord::RemoveTopic(record) => return self.remove_topic(record),
+            MetadataRecord::RemoveTopic(record) => self.remove_topic(record)?,
             MetadataRecord::DelegationToken(record) => self.replay_delegation_token(record),
             MetadataRecord::UserScramCredential(record) => self.replay_scram_credential(record),
-            MetadataRecord::FeatureLevel(record) => return self.feature_level(record),
+            MetadataRecord::FeatureLevel(record) => self.replay_feature_level(record)?,
             MetadataRecord::ClientQuota(record) => self.replay_client_quota(record),
-            MetadataRecord::ProducerIds(record) => return self.replay_producer_ids(record),
+            MetadataRecord::ProducerIds(record) => self.replay_producer_ids(record)?,
             MetadataRecord::BrokerRegistrationChange(record) => {
-                return self.replay_registration_change(record);
+                self.replay_registration_change(record)?
             }
-            MetadataRecord::AccessControlEntry(record) => return self.replay_acl(record),
+            MetadataRecord::AccessControlEntry(record) => self.replay_acl(record)?,
             MetadataRecord::RemoveAccessControlEntry(record) => {
                 self.acls = true;
                 self.next
@@ -118,7 +112,7 @@ impl MetadataDelta {
                 self.next.delegation_tokens.tokens.remove(&record.token_id);
             }
             MetadataRecord::RegisterController(record) => self.register_controller(record),
-            MetadataRecord::ClearElr(record) => return self.clear_elr(record),
+            MetadataRecord::ClearElr(record) => self.clear_elr(record)?,
             MetadataRecord::ZkMigrationState(record) => {
                 self.next.features.zk_migration_state = record.zk_migration_state
             }
@@ -137,7 +131,7 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn topic(&mut self, record: &TopicRecord) -> Result<(), ReplayError> {
+    fn replay_topic(&mut self, record: &TopicRecord) -> Result<(), ReplayError> {
         let topics = &mut self.next.topics;
         if topics.topic(&record.name).is_some() || topics.topic_by_id(record.topic_id).is_some() {
             return Err(ReplayError::DuplicateTopic {
@@ -145,6 +139,7 @@ impl MetadataDelta {
                 topic_id: record.topic_id,
             });
         }
+
         topics.insert(TopicImage {
             name: record.name.clone(),
             id: record.topic_id,
@@ -162,6 +157,7 @@ impl MetadataDelta {
         let topic = self.next.topics.remove(record.topic_id).ok_or(unknown)?;
         self.topics.remove(&record.topic_id);
         self.deleted_topics.insert(record.topic_id);
+
         let resource = ConfigResource::topic(&topic.name);
         self.next.configs.by_resource.remove(&resource);
         self.configs.remove(&resource);
@@ -188,7 +184,7 @@ impl MetadataDelta {
         self.next.topics.put_partition(topic_id, index, partition);
     }
 
-    fn partition(&mut self, record: &PartitionRecord) -> Result<(), ReplayError> {
+    fn replay_partition(&mut self, record: &PartitionRecord) -> Result<(), ReplayError> {
         self.require_topic("PartitionRecord", record.topic_id)?;
         let mut directories = record.directories.clone();
         if directories.is_empty() {
@@ -218,14 +214,13 @@ impl MetadataDelta {
     ) -> Result<(), ReplayError> {
         let topic = self.require_topic("PartitionChangeRecord", record.topic_id)?;
         let Some(partition) = topic.partition(record.partition_id) else {
-            let topic = topic.name.clone();
-            let partition = record.partition_id;
             return Err(ReplayError::UnknownPartition {
                 record: "PartitionChangeRecord",
-                topic,
-                partition,
+                topic: topic.name.clone(),
+                partition: record.partition_id,
             });
         };
+
         let changed = merge(partition, record)?;
         if is_maybe_unclean_election(partition, &changed) {
             self.possibly_unclean_elections
@@ -243,12 +238,12 @@ impl MetadataDelta {
                 record: "ClearElrRecord",
                 name: record.topic_name.clone(),
             };
-            vec![Arc::clone(
-                self.next
-                    .topics
-                    .topic(&record.topic_name)
-                    .ok_or_else(unknown)?,
-            )]
+            let topic = self
+                .next
+                .topics
+                .topic(&record.topic_name)
+                .ok_or_else(unknown)?;
+            vec![Arc::clone(topic)]
         };
 
         for topic in topics {
@@ -267,7 +262,7 @@ impl MetadataDelta {
         Ok(())
     }
 
-    fn config(&mut self, record: &ConfigRecord) -> Result<(), ReplayError> {
+    fn replay_config(&mut self, record: &ConfigRecord) -> Result<(), ReplayError> {
         let Some(type_) = ConfigResourceType::from_code(record.resource_type) else {
             let value = i64::from(record.resource_type);
             return Err(ReplayError::UnknownValue {
@@ -309,7 +304,10 @@ impl MetadataDelta {
             port: endpoint.port,
             security_protocol: endpoint.security_protocol,
         });
-        let features = record.features.iter();
+        let features = record.features.iter().map(|feature| {
+            let levels = (feature.min_supported_version, feature.max_supported_version);
+            (feature.name.clone(), levels)
+        });
         let mut directories = record.log_dirs.clone();
         directories.sort_unstable();
 
@@ -318,22 +316,15 @@ impl MetadataDelta {
             epoch: record.broker_epoch,
             incarnation_id: record.incarnation_id,
             listeners: listeners.collect(),
-            supported_features: features
-                .map(|f| {
-                    (
-                        f.name.clone(),
-                        (f.min_supported_version, f.max_supported_version),
-                    )
-                })
-                .collect(),
+            supported_features: features.collect(),
             rack: record.rack.clone(),
             fenced: record.fenced,
             in_controlled_shutdown: record.in_controlled_shutdown,
             directories,
             cordoned_directories: record.cordoned_log_dirs.clone(),
         };
-        self.brokers.insert(broker.id);
 
+        self.brokers.insert(broker.id);
         self.next
             .cluster
             .brokers
@@ -372,6 +363,7 @@ impl MetadataDelta {
             .broker(id)
             .filter(|broker| broker.epoch == epoch);
         let broker = broker.ok_or(ReplayError::UnknownBroker { record, id, epoch })?;
+
         let mut changed = BrokerRegistration::clone(broker);
         change(&mut changed);
         if changed != **broker {
@@ -430,31 +422,27 @@ impl MetadataDelta {
             port: endpoint.port,
             security_protocol: endpoint.security_protocol,
         });
-        let features = record.features.iter();
+        let features = record.features.iter().map(|feature| {
+            let levels = (feature.min_supported_version, feature.max_supported_version);
+            (feature.name.clone(), levels)
+        });
 
         let controller = ControllerRegistration {
             id: record.controller_id,
             incarnation_id: record.incarnation_id,
             zk_migration_ready: record.zk_migration_ready,
             listeners: listeners.collect(),
-            supported_features: features
-                .map(|f| {
-                    (
-                        f.name.clone(),
-                        (f.min_supported_version, f.max_supported_version),
-                    )
-                })
-                .collect(),
+            supported_features: features.collect(),
         };
-        self.controllers.insert(controller.id);
 
+        self.controllers.insert(controller.id);
         self.next
             .cluster
             .controllers
             .insert(controller.id, Arc::new(controller));
     }
 
-    fn feature_level(&mut self, record: &FeatureLevelRecord) -> Result<(), ReplayError> {
+    fn replay_feature_level(&mut self, record: &FeatureLevelRecord) -> Result<(), ReplayError> {
         let name = record.name.as_str();
         let level = record.feature_level;
 
@@ -467,14 +455,11 @@ impl MetadataDelta {
         if let Some(supported) = features::supported(name)
             && !supported.contains(level)
         {
-            let name = name.to_owned();
-            let min = supported.min;
-            let max = supported.max;
             return Err(ReplayError::UnsupportedFeatureLevel {
-                name,
+                name: name.to_owned(),
                 level,
-                min,
-                max,
+                min: supported.min,
+                max: supported.max,
             });
         }
 
@@ -611,11 +596,9 @@ pub fn merge(
     if let Some(replicas) = &record.replicas {
         changed.replicas = replicas.clone();
     }
-
     if let Some(directories) = &record.directories {
         changed.directories = directories.clone();
     }
-
     if changed.directories.len() != changed.replicas.len() {
         changed.directories = vec![directory::MIGRATING; changed.replicas.len()];
     }
@@ -623,11 +606,9 @@ pub fn merge(
     if let Some(isr) = &record.isr {
         changed.isr = isr.clone();
     }
-
     if let Some(removing) = &record.removing_replicas {
         changed.removing_replicas = removing.clone();
     }
-
     if let Some(adding) = &record.adding_replicas {
         changed.adding_replicas = adding.clone();
     }
@@ -636,7 +617,7 @@ pub fn merge(
         changed.leader = record.leader;
         changed.leader_epoch += 1;
     }
-
+    // -1 keeps the state.
     if record.leader_recovery_state != -1 {
         changed.leader_recovery_state =
             recovery_state("PartitionChangeRecord", record.leader_recovery_state)?;
@@ -645,7 +626,6 @@ pub fn merge(
     if let Some(elr) = &record.eligible_leader_replicas {
         changed.elr = elr.clone();
     }
-
     if let Some(last_known) = &record.last_known_elr {
         changed.last_known_elr = last_known.clone();
     }

@@ -24,13 +24,9 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
     }
 
     if version.has_controller_registration() {
-        records.extend(
-            image
-                .cluster
-                .controllers
-                .values()
-                .map(|controller| controller_record(controller)),
-        );
+        for controller in image.cluster.controllers.values() {
+            records.push(controller_record(controller));
+        }
     }
 
     for topic in image.topics.iter() {
@@ -40,28 +36,21 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
             ..Default::default()
         };
         records.push(VersionedRecord::new(record, 0));
-        records.extend(
-            topic
-                .partitions
-                .iter()
-                .map(|(&index, partition)| partition_record(topic.id, index, partition, version)),
-        );
+        for (&index, partition) in &topic.partitions {
+            records.push(partition_record(topic.id, index, partition, version));
+        }
     }
 
     for (resource, configs) in image.configs.iter() {
-        records.extend(
-            configs
-                .iter()
-                .map(|(name, value)| config_record(resource, name, value)),
-        );
+        for (name, value) in configs.iter() {
+            records.push(config_record(resource, name, value));
+        }
     }
 
     for (entity, quotas) in &image.client_quotas.entities {
-        records.extend(
-            quotas
-                .iter()
-                .map(|(key, &value)| quota_record(entity, key, value)),
-        );
+        for (key, &value) in quotas.iter() {
+            records.push(quota_record(entity, key, value));
+        }
     }
 
     if let Some(next_producer_id) = image.producer_ids.next_producer_id {
@@ -76,34 +65,24 @@ pub fn records(image: &MetadataImage) -> Vec<VersionedRecord> {
 
     records.extend(image.acls.entries.values().map(|entry| acl_record(entry)));
     if version.has_scram() {
-        records.extend(
-            image
-                .scram
-                .credentials
-                .iter()
-                .map(|((mechanism, name), credential)| {
-                    let record = UserScramCredentialRecord {
-                        name: name.clone(),
-                        mechanism: *mechanism,
-                        salt: credential.salt.clone(),
-                        stored_key: credential.stored_key.clone(),
-                        server_key: credential.server_key.clone(),
-                        iterations: credential.iterations,
-                        ..Default::default()
-                    };
-                    VersionedRecord::new(record, 0)
-                }),
-        );
+        for ((mechanism, name), credential) in &image.scram.credentials {
+            let record = UserScramCredentialRecord {
+                name: name.clone(),
+                mechanism: *mechanism,
+                salt: credential.salt.clone(),
+                stored_key: credential.stored_key.clone(),
+                server_key: credential.server_key.clone(),
+                iterations: credential.iterations,
+                ..Default::default()
+            };
+            records.push(VersionedRecord::new(record, 0));
+        }
     }
 
     if version.has_delegation_tokens() {
-        records.extend(
-            image
-                .delegation_tokens
-                .tokens
-                .values()
-                .map(|token| token_record(token)),
-        );
+        for token in image.delegation_tokens.tokens.values() {
+            records.push(token_record(token));
+        }
     }
 
     records
@@ -120,14 +99,12 @@ fn push_feature_records(image: &FeaturesImage, records: &mut Vec<VersionedRecord
     for (name, feature_level) in
         std::iter::once((features::METADATA_VERSION, metadata_version)).chain(others)
     {
-        records.push(VersionedRecord::new(
-            FeatureLevelRecord {
-                name: name.to_owned(),
-                feature_level,
-                ..Default::default()
-            },
-            0,
-        ));
+        let record = FeatureLevelRecord {
+            name: name.to_owned(),
+            feature_level,
+            ..Default::default()
+        };
+        records.push(VersionedRecord::new(record, 0));
     }
 }
 
