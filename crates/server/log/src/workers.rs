@@ -81,16 +81,14 @@ fn runtime_builder(workers: usize) -> Builder {
 impl Workers {
     /// Starts a runtime with the default worker count plus a spare. Stop it with [`Workers::stop`].
     pub fn start() -> io::Result<Runtime> {
-        let chosen = std::env::var("TOKIO_WORKER_THREADS")
-            .ok()
-            .map(|count| count.parse::<NonZero<usize>>())
-            .transpose();
-        let chosen = chosen
-            .map_err(|_| io::Error::other("TOKIO_WORKER_THREADS must be a number above 0"))?;
-        let count = chosen
-            .or_else(|| std::thread::available_parallelism().ok())
-            .map_or(1, NonZero::get);
-        let runtime = runtime_builder(count + 1).build()?;
+        let count = match std::env::var("TOKIO_WORKER_THREADS") {
+            Ok(count) => count
+                .parse::<NonZero<usize>>()
+                .map_err(|_| io::Error::other("TOKIO_WORKER_THREADS must be a number above 0"))?,
+            Err(_) => std::thread::available_parallelism().unwrap_or(NonZero::<usize>::MIN),
+        };
+        let runtime = runtime_builder(count.get() + 1).build()?;
+
         let new = || Workers {
             runtime: runtime.handle().clone(),
             state: Mutex::default(),
@@ -108,6 +106,7 @@ impl Workers {
     /// could panic on a timer. The runtime is left running if such a poll may be in progress.
     pub fn stop(runtime: Runtime, timeout: Duration) {
         const STEPS: u32 = 100;
+
         IS_STOPPED.store(true, Ordering::SeqCst);
         if let Some(workers) = WORKERS
             .get()
@@ -115,6 +114,7 @@ impl Workers {
         {
             workers.release();
         }
+
         for _ in 0..STEPS {
             if POLLS_WITHOUT_WORKER.load(Ordering::SeqCst) == 0 && !is_any_stalled() {
                 return runtime.shutdown_timeout(timeout);
@@ -158,9 +158,8 @@ impl Workers {
     fn enqueue(&'static self, task: Option<Weak<dyn Pollable>>) {
         let mut pool = lock(&self.pool);
         pool.due.extend(task);
-        if !pool.due.is_empty()
-            && pool.threads < self.count().max(MIN_POLLERS) + pool.blocked_threads
-        {
+        let max_threads = self.count().max(MIN_POLLERS) + pool.blocked_threads;
+        if !pool.due.is_empty() && pool.threads < max_threads {
             pool.threads += 1;
             drop(pool);
             self.runtime.spawn_blocking(|| self.poll_due_tasks());
@@ -177,7 +176,9 @@ impl Workers {
                 .upgrade()
                 .is_some_and(|task| self.runtime.block_on(async { task.poll_in_pool() }));
             pool = lock(&self.pool);
-            pool.due.extend(is_due.then_some(task));
+            if is_due {
+                pool.due.push_back(task);
+            }
         }
         pool.threads -= 1;
     }
@@ -195,7 +196,8 @@ impl Workers {
     /// Ends an alarm. Call it only when no worker is blocked.
     pub fn calm(&'static self) {
         let mut state = lock(&self.state);
-        if !std::mem::replace(&mut state.is_spare_parked, true) {
+        if !state.is_spare_parked {
+            state.is_spare_parked = true;
             self.runtime.spawn(self.park_spare_worker(state.alarms));
         }
     }
@@ -204,8 +206,10 @@ impl Workers {
     async fn park_spare_worker(&'static self, alarms: u64) {
         // Yielding empties this worker's LIFO slot, which other workers cannot steal from.
         tokio::task::yield_now().await;
+
         // This worker may have been driving I/O and timers. An external spawn wakes another.
         let woken = std::thread::Builder::new().spawn(|| drop(self.runtime.spawn(async {})));
+
         let mut state = lock(&self.state);
         if woken.is_err() {
             state.is_spare_parked = false;
@@ -220,6 +224,7 @@ impl Workers {
 
     fn add(&self, task: Weak<dyn Pollable>) {
         let mut tasks = lock(&self.tasks);
+        // Forget ended tasks instead of growing, and leave room so that this scan stays rare.
         if tasks.len() == tasks.capacity() {
             tasks.retain(|known| known.strong_count() > 0);
             let left = tasks.len();
@@ -306,9 +311,11 @@ impl<T> TaskState<T> {
         let TaskState::Running(work) = self else {
             return true;
         };
-        calls::step(|| work.as_mut().poll(context))
-            .map(|output| *self = TaskState::Ended(Some(output)))
-            .is_ready()
+        let Poll::Ready(output) = calls::step(|| work.as_mut().poll(context)) else {
+            return false;
+        };
+        *self = TaskState::Ended(Some(output));
+        true
     }
 }
 
@@ -324,7 +331,11 @@ impl<T: Send + 'static> Task<T> {
             waker: Mutex::default(),
         });
         // An alarm must not move the tasks of another runtime to this one.
-        if let Some(workers) = Handle::try_current().map_or(WORKERS.get(), |_| Workers::current()) {
+        let workers = match Handle::try_current() {
+            Ok(_) => Workers::current(),
+            Err(_) => WORKERS.get(),
+        };
+        if let Some(workers) = workers {
             workers.add(Arc::<Shared<T>>::downgrade(&shared));
         }
         Task {
@@ -338,9 +349,11 @@ impl<T: Send + 'static> Future for Task<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        if !std::mem::replace(&mut self.has_waker, true) || is_alarmed() {
+        if !self.has_waker || is_alarmed() {
+            self.has_waker = true;
             *lock(&self.shared.waker) = Some(context.waker().clone());
         }
+
         match self.shared.work.try_lock() {
             Ok(mut work) => {
                 if !is_alarmed() && !work.advance(context) {
@@ -353,6 +366,8 @@ impl<T: Send + 'static> Future for Task<T> {
             Err(TryLockError::WouldBlock) => {}
             Err(TryLockError::Poisoned(_)) => panic!("the task has panicked on another thread"),
         }
+
+        // There is an alarm, or a thread of the pool is polling the task.
         Arc::clone(&self.shared).schedule();
         Poll::Pending
     }
@@ -383,11 +398,14 @@ trait Pollable: Send + Sync {
 impl<T: Send + 'static> Pollable for Shared<T> {
     fn wake_spawned_task(&self) {
         let waker = lock(&self.waker).clone();
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 
     fn schedule(self: Arc<Self>) {
-        if let (0, Some(workers)) = (self.wake_ups.fetch_add(1, Ordering::SeqCst), WORKERS.get()) {
+        let was_idle = self.wake_ups.fetch_add(1, Ordering::SeqCst) == 0;
+        if was_idle && let Some(workers) = WORKERS.get() {
             workers.enqueue(Some(Arc::<Self>::downgrade(&self)));
         }
     }
@@ -400,10 +418,11 @@ impl<T: Send + 'static> Pollable for Shared<T> {
                 .try_lock()
                 .is_ok_and(|mut work| !work.advance(&mut Context::from_waker(&waker)))
         };
+
         // The spawned task collects the output or the panic. If it holds the lock, it polls again.
-        if !IS_IN_STALL_MODE.load(Ordering::SeqCst)
-            || !catch_unwind(AssertUnwindSafe(is_pending)).unwrap_or(false)
-        {
+        let stays_in_pool = IS_IN_STALL_MODE.load(Ordering::SeqCst)
+            && catch_unwind(AssertUnwindSafe(is_pending)).unwrap_or(false);
+        if !stays_in_pool {
             self.wake_spawned_task();
         }
         self.wake_ups.fetch_sub(served, Ordering::SeqCst) != served
