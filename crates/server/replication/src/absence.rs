@@ -64,9 +64,10 @@ impl Absence {
     /// Records a response that leaves the follower behind, and returns whether the follower has
     /// been absent since it last caught up.
     pub(crate) fn note_response(&mut self, now_ms: i64, delete_retention_ms: i64) -> bool {
-        let limit_ms = match self.is_first_copy {
-            true => delete_retention_ms.max(MIN_FIRST_COPY_ABSENCE_MS),
-            false => delete_retention_ms,
+        let limit_ms = if self.is_first_copy {
+            delete_retention_ms.max(MIN_FIRST_COPY_ABSENCE_MS)
+        } else {
+            delete_retention_ms
         };
 
         let is_absent = now_ms.saturating_sub(self.present_ms) >= limit_ms;
@@ -98,7 +99,8 @@ pub(crate) fn shows_compaction(records: &[u8], offsets: Range<i64>) -> bool {
             break;
         }
         let header = batch.header();
-        if i64::from(header.record_count) < header.next_offset() - next_offset {
+        let spanned_offsets = header.next_offset() - next_offset;
+        if i64::from(header.record_count) < spanned_offsets {
             return true;
         }
         next_offset = header.next_offset();

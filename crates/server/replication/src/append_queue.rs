@@ -126,16 +126,16 @@ impl AppendQueue {
             return (BatchInspection::Unknown, false);
         };
 
-        let content = match known {
-            Some(content) => *content,
-            None if self.trusts_compressed_batches
+        let can_trust_header = || {
+            self.trusts_compressed_batches
                 && partition.max_decompressed_message_bytes().is_none()
                 && partition
                     .log()
-                    .is_ok_and(|log| log.can_skip_decompression(batch.header())) =>
-            {
-                return (BatchInspection::Trusted, false);
-            }
+                    .is_ok_and(|log| log.can_skip_decompression(batch.header()))
+        };
+        let content = match known {
+            Some(content) => *content,
+            None if can_trust_header() => return (BatchInspection::Trusted, false),
             None => self.inflaters.inspect(batch),
         };
 

@@ -22,7 +22,7 @@ struct RepairStatus {
 
 #[derive(Default)]
 pub struct Repairs {
-    cases: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
+    statuses: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
     /// The partitions that were loaded with unexplained gaps, until the node takes them to check.
     #[doc(hidden)]
     pub logs_with_gaps: Mutex<Vec<TopicPartition>>,
@@ -43,39 +43,44 @@ pub struct Repairs {
 }
 
 impl Repairs {
+    /// Starts tracking the repair of a damaged log, or stops once it is intact.
     pub fn note(&self, topic_partition: &TopicPartition, is_damaged: bool) {
         if is_damaged {
-            self.cases
+            self.statuses
                 .lock()
                 .entry(topic_partition.clone())
                 .or_default();
         } else {
-            self.cases.lock().remove(topic_partition);
+            self.statuses.lock().remove(topic_partition);
         }
     }
 
     /// Records why a repair failed and whether data is lost. Returns whether the advice is new.
     pub fn advise(&self, topic_partition: &TopicPartition, advice: &str, is_lost: bool) -> bool {
-        let mut cases = self.cases.lock();
-        let Some(case) = cases.get_mut(topic_partition) else {
+        let mut statuses = self.statuses.lock();
+        let Some(status) = statuses.get_mut(topic_partition) else {
             return false;
         };
-        case.is_lost = is_lost;
-        case.advice.replace(advice.to_owned()).as_deref() != Some(advice)
+
+        let is_new = status.advice.as_deref() != Some(advice);
+        status.advice = Some(advice.to_owned());
+        status.is_lost = is_lost;
+        is_new
     }
 
     /// Returns whether no other replica could supply the log's damaged records.
     pub(crate) fn is_lost(&self, topic_partition: &TopicPartition) -> bool {
-        self.cases
+        self.statuses
             .lock()
             .get(topic_partition)
-            .is_some_and(|case| case.is_lost)
+            .is_some_and(|status| status.is_lost)
     }
 
     pub fn damaged_logs(&self) -> usize {
-        self.cases.lock().len()
+        self.statuses.lock().len()
     }
 
+    /// Records that log directory `dir` has finished a scrub that covers the first `requests`.
     pub fn note_scrubbed(&self, dir: usize, requests: u64) {
         self.scrubs_answered.lock().insert(dir, requests);
     }
@@ -97,38 +102,10 @@ impl Repairs {
             .min()
             .unwrap_or(scrubs_requested);
 
-        let mut damaged = Vec::new();
-        for log in log_dirs
-            .logs()
-            .iter()
-            .filter(|log| log.has_damage() && !log.dir_health().may_block())
-        {
-            let advice = self
-                .cases
-                .lock()
-                .get(log.topic_partition())
-                .and_then(|case| case.advice.clone());
-            damaged.extend(log.damage().iter().map(|damage| DamagedRange {
-                partition: log.topic_partition().to_string(),
-                description: format!("{} {damage}", damage.path.display()),
-                advice: advice.clone(),
-            }));
-        }
-
-        let [repaired, scrubbed_bytes] =
-            [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
-
-        let stalled = log_dirs.health_by_dir().into_iter().filter(|(_, health)| {
-            health.is_stalled() || (health.is_online() && health.unresponsive_ms() > 0)
-        });
-        let stalled = stalled
-            .map(|(path, _)| {
-                std::path::absolute(&path)
-                    .unwrap_or(path)
-                    .display()
-                    .to_string()
-            })
-            .collect();
+        let damaged = self.damaged_ranges(log_dirs);
+        let repaired = self.repaired.load(Ordering::Relaxed);
+        let scrubbed_bytes = self.scrubbed_bytes.load(Ordering::Relaxed);
+        let stalled = stalled_directories(log_dirs);
 
         let discoveries = subscribe_to_damage();
         let DamageStats {
@@ -153,4 +130,36 @@ impl Repairs {
             ..Default::default()
         }
     }
+
+    fn damaged_ranges(&self, log_dirs: &LogDirs) -> Vec<DamagedRange> {
+        let mut ranges = Vec::new();
+        for log in log_dirs.logs().iter() {
+            if !log.has_damage() || log.dir_health().may_block() {
+                continue;
+            }
+
+            let advice = self
+                .statuses
+                .lock()
+                .get(log.topic_partition())
+                .and_then(|status| status.advice.clone());
+            ranges.extend(log.damage().iter().map(|damage| DamagedRange {
+                partition: log.topic_partition().to_string(),
+                description: format!("{} {damage}", damage.path.display()),
+                advice: advice.clone(),
+            }));
+        }
+        ranges
+    }
+}
+
+/// Returns the absolute paths of the log directories that are stalled or unresponsive.
+fn stalled_directories(log_dirs: &LogDirs) -> Vec<String> {
+    let stalled = log_dirs.health_by_dir().into_iter().filter(|(_, health)| {
+        health.is_stalled() || (health.is_online() && health.unresponsive_ms() > 0)
+    });
+    stalled
+        .map(|(path, _)| std::path::absolute(&path).unwrap_or(path))
+        .map(|path| path.display().to_string())
+        .collect()
 }

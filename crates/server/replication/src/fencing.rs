@@ -15,6 +15,7 @@ pub(super) fn report(broker_id: i32, delta: &MetadataDelta, image: &MetadataImag
     if before.epoch != after.epoch || !delta.changed_brokers().contains(&broker_id) {
         return;
     }
+
     // A paused or partitioned broker may see the fence and unfence in one delta, with no net
     // change.
     let was_fenced_meanwhile = !after.fenced && before == after;

@@ -58,6 +58,7 @@ enum DiskWork {
 struct Rebuilds {
     /// The running rebuild. Dropping the receiver cancels it.
     running: Option<(RebuildCause, oneshot::Receiver<RebuildResult>)>,
+    /// The earliest time of the next attempt to skip ahead.
     next_skip_ms: u64,
     failures: u32,
 }
@@ -69,12 +70,13 @@ struct FollowedPartition {
     caught_up_ms: Option<u64>,
     /// Whether the log is known to continue the leader's. Checked only before the first fetch and
     /// after a truncation, because later the leader may be adding the replica to the ISR.
-    is_start_settled: bool,
+    is_start_verified: bool,
     /// The failures since the last response that could be appended.
     failures: u32,
 }
 
 impl FollowedPartition {
+    /// Appends the records of a response to a fetch at `asked`, and returns the new position.
     fn append(
         &mut self,
         host: &Host,
@@ -100,13 +102,9 @@ impl FollowedPartition {
         self.partition.copy_state.copied(data.high_watermark);
 
         if !records.is_empty() {
-            host.counters.incoming.add(
-                records.len(),
-                self.partition
-                    .registration()
-                    .adding_replicas
-                    .contains(&host.broker_id),
-            );
+            let registration = self.partition.registration();
+            let is_reassigned = registration.adding_replicas.contains(&host.broker_id);
+            host.counters.incoming.add(records.len(), is_reassigned);
         }
 
         if position.fetch_offset >= data.high_watermark {
@@ -119,8 +117,10 @@ impl FollowedPartition {
     /// Returns whether the replication quota applies. It exempts ISR members and followers caught
     /// up within `replica.lag.time.max.ms`: the high watermark, and so producers, wait for them.
     fn is_throttled(&self, host: &Host, now_ms: u64) -> bool {
-        self.caught_up_ms
-            .is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > host.max_lag_ms)
+        let is_lagging = self
+            .caught_up_ms
+            .is_none_or(|at_ms| now_ms.saturating_sub(at_ms) > host.max_lag_ms);
+        is_lagging
             && host.follower_throttle.applies_to(
                 &host.image(),
                 host.broker_id,
@@ -180,11 +180,11 @@ impl FetchStates {
                 partition,
                 leader_epoch,
                 caught_up_ms: None,
-                is_start_settled: false,
+                is_start_verified: false,
                 failures: 0,
             },
         );
-        self.begin(key);
+        self.start_fetching(key);
     }
 
     /// Returns a followed partition and its leader epoch.
@@ -200,7 +200,7 @@ impl FetchStates {
     }
 
     /// Starts fetching a partition at its log end offset, unless it has disk work.
-    fn begin(&mut self, key: PartitionKey) {
+    fn start_fetching(&mut self, key: PartitionKey) {
         if self.busy.contains_key(&key) {
             return;
         }
@@ -208,13 +208,14 @@ impl FetchStates {
             return;
         };
         let position = followed.partition.position(followed.leader_epoch);
-        self.settle(key, position);
+        self.handle_result(key, position);
     }
 
+    /// Stops replicating a partition. The result of its running disk work will be ignored.
     pub(crate) fn leave(&mut self, key: PartitionKey) {
         self.followed.remove(&key);
         self.rebuilds.remove(&key);
-        self.busy.entry(key).and_modify(|it| *it = None);
+        self.busy.entry(key).and_modify(|work| *work = None);
         self.retries.remove(&key);
         self.session.forget(key);
         self.session.order.remove(&key);
@@ -222,7 +223,7 @@ impl FetchStates {
 
     /// Resumes partitions whose disk work or backoff has ended. Returns the milliseconds until the
     /// next call is due.
-    pub(crate) fn retry(&mut self) -> Option<u64> {
+    pub(crate) fn resume_due(&mut self) -> Option<u64> {
         self.resume_after_disk_work();
 
         let now_ms = self.host.clock.monotonic_ms();
@@ -234,7 +235,7 @@ impl FetchStates {
             .collect();
         for key in due {
             self.retries.remove(&key);
-            self.begin(key);
+            self.start_fetching(key);
         }
 
         let awaits_disk = self.busy.keys().any(|key| self.followed.contains_key(key));
@@ -247,14 +248,14 @@ impl FetchStates {
 
     /// Waits for the fsyncs that `flush.messages` requires before the next fetch reports the new
     /// offsets. They started with the appends, so they run concurrently.
-    pub(crate) async fn synced(&mut self) {
+    pub(crate) async fn wait_for_syncs(&mut self) {
         while let Some(key) = self.syncing.pop() {
             let Some(followed) = self.followed.get(&key) else {
                 continue;
             };
             followed.partition.wait_for_follower_sync().await;
             if followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch)) {
-                self.begin(key);
+                self.start_fetching(key);
             } else {
                 // Stop fetching: the fsync failed or the leader epoch changed.
                 self.leave(key);
@@ -262,12 +263,12 @@ impl FetchStates {
         }
     }
 
-    /// Applies one partition's fetch response, and records any follow-up work in `unsettled`.
-    pub(crate) fn take(
+    /// Applies one partition's fetch response, and records any follow-up work in `follow_ups`.
+    pub(crate) fn apply_response(
         &mut self,
         key: PartitionKey,
         data: &PartitionData,
-        unsettled: &mut FollowUps,
+        follow_ups: &mut FollowUps,
     ) {
         let (Some(followed), Some(asked)) =
             (self.followed.get_mut(&key), self.session.position(key))
@@ -275,74 +276,67 @@ impl FetchStates {
             return;
         };
 
-        if !records_of(data).is_empty() {
+        let records = records_of(data);
+        if !records.is_empty() {
             self.session.order.move_to_end(&key);
         }
 
-        let error = ErrorCode::from_code(data.error_code);
-        let result = match error {
-            ErrorCode::None if asked.fetch_offset == PROBE_OFFSET => {
-                return self.restart(
-                    key,
-                    Ok(data.log_start_offset),
-                    Ok(data.diverging_epoch.end_offset),
-                );
-            }
-            // Ignore the rest of the response until the divergence is resolved.
-            ErrorCode::None if data.diverging_epoch.epoch >= 0 => {
-                let leader = EpochEnd {
-                    epoch: data.diverging_epoch.epoch,
-                    end_offset: data.diverging_epoch.end_offset,
-                };
-                return self.set_aside(key, DiskWork::Diverged(leader));
-            }
-            ErrorCode::None => match followed
-                .partition
-                .has_hole(asked.fetch_offset, records_of(data))
-            {
-                Ok(true) => {
-                    let hole = EpochEnd {
-                        epoch: asked.last_fetched_epoch,
-                        end_offset: asked.fetch_offset,
-                    };
-                    return self.set_aside(key, DiskWork::Diverged(hole));
-                }
-                Ok(false) => {
-                    if asked.fetch_offset < data.high_watermark
-                        && let Some(offset) = followed
-                            .partition
-                            .min_skip_offset(records_of(data))
-                            .filter(|offset| *offset < data.high_watermark)
-                        && self.rebuilds.get(&key).is_none_or(|rebuilds| {
-                            rebuilds.next_skip_ms <= self.host.clock.monotonic_ms()
-                        })
-                    {
-                        return unsettled.tiered.push((key, RebuildCause::Behind(offset)));
-                    }
-
-                    if !records_of(data).is_empty()
-                        && followed
-                            .partition
-                            .log()
-                            .is_ok_and(|log| log.has_unsynced_id())
-                    {
-                        unsettled.new_logs += 1;
-                        if unsettled.new_logs > MAX_INLINE_SYNCS {
-                            return self.set_aside(key, DiskWork::SyncTopicId);
-                        }
-                    }
-
-                    followed.append(&self.host, asked, data)
-                }
-                Err(error) => Err(error),
-            },
+        match ErrorCode::from_code(data.error_code) {
+            ErrorCode::None => {}
             ErrorCode::OffsetMovedToTieredStorage => {
-                return unsettled.tiered.push((key, RebuildCause::Moved));
+                return follow_ups.tiered.push((key, RebuildCause::Moved));
             }
-            ErrorCode::OffsetOutOfRange => return unsettled.out_of_range.push(key),
-            error => Err(PartitionAppendError::Refused(error)),
-        };
-        self.settle(key, result);
+            ErrorCode::OffsetOutOfRange => return follow_ups.out_of_range.push(key),
+            error => return self.handle_failure(key, PartitionAppendError::Refused(error)),
+        }
+
+        let diverging = &data.diverging_epoch;
+        if asked.fetch_offset == PROBE_OFFSET {
+            return self.reset(key, Ok(data.log_start_offset), Ok(diverging.end_offset));
+        }
+
+        // Ignore the rest of the response until the divergence is resolved.
+        if diverging.epoch >= 0 {
+            let leader = EpochEnd {
+                epoch: diverging.epoch,
+                end_offset: diverging.end_offset,
+            };
+            return self.start_disk_work(key, DiskWork::Diverged(leader));
+        }
+
+        let partition = &followed.partition;
+        match partition.has_hole(asked.fetch_offset, records) {
+            Ok(false) => {}
+            Ok(true) => {
+                let hole = EpochEnd {
+                    epoch: asked.last_fetched_epoch,
+                    end_offset: asked.fetch_offset,
+                };
+                return self.start_disk_work(key, DiskWork::Diverged(hole));
+            }
+            Err(error) => return self.handle_failure(key, error),
+        }
+
+        // A follower that is far behind may skip the records that are in remote storage.
+        let is_skip_due =
+            |rebuilds: &Rebuilds| rebuilds.next_skip_ms <= self.host.clock.monotonic_ms();
+        if asked.fetch_offset < data.high_watermark
+            && let Some(offset) = partition.min_skip_offset(records)
+            && offset < data.high_watermark
+            && self.rebuilds.get(&key).is_none_or(is_skip_due)
+        {
+            return follow_ups.tiered.push((key, RebuildCause::Behind(offset)));
+        }
+
+        if !records.is_empty() && partition.log().is_ok_and(|log| log.has_unsynced_id()) {
+            follow_ups.new_logs += 1;
+            if follow_ups.new_logs > MAX_INLINE_SYNCS {
+                return self.start_disk_work(key, DiskWork::SyncTopicId);
+            }
+        }
+
+        let result = followed.append(&self.host, asked, data);
+        self.handle_result(key, result);
     }
 
     /// Stops fetching a partition until its rebuild finishes and [`FetchStates::resume`] is called.
@@ -365,11 +359,11 @@ impl FetchStates {
             return;
         };
 
-        let Some((cause, Ok(outcome))) = rebuilds
-            .running
-            .as_mut()
-            .map(|(cause, outcome)| (*cause, outcome.try_recv()))
-        else {
+        let Some((cause, receiver)) = &mut rebuilds.running else {
+            return;
+        };
+        let cause = *cause;
+        let Ok(outcome) = receiver.try_recv() else {
             return;
         };
 
@@ -379,41 +373,40 @@ impl FetchStates {
         } else {
             rebuilds.failures + 1
         };
-
+        let skip_pause_ms = if failures > 1 {
+            SKIP_AFTER_FAILURES_MS
+        } else {
+            SKIP_CHECK_INTERVAL_MS
+        };
         *rebuilds = Rebuilds {
             running: None,
-            next_skip_ms: now_ms
-                + if failures > 1 {
-                    SKIP_AFTER_FAILURES_MS
-                } else {
-                    SKIP_CHECK_INTERVAL_MS
-                },
+            next_skip_ms: now_ms + skip_pause_ms,
             failures,
         };
 
         let Err(problem) = outcome else {
-            return self.begin(key);
+            return self.start_fetching(key);
         };
-
-        let name = followed.partition.topic_partition();
 
         // The first attempt often fails because the remote segment list lags slightly.
         if failures > 1 && failures.is_power_of_two() {
+            let name = followed.partition.topic_partition();
             warn!("{name}: failed to rebuild the log from remote storage, retrying: {problem}");
         }
 
+        // A follower that only wanted to skip ahead can still get its records from the leader.
         if cause == RebuildCause::Moved {
             followed.partition.copy_state.failed();
-            self.retries
-                .insert(key, now_ms + backoff_ms(failures + 3, self.max_backoff_ms));
+            let pause_ms = backoff_ms(failures + 3, self.max_backoff_ms);
+            self.retries.insert(key, now_ms + pause_ms);
         } else {
-            self.begin(key);
+            self.start_fetching(key);
         }
     }
 
     /// Stops fetching a partition while a blocking thread works on its log, so that the other
     /// partitions do not wait for the fsyncs. The partition checks the leader epoch on that thread.
-    fn set_aside(&mut self, key: PartitionKey, work: DiskWork) {
+    fn start_disk_work(&mut self, key: PartitionKey, work: DiskWork) {
         let (Some((partition, leader_epoch)), Some(asked)) =
             (self.followed(key), self.session.position(key))
         else {
@@ -442,9 +435,10 @@ impl FetchStates {
                 partition.restart_as_follower(leader_epoch, start, end),
             ),
         };
-        let slots = Arc::clone(&self.disk_permits);
+
+        let permits = Arc::clone(&self.disk_permits);
         self.disk_work.spawn(Task::new(async move {
-            let _slot = slots.acquire().await;
+            let _permit = permits.acquire().await;
             // After a panic the partition backs off, as after any other failure.
             let panicked = PartitionAppendError::Refused(ErrorCode::UnknownServerError);
             let result = spawn_blocking(run).await.unwrap_or(Err(panicked));
@@ -459,19 +453,19 @@ impl FetchStates {
             if let (Some(work), Some(followed)) = (work, self.followed.get_mut(&key)) {
                 match work {
                     DiskWork::SyncTopicId => {}
-                    DiskWork::Diverged(_) => followed.is_start_settled = false,
-                    DiskWork::Reset { .. } => followed.is_start_settled |= result.is_ok(),
+                    DiskWork::Diverged(_) => followed.is_start_verified = false,
+                    DiskWork::Reset { .. } => followed.is_start_verified |= result.is_ok(),
                 }
-                self.settle(key, result);
+                self.handle_result(key, result);
             } else {
                 // The result belongs to an earlier assignment.
-                self.begin(key);
+                self.start_fetching(key);
             }
         }
     }
 
     /// Resets a possibly out-of-range partition from the leader's log start and end offsets.
-    pub(crate) fn restart(
+    pub(crate) fn reset(
         &mut self,
         key: PartitionKey,
         start: Result<i64, ErrorCode>,
@@ -481,58 +475,67 @@ impl FetchStates {
             return;
         }
         match (start, end) {
-            (Ok(start), Ok(end)) => self.set_aside(key, DiskWork::Reset { start, end }),
+            (Ok(start), Ok(end)) => self.start_disk_work(key, DiskWork::Reset { start, end }),
             (Err(error), _) | (_, Err(error)) => {
-                self.settle(key, Err(PartitionAppendError::Refused(error)))
+                self.handle_failure(key, PartitionAppendError::Refused(error))
             }
         }
     }
 
     /// Resumes fetching at the new position, backs off on error, or stops on a leader epoch change.
-    fn settle(&mut self, key: PartitionKey, result: Result<Position, PartitionAppendError>) {
+    fn handle_result(&mut self, key: PartitionKey, result: Result<Position, PartitionAppendError>) {
+        match result {
+            Ok(position) => self.fetch_from(key, position),
+            Err(error) => self.handle_failure(key, error),
+        }
+    }
+
+    /// Puts a partition in the next fetch, unless the replication quota pauses it.
+    fn fetch_from(&mut self, key: PartitionKey, position: Position) {
         let Some(followed) = self.followed.get_mut(&key) else {
             return;
         };
-        let error = match result {
-            Ok(position) => {
-                if !followed.is_start_settled && followed.partition.needs_leader_log_start() {
-                    let question = Position {
-                        fetch_offset: PROBE_OFFSET,
-                        last_fetched_epoch: followed.leader_epoch,
-                        ..position
-                    };
-                    return self.session.want(key, followed.leader_epoch, question);
-                }
 
-                followed.is_start_settled = true;
-                let host = &self.host;
-                let now_ms = host.clock.monotonic_ms();
-                if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms)
-                {
-                    // Resume throttled partitions at the same time, or the first would always use
-                    // up the quota.
-                    self.retries
-                        .insert(key, (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS));
-                    return self.session.forget(key);
-                }
+        if !followed.is_start_verified && followed.partition.needs_leader_log_start() {
+            let probe = Position {
+                fetch_offset: PROBE_OFFSET,
+                last_fetched_epoch: followed.leader_epoch,
+                ..position
+            };
+            return self.session.want(key, followed.leader_epoch, probe);
+        }
+        followed.is_start_verified = true;
 
-                if followed.partition.awaits_sync() {
-                    self.syncing.push(key);
-                }
-                return self.session.want(key, followed.leader_epoch, position);
-            }
-            Err(error) => error,
+        let host = &self.host;
+        let now_ms = host.clock.monotonic_ms();
+        if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms) {
+            // Resume throttled partitions at the same time, or the first would always use up the
+            // quota.
+            let resume_ms = (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS);
+            self.retries.insert(key, resume_ms);
+            return self.session.forget(key);
+        }
+
+        if followed.partition.awaits_sync() {
+            self.syncing.push(key);
+        }
+        self.session.want(key, followed.leader_epoch, position);
+    }
+
+    /// Backs off from a partition, or stops fetching it if its leader epoch has changed.
+    fn handle_failure(&mut self, key: PartitionKey, error: PartitionAppendError) {
+        let Some(followed) = self.followed.get_mut(&key) else {
+            return;
         };
 
         let name = followed.partition.topic_partition();
         let is_followed =
             followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch));
-        if !is_followed
-            || matches!(
-                error,
-                PartitionAppendError::Refused(ErrorCode::FencedLeaderEpoch)
-            )
-        {
+        let is_fenced = matches!(
+            error,
+            PartitionAppendError::Refused(ErrorCode::FencedLeaderEpoch)
+        );
+        if !is_followed || is_fenced {
             debug!("{name}: waiting for newer metadata: {error}");
             return self.leave(key);
         }

@@ -40,6 +40,7 @@ use ottla_log::internal::Task;
 use ottla_log::metadata::image::BrokerRegistration;
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::log::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::codec::Request;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -70,6 +71,10 @@ const PROMPT_RESPONSE_MS: u64 = 500;
 /// The maximum number of out-of-sync replicas added to the fetch session per request.
 const MAX_JOINS_PER_FETCH: usize = 250;
 
+/// The numbers of the pooled connections that no fetcher uses.
+const SPARE_CONNECTION: u32 = u32::MAX;
+const REBUILD_CONNECTION: u32 = u32::MAX - 1;
+
 /// The configs of fetchers; each field is named after its config.
 #[derive(Debug, Clone)]
 pub struct FetcherConfig {
@@ -83,8 +88,15 @@ pub struct FetcherConfig {
     pub replica_socket_timeout_ms: u64,
 }
 
-/// (leader id, fetcher index, log directory index).
-type FetcherKey = (i32, u32, u32);
+/// Identifies one fetcher task.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct FetcherKey {
+    leader: i32,
+    /// Which of the `num.replica.fetchers` for this leader and log directory it is.
+    index: u32,
+    /// The position of its log directory in [`State::disks`].
+    disk: u32,
+}
 
 /// A broker's replica fetchers. Dropping this value stops them.
 pub struct Fetchers {
@@ -130,6 +142,7 @@ struct State {
 }
 
 impl State {
+    /// Returns the position of the partition's log directory in `disks`, and adds it if new.
     fn disk_number(&mut self, partition: &Partition) -> u32 {
         let Some(disk) = partition.disk() else {
             return 0;
@@ -147,6 +160,7 @@ impl State {
 }
 
 enum AssignmentChange {
+    /// Replicate the partition under this leader epoch.
     Follow(Arc<Partition>, i32),
     Leave,
     /// The partition's rebuild has ended.
@@ -166,13 +180,14 @@ impl PendingChanges {
     }
 
     /// Waits until a new partition is assigned to the fetcher.
-    async fn more(&self) {
-        while !self.changes().values().any(|change| {
+    async fn wait_for_new_partition(&self) {
+        let adds_partition = |change: &AssignmentChange| {
             matches!(
                 change,
                 AssignmentChange::Follow(..) | AssignmentChange::Resume
             )
-        }) {
+        };
+        while !self.changes().values().any(adds_partition) {
             self.changed.notified().await;
         }
     }
@@ -198,6 +213,7 @@ impl Backlog {
                     if !partition.registration().isr.contains(&broker_id) =>
                 {
                     self.0.insert(key, (partition, leader_epoch));
+                    // Stop fetching under an earlier leader epoch while the replica is queued.
                     due.push((key, AssignmentChange::Leave));
                 }
                 AssignmentChange::Resume => due.push((key, AssignmentChange::Resume)),
@@ -244,10 +260,8 @@ impl Fetchers {
     }
 
     pub(super) fn tier_with(&self, remote: Arc<dyn RemoteTier>) {
-        let _ = self
-            .context
-            .rebuilder
-            .set(Rebuilder::new(remote, self.context.host.max_lag_ms));
+        let rebuilder = Rebuilder::new(remote, self.context.host.max_lag_ms);
+        let _ = self.context.rebuilder.set(rebuilder);
     }
 
     /// Assigns each follower partition to a fetcher for its current leader. Called after every
@@ -265,57 +279,49 @@ impl Fetchers {
             .cluster
             .broker(broker_id)
             .is_some_and(|own| own.in_controlled_shutdown);
-        let mut changed: Vec<(FetcherKey, PartitionKey, AssignmentChange)> = Vec::new();
 
+        let mut by_fetcher: HashMap<FetcherKey, Vec<_>> = HashMap::new();
         for partition in partitions {
             let key = (partition.topic_id(), partition.topic_partition().partition);
-            let leader = partition
+            let leader_and_epoch = partition
                 .leader_to_follow()
                 .filter(|_| should_replicate(partition, broker_id, is_stopping));
-            let known = state.assigned.get(&key).copied();
+            let current = state.assigned.get(&key).copied();
 
             // Keep the current fetcher until the leader epoch changes, or two fetchers could modify
             // the log.
-            if known.map(|((leader, ..), epoch)| (leader, epoch)) == leader {
+            if current.map(|(fetcher, epoch)| (fetcher.leader, epoch)) == leader_and_epoch {
                 continue;
             }
 
-            let target = leader.map(|(leader, epoch)| {
-                (
-                    (
-                        leader,
-                        self.fetcher_index(key),
-                        state.disk_number(partition),
-                    ),
-                    epoch,
-                )
+            let target = leader_and_epoch.map(|(leader, epoch)| {
+                let fetcher = FetcherKey {
+                    leader,
+                    index: self.fetcher_index(key),
+                    disk: state.disk_number(partition),
+                };
+                (fetcher, epoch)
             });
 
-            if let Some((fetcher, _)) =
-                known.filter(|(fetcher, _)| target.is_none_or(|(next, _)| next != *fetcher))
+            if let Some((old, _)) = current
+                && target.is_none_or(|(new, _)| new != old)
             {
-                changed.push((fetcher, key, AssignmentChange::Leave));
+                by_fetcher
+                    .entry(old)
+                    .or_default()
+                    .push((key, AssignmentChange::Leave));
             }
 
-            match target {
-                Some((fetcher, epoch)) => {
-                    changed.push((
-                        fetcher,
-                        key,
-                        AssignmentChange::Follow(Arc::clone(partition), epoch),
-                    ));
-                    state.assigned.insert(key, (fetcher, epoch));
-                }
-                None => drop(state.assigned.remove(&key)),
+            if let Some((new, epoch)) = target {
+                let follow = AssignmentChange::Follow(Arc::clone(partition), epoch);
+                by_fetcher.entry(new).or_default().push((key, follow));
+                state.assigned.insert(key, (new, epoch));
+            } else {
+                state.assigned.remove(&key);
             }
         }
 
-        let mut by_fetcher: HashMap<FetcherKey, Vec<(PartitionKey, AssignmentChange)>> =
-            HashMap::new();
-        for (fetcher, key, change) in changed {
-            by_fetcher.entry(fetcher).or_default().push((key, change));
-        }
-
+        // A fetcher starts with its first partition.
         for (fetcher, changes) in by_fetcher {
             let inbox = state.inboxes.entry(fetcher).or_insert_with(|| {
                 let inbox = Arc::<PendingChanges>::default();
@@ -330,7 +336,7 @@ impl Fetchers {
 
     /// Returns a connection to a broker that is not shared with any fetcher.
     pub(super) async fn spare_connection(&self, broker_id: i32) -> Result<Connection, String> {
-        self.context.connection(broker_id, u32::MAX).await
+        self.context.connection(broker_id, SPARE_CONNECTION).await
     }
 
     #[doc(hidden)]
@@ -346,11 +352,12 @@ impl Fetchers {
             .map_err(|error| error.to_string())
     }
 
+    /// Spreads the partitions evenly over the `num.replica.fetchers`.
     fn fetcher_index(&self, (topic_id, partition): PartitionKey) -> u32 {
-        let spread =
-            u32::from_be_bytes([topic_id.0[0], topic_id.0[1], topic_id.0[2], topic_id.0[3]]);
-        spread.wrapping_add(partition.unsigned_abs())
-            % self.context.config.num_replica_fetchers.max(1)
+        let [a, b, c, d, ..] = topic_id.0;
+        let topic_hash = u32::from_be_bytes([a, b, c, d]);
+        let fetchers = self.context.config.num_replica_fetchers.max(1);
+        topic_hash.wrapping_add(partition.unsigned_abs()) % fetchers
     }
 
     pub async fn stop(&self) {
@@ -372,14 +379,14 @@ fn should_replicate(partition: &Partition, broker_id: i32, is_stopping: bool) ->
 /// A task that replicates a set of partitions from one leader.
 struct Fetcher {
     leader: i32,
-    number: u32,
+    index: u32,
     disk: u32,
     context: Arc<Context>,
     inbox: Arc<PendingChanges>,
-    copies: FetchStates,
+    states: FetchStates,
     backlog: Backlog,
     /// The connection of the last fetch, and the leader's registration when it was opened.
-    lane: Option<(Connection, Arc<BrokerRegistration>)>,
+    last_connection: Option<(Connection, Arc<BrokerRegistration>)>,
     /// The number of consecutive request-level failures.
     failures: u32,
     /// Set while fetches from the leader keep failing.
@@ -388,24 +395,28 @@ struct Fetcher {
 
 impl Fetcher {
     fn new(
-        (leader, number, disk): FetcherKey,
+        FetcherKey {
+            leader,
+            index,
+            disk,
+        }: FetcherKey,
         context: Arc<Context>,
         inbox: Arc<PendingChanges>,
     ) -> Fetcher {
-        let copies = FetchStates::new(
+        let states = FetchStates::new(
             leader,
             Arc::clone(&context.host),
             context.config.replica_fetch_backoff_ms,
         );
         Fetcher {
             leader,
-            number,
+            index,
             disk,
             context,
             inbox,
-            copies,
+            states,
             backlog: Backlog::default(),
-            lane: None,
+            last_connection: None,
             failures: 0,
             outages: None,
         }
@@ -414,36 +425,36 @@ impl Fetcher {
     async fn run(mut self) {
         let inbox = Arc::clone(&self.inbox);
         loop {
-            self.take_changes();
-            let until_retry = self.copies.retry().map(Duration::from_millis);
-            self.copies.synced().await;
+            self.apply_assignment_changes();
+            let until_retry = self.states.resume_due().map(Duration::from_millis);
+            self.states.wait_for_syncs().await;
 
-            if self.copies.session.is_empty() {
-                self.copies.session.begin_again();
+            if self.states.session.is_empty() {
+                self.states.session.begin_again();
                 let pause = if self.backlog.is_empty() {
                     until_retry.unwrap_or(Duration::MAX)
                 } else {
                     Duration::from_millis(1)
                 };
-                let _ = tokio::time::timeout(pause, inbox.more()).await;
+                let _ = tokio::time::timeout(pause, inbox.wait_for_new_partition()).await;
                 continue;
             }
 
-            let request = self.request(until_retry);
-            let mut lane = self.lane.take();
+            let request = self.next_request(until_retry);
+            let mut last_connection = self.last_connection.take();
             let response = tokio::select! {
                 biased;
-                response = self.fetch(&mut lane, &request) => response,
+                response = self.fetch(&mut last_connection, &request) => response,
                 () = self.wait_until_abandoned(&request) => {
-                    self.copies.session.begin_again();
+                    self.states.session.begin_again();
                     continue;
                 }
             };
 
-            self.lane = lane;
+            self.last_connection = last_connection;
             match response {
                 Ok(response) => self.process(response).await,
-                Err(reason) => self.pause(&reason).await,
+                Err(reason) => self.back_off(&reason).await,
             }
         }
     }
@@ -451,69 +462,66 @@ impl Fetcher {
     /// Resolves when `request` should be abandoned because a newly assigned partition has waited
     /// too long. Apache Kafka and older ottla leaders cannot be asked to respond early.
     async fn wait_until_abandoned(&self, request: &FetchRequest) {
-        self.inbox.more().await;
+        self.inbox.wait_for_new_partition().await;
+
         if request.max_wait_ms == 0 {
             tokio::time::sleep(Duration::from_millis(PROMPT_RESPONSE_MS)).await;
-        } else if let Some(hurry_timeout_ms) = self.copies.session.hurry_timeout_ms() {
-            let hurried = Box::pin(async {
-                let replica_state = request.replica_state.clone();
-                let hurry = FetchRequest {
-                    replica_state,
+        } else if let Some(hurry_timeout_ms) = self.states.session.hurry_timeout_ms() {
+            let interrupt_and_wait = Box::pin(async {
+                let interrupt = FetchRequest {
+                    replica_state: request.replica_state.clone(),
                     session_id: request.session_id,
                     session_epoch: INTERRUPT_FETCH_EPOCH,
                     ..Default::default()
                 };
                 // Every leader rejects this request, so its response is ignored.
-                let _ = self.send(&hurry).await;
+                let _ = self.send(&interrupt).await;
+                // Give the interrupted fetch the rest of the time to return.
                 std::future::pending::<()>().await;
             });
-            let _ = tokio::time::timeout(Duration::from_millis(hurry_timeout_ms), hurried).await;
+            let limit = Duration::from_millis(hurry_timeout_ms);
+            let _ = tokio::time::timeout(limit, interrupt_and_wait).await;
         }
     }
 
-    fn take_changes(&mut self) {
+    fn apply_assignment_changes(&mut self) {
         let changes = std::mem::take(&mut *self.inbox.changes());
         if changes.is_empty() && self.backlog.is_empty() {
             return;
         }
 
         // Without a fetch session every request lists all partitions, so add them all at once.
-        let limit = if self.copies.session.is_denied() {
+        let limit = if self.states.session.is_denied() {
             usize::MAX
         } else {
             MAX_JOINS_PER_FETCH
         };
 
-        for (key, change) in self
-            .backlog
-            .admit(changes, self.context.host.broker_id, limit)
-        {
+        let broker_id = self.context.host.broker_id;
+        for (key, change) in self.backlog.admit(changes, broker_id, limit) {
             match change {
                 AssignmentChange::Follow(partition, leader_epoch) => {
-                    self.copies.follow(key, partition, leader_epoch)
+                    self.states.follow(key, partition, leader_epoch)
                 }
-                AssignmentChange::Leave => self.copies.leave(key),
-                AssignmentChange::Resume => self.copies.resume(key),
+                AssignmentChange::Leave => self.states.leave(key),
+                AssignmentChange::Resume => self.states.resume(key),
             }
         }
     }
 
-    fn request(&self, until_retry: Option<Duration>) -> FetchRequest {
+    fn next_request(&self, until_retry: Option<Duration>) -> FetchRequest {
         let Context { host, config, .. } = &*self.context;
-        let max_wait = until_retry
-            .unwrap_or(Duration::MAX)
-            .min(Duration::from_millis(config.replica_fetch_wait_max_ms));
-        let max_wait = if self.copies.session.is_opening() || !self.backlog.is_empty() {
+        let max_wait = if self.states.session.is_opening() || !self.backlog.is_empty() {
             Duration::ZERO
         } else {
-            max_wait
+            let configured = Duration::from_millis(config.replica_fetch_wait_max_ms);
+            until_retry.unwrap_or(Duration::MAX).min(configured)
         };
-        let replica_epoch = host.broker_epoch();
 
         let mut request = FetchRequest {
             replica_state: ReplicaState {
                 replica_id: host.broker_id,
-                replica_epoch,
+                replica_epoch: host.broker_epoch(),
                 ..Default::default()
             },
             max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
@@ -522,7 +530,7 @@ impl Fetcher {
             ..Default::default()
         };
 
-        self.copies
+        self.states
             .session
             .fill(&mut request, config.replica_fetch_max_bytes);
         request
@@ -548,7 +556,7 @@ impl Fetcher {
     /// Sends a Fetch request to the leader, reusing the previous fetch's connection.
     async fn fetch(
         &self,
-        lane: &mut Option<(Connection, Arc<BrokerRegistration>)>,
+        last_connection: &mut Option<(Connection, Arc<BrokerRegistration>)>,
         request: &FetchRequest,
     ) -> Result<FetchResponse, String> {
         let leader = self
@@ -558,43 +566,42 @@ impl Fetcher {
             .cluster
             .broker(self.leader)
             .cloned();
-        if let Some((connection, known)) = lane
-            && leader
-                .as_ref()
-                .is_some_and(|leader| Arc::ptr_eq(leader, known))
+
+        // A leader with a new registration may have a new address.
+        if let Some((connection, known)) = last_connection
+            && let Some(leader) = &leader
+            && Arc::ptr_eq(leader, known)
             && !connection.is_closed()
             && connection.in_flight() == 0
         {
             return self.send_on(connection, request).await;
         }
+
         let connection = self.connection().await?;
-        *lane = leader.map(|leader| (connection.clone(), leader));
+        *last_connection = leader.map(|leader| (connection.clone(), leader));
         self.send_on(&connection, request).await
     }
 
     /// Returns an idle connection to the leader. Others may be busy with abandoned requests.
     async fn connection(&self) -> Result<Connection, String> {
         let fetchers = self.context.config.num_replica_fetchers.max(1);
-        let mut lane = 0;
+        let mut attempt = 0;
         loop {
-            let connection = self
-                .context
-                .connection(
-                    self.leader,
-                    self.number + (self.disk * MAX_CONNECTIONS + lane) * fetchers,
-                )
-                .await?;
-            lane += 1;
-            if connection.in_flight() == 0 || lane == MAX_CONNECTIONS {
+            // Each fetcher of a leader has its own `MAX_CONNECTIONS` numbers in the pool.
+            let number = self.index + (self.disk * MAX_CONNECTIONS + attempt) * fetchers;
+            let connection = self.context.connection(self.leader, number).await?;
+            attempt += 1;
+            if connection.in_flight() == 0 || attempt == MAX_CONNECTIONS {
                 return Ok(connection);
             }
         }
     }
 
     /// Backs off after a request-level failure. The next request starts a new session.
-    async fn pause(&mut self, reason: &str) {
+    async fn back_off(&mut self, reason: &str) {
         self.failures += 1;
-        self.copies.session.begin_again();
+        self.states.session.begin_again();
+
         match self.failures {
             1 => info!(
                 "could not fetch from broker {}, trying again: {reason}",
@@ -602,16 +609,19 @@ impl Fetcher {
             ),
             _ => debug!("could not fetch from broker {}: {reason}", self.leader),
         }
-        self.note(Some(reason));
+        self.log_outage(Some(reason));
+
         let pause_ms = backoff_ms(self.failures, self.context.config.replica_fetch_backoff_ms);
-        let _ = tokio::time::timeout(Duration::from_millis(pause_ms), self.inbox.more()).await;
+        let pause = Duration::from_millis(pause_ms);
+        let _ = tokio::time::timeout(pause, self.inbox.wait_for_new_partition()).await;
     }
 
     /// Logs a persistent failure to fetch from the leader, and its recovery (`cause` is `None`).
-    fn note(&mut self, cause: Option<&str>) {
+    fn log_outage(&mut self, cause: Option<&str>) {
         if cause.is_none() && self.outages.is_none() {
             return;
         }
+
         let leader = self.leader;
         let image = self.context.host.image();
         let endpoint = image
@@ -619,6 +629,7 @@ impl Fetcher {
             .broker(leader)
             .and_then(|broker| broker.listener(&self.context.config.inter_broker_listener_name));
         let address = endpoint.map_or(("", 0), |endpoint| (endpoint.host.as_str(), endpoint.port));
+
         if let Some(cause) = cause {
             self.outages.get_or_insert_default().failed(
                 address,
@@ -632,7 +643,7 @@ impl Fetcher {
     async fn process(&mut self, response: FetchResponse) {
         let error = ErrorCode::from_code(response.error_code);
         if error != ErrorCode::None {
-            return self.pause(error.name()).await;
+            return self.back_off(error.name()).await;
         }
 
         self.failures = 0;
@@ -644,26 +655,22 @@ impl Fetcher {
             .and_then(|topic| topic.partitions.first());
         let is_denied =
             first.is_some_and(|data| data.error_code == ErrorCode::TopicAuthorizationFailed.code());
-        self.note(is_denied.then_some("it denies this node CLUSTER_ACTION"));
-        self.copies.session.confirm(response.session_id);
+        self.log_outage(is_denied.then_some("it denies this node CLUSTER_ACTION"));
+        self.states.session.confirm(response.session_id);
 
         let clock = Arc::clone(&self.context.host.clock);
         let mut begun_ms = clock.monotonic_ms();
-        let mut unsettled = FollowUps::default();
+        let mut follow_ups = FollowUps::default();
         for topic in response.responses {
             for data in topic.partitions {
+                let key = (topic.topic_id, data.partition_index);
                 if ottla_log::internal::is_any_stalled()
-                    && let Some((partition, _)) =
-                        self.copies.followed((topic.topic_id, data.partition_index))
+                    && let Some((partition, _)) = self.states.followed(key)
                 {
                     partition.await_end_of_stall().await;
                 }
 
-                self.copies.take(
-                    (topic.topic_id, data.partition_index),
-                    &data,
-                    &mut unsettled,
-                );
+                self.states.apply_response(key, &data, &mut follow_ups);
 
                 if clock.monotonic_ms().saturating_sub(begun_ms) >= YIELD_AFTER_MS {
                     tokio::task::yield_now().await;
@@ -672,22 +679,22 @@ impl Fetcher {
             }
         }
 
-        for (key, cause) in unsettled.tiered {
+        for (key, cause) in follow_ups.tiered {
             self.rebuild(key, cause);
         }
 
-        if !unsettled.out_of_range.is_empty() {
-            self.restart(unsettled.out_of_range).await;
+        if !follow_ups.out_of_range.is_empty() {
+            self.reset_out_of_range(follow_ups.out_of_range).await;
         }
     }
 
     /// Rebuilds a partition from remote storage in the background, while others keep fetching.
     fn rebuild(&mut self, key: PartitionKey, cause: RebuildCause) {
-        let Some((partition, epoch)) = self.copies.followed(key) else {
+        let Some((partition, epoch)) = self.states.followed(key) else {
             return;
         };
 
-        let mut sender = self.copies.suspend(key, cause);
+        let mut sender = self.states.suspend(key, cause);
         let leader = self.leader;
         let context = Arc::clone(&self.context);
         let inbox = Arc::clone(&self.inbox);
@@ -697,19 +704,14 @@ impl Fetcher {
                 .rebuilder
                 .get()
                 .ok_or_else(|| "this broker has no remote storage".to_owned())?;
-            let connection = context.connection(leader, u32::MAX - 1).await?;
-
-            rebuilder
-                .rebuild(
-                    LeaderClient {
-                        connection,
-                        partition,
-                        epoch,
-                        replica_id: context.host.broker_id,
-                    },
-                    cause,
-                )
-                .await
+            let connection = context.connection(leader, REBUILD_CONNECTION).await?;
+            let client = LeaderClient {
+                connection,
+                partition,
+                epoch,
+                replica_id: context.host.broker_id,
+            };
+            rebuilder.rebuild(client, cause).await
         };
 
         tokio::spawn(Task::new(async move {
@@ -719,6 +721,7 @@ impl Fetcher {
                 outcome = rebuild => outcome,
             };
             let _ = sender.send(outcome);
+
             // Keep any pending assignment change, because it also ends the suspension.
             inbox
                 .changes()
@@ -729,86 +732,86 @@ impl Fetcher {
     }
 
     /// Fetches the leader's log start and end offsets for out-of-range partitions, and resets them.
-    async fn restart(&mut self, keys: Vec<PartitionKey>) {
+    async fn reset_out_of_range(&mut self, keys: Vec<PartitionKey>) {
         let ends = self.list_offsets(&keys, LATEST_TIMESTAMP).await;
         let starts = self.list_offsets(&keys, EARLIEST_TIMESTAMP).await;
         for key in keys {
-            let offset = |of: &Offsets| {
-                of.get(&key)
+            let offset = |offsets: &Offsets| {
+                offsets
+                    .get(&key)
                     .copied()
                     .unwrap_or(Err(ErrorCode::NetworkException))
             };
-            self.copies.restart(key, offset(&starts), offset(&ends));
+            self.states.reset(key, offset(&starts), offset(&ends));
         }
     }
 
     /// Sends ListOffsets to the leader. Partitions without a response are omitted.
     async fn list_offsets(&self, keys: &[PartitionKey], timestamp: i64) -> Offsets {
+        let (request, topic_ids) = self.list_offsets_request(keys, timestamp);
+        let mut offsets = Offsets::new();
+        let response = match self.send(&request).await {
+            Ok(response) => response,
+            Err(reason) => {
+                debug!("ListOffsets to broker {} failed: {reason}", self.leader);
+                return offsets;
+            }
+        };
+
+        for topic in response.topics {
+            let Some(&topic_id) = topic_ids.get(&topic.name) else {
+                continue;
+            };
+            for partition in topic.partitions {
+                let offset = match ErrorCode::from_code(partition.error_code) {
+                    ErrorCode::None => Ok(partition.offset),
+                    error => Err(error),
+                };
+                offsets.insert((topic_id, partition.partition_index), offset);
+            }
+        }
+        offsets
+    }
+
+    /// Returns the request for the partitions that are still followed, and its topics' ids by name.
+    fn list_offsets_request(
+        &self,
+        keys: &[PartitionKey],
+        timestamp: i64,
+    ) -> (ListOffsetsRequest, HashMap<String, Uuid>) {
         let mut request = ListOffsetsRequest {
             replica_id: self.context.host.broker_id,
             ..Default::default()
         };
-        let mut names = HashMap::new();
+        let mut topic_ids = HashMap::new();
 
-        for &(topic_id, partition_index) in keys {
-            let Some((partition, current_leader_epoch)) =
-                self.copies.followed((topic_id, partition_index))
-            else {
+        for &key in keys {
+            let Some((partition, current_leader_epoch)) = self.states.followed(key) else {
                 continue;
             };
-
+            let (topic_id, partition_index) = key;
             let name = &partition.topic_partition().topic;
-            if request
-                .topics
-                .last()
-                .is_none_or(|topic| topic.name != *name)
-            {
-                names.insert(name.clone(), topic_id);
-                request.topics.push(ListOffsetsTopic {
-                    name: name.clone(),
-                    ..Default::default()
-                });
-            }
-
-            let Some(topic) = request.topics.last_mut() else {
-                continue;
-            };
-            topic.partitions.push(ListOffsetsPartition {
+            let asked = ListOffsetsPartition {
                 partition_index,
                 current_leader_epoch,
                 timestamp,
                 ..Default::default()
-            });
-        }
-
-        let topics = self
-            .send(&request)
-            .await
-            .map(|response| response.topics)
-            .unwrap_or_else(|reason| {
-                debug!("ListOffsets to broker {} failed: {reason}", self.leader);
-                Vec::new()
-            });
-
-        let mut offsets = Offsets::new();
-        for topic in topics {
-            let Some(&topic_id) = names.get(&topic.name) else {
-                continue;
             };
-            offsets.extend(topic.partitions.into_iter().map(|it| {
-                let error = ErrorCode::from_code(it.error_code);
-                (
-                    (topic_id, it.partition_index),
-                    if error == ErrorCode::None {
-                        Ok(it.offset)
-                    } else {
-                        Err(error)
-                    },
-                )
-            }));
+
+            match request.topics.last_mut() {
+                Some(topic) if topic.name == *name => topic.partitions.push(asked),
+                _ => {
+                    topic_ids.insert(name.clone(), topic_id);
+                    request.topics.push(ListOffsetsTopic {
+                        name: name.clone(),
+                        partitions: vec![asked],
+                        ..Default::default()
+                    });
+                }
+            }
         }
 
-        offsets
+        (request, topic_ids)
     }
 }
 
@@ -820,7 +823,6 @@ mod tests {
     use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
     use ottla_wire::common::clock::SystemClock;
     use ottla_wire::common::topic_partition::TopicPartition;
-    use ottla_wire::common::uuid::Uuid;
 
     const TOPIC: Uuid = Uuid::from_u128(1000);
 

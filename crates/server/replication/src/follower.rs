@@ -79,7 +79,8 @@ pub fn up_to_epoch(records: &[u8], leader_epoch: i32) -> &[u8] {
 /// leader merely received the metadata update slightly after the follower.
 pub fn backoff_ms(failures: u32, max_ms: u64) -> u64 {
     const FIRST_MS: u64 = 10;
-    (FIRST_MS << failures.saturating_sub(1).min(16)).min(max_ms)
+    let doublings = failures.saturating_sub(1).min(16);
+    (FIRST_MS << doublings).min(max_ms)
 }
 
 #[cfg(test)]

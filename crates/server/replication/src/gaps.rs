@@ -43,6 +43,7 @@ impl Gaps {
         self.unconfirmed.front().map(|gap| gap.end)
     }
 
+    /// Discards the gap that ends at offset `end`.
     pub(super) fn forget(&mut self, end: i64) {
         self.unconfirmed.retain(|gap| gap.end != end);
     }
@@ -66,11 +67,15 @@ impl Gaps {
             .map_while(Result::ok)
             .map(|batch| *batch.header())
             .peekable();
+
+        // A response without batches proves nothing, so the gap stays unverified.
         headers.peek()?;
+
         // Compaction leaves empty batches, which differ between replicas.
         if headers.any(|header| header.base_offset < gap.end && header.record_count > 0) {
             return Some(gap);
         }
+
         self.unconfirmed.pop_front();
         None
     }
@@ -92,6 +97,7 @@ impl Gaps {
         if config.cleanup_policy.compact {
             return (records, None);
         }
+
         let is_never_compacted = self
             .caught_up_under
             .as_ref()
@@ -104,7 +110,7 @@ impl Gaps {
                 return (&records[..len], Some(next_offset..base_offset));
             }
             next_offset = batch.header().next_offset();
-            len = len + batch.bytes().len();
+            len += batch.bytes().len();
         }
         (records, None)
     }

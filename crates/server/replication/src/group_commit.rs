@@ -65,8 +65,8 @@ impl GroupCommit {
                 state: Mutex::default(),
             })
         };
-
         let queue = Arc::clone(self.queues.lock().entry(log_dir).or_insert_with(new_queue));
+
         let timer = Arc::new(FlushTimer {
             queue: Arc::clone(&queue),
             log: Arc::downgrade(&log),
@@ -89,17 +89,15 @@ struct PartitionSyncer {
 
 impl Syncer for PartitionSyncer {
     fn sync_soon(&self) {
-        if let Some(partition) = self
-            .partition
-            .upgrade()
-            .filter(|partition| partition.request_sync())
+        if let Some(partition) = self.partition.upgrade()
+            && partition.request_sync()
         {
             self.queue.push(SyncJob::Sync(partition));
         }
     }
 
     fn flush_within(&self, delay_ms: u64) {
-        self.timer.plan(delay_ms);
+        self.timer.schedule(delay_ms);
     }
 }
 
@@ -112,9 +110,11 @@ struct FlushTimer {
 }
 
 impl FlushTimer {
-    fn plan(self: &Arc<Self>, delay_ms: u64) {
+    /// Schedules a flush after `delay_ms`, unless an earlier one is scheduled.
+    fn schedule(self: &Arc<Self>, delay_ms: u64) {
         let at_ms = self.queue.clock.monotonic_ms().saturating_add(delay_ms);
-        if at_ms < self.at_ms.fetch_min(at_ms, Ordering::SeqCst) {
+        let scheduled_ms = self.at_ms.fetch_min(at_ms, Ordering::SeqCst);
+        if at_ms < scheduled_ms {
             let timer = Arc::clone(self);
             self.queue.runtime.spawn(Task::new(async move {
                 tokio::time::sleep(Duration::from_millis(delay_ms)).await;
@@ -127,21 +127,18 @@ impl FlushTimer {
         let Some(log) = self.log.upgrade() else {
             return;
         };
+
         let begun_ms = self.queue.clock.monotonic_ms();
         let end_offset = log.log_end_offset();
         // Ignore the error: a failed flush takes the log directory offline by itself.
         let _ = log.flush();
         self.at_ms.store(NO_FLUSH_SCHEDULED, Ordering::SeqCst);
+
         if log.log_end_offset() != end_offset {
             // Reschedule here, because appends during the flush could not schedule another flush.
             let taken_ms = self.queue.clock.monotonic_ms().saturating_sub(begun_ms);
-            self.plan(
-                log.config()
-                    .flush_ms
-                    .max(0)
-                    .cast_unsigned()
-                    .saturating_sub(taken_ms),
-            );
+            let flush_ms = log.config().flush_ms.max(0).cast_unsigned();
+            self.schedule(flush_ms.saturating_sub(taken_ms));
         }
     }
 }
@@ -180,6 +177,7 @@ struct QueueState {
 }
 
 impl SyncQueue {
+    /// Queues a job, and starts another thread unless the directory has its maximum.
     fn push(self: &Arc<Self>, job: SyncJob) {
         {
             let mut state = self.state.lock();
@@ -193,20 +191,21 @@ impl SyncQueue {
         self.runtime.spawn_blocking(move || queue.work());
     }
 
+    /// Runs jobs on this thread until the queue is empty.
     fn work(&self) {
-        let mut again = None;
+        let mut unfinished = None;
         loop {
             let job = {
                 let mut state = self.state.lock();
                 // Requeue at the back, so that busy partitions do not starve others.
-                state.jobs.extend(again);
+                state.jobs.extend(unfinished);
                 let Some(job) = state.jobs.pop_front() else {
                     state.threads -= 1;
                     return;
                 };
                 job
             };
-            again = job.run();
+            unfinished = job.run();
         }
     }
 }

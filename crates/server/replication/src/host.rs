@@ -41,7 +41,7 @@ pub struct Host {
     isr_changes_wanted: Notify,
     /// Set if some partition may be missing its log.
     lacks_log: AtomicBool,
-    behind: Mutex<BTreeSet<TopicPartition>>,
+    deferred: Mutex<BTreeSet<TopicPartition>>,
     wanted_uploads: Mutex<BTreeSet<TopicPartition>>,
 }
 
@@ -63,19 +63,19 @@ impl Host {
             isr_changes: Mutex::default(),
             isr_changes_wanted: Notify::new(),
             lacks_log: AtomicBool::new(false),
-            behind: Mutex::default(),
+            deferred: Mutex::default(),
             wanted_uploads: Mutex::default(),
         }
     }
 
     /// Returns the partitions whose work was deferred because their disk stalled.
-    pub(super) fn behind(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
-        self.behind.lock()
+    pub(super) fn deferred(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.deferred.lock()
     }
 
     /// Defers a partition's work until its disk responds or has failed.
     pub(super) fn defer_partition(&self, topic_partition: &TopicPartition) {
-        self.behind().insert(topic_partition.clone());
+        self.deferred().insert(topic_partition.clone());
     }
 
     /// Requests an upload of the active segment, so that a new follower need not replicate it.
@@ -118,6 +118,7 @@ impl Host {
         self.leader_throttle.update(image, self.broker_id);
         self.follower_throttle.update(image, self.broker_id);
         *self.image.write() = Arc::clone(image);
+
         let incarnation_id = self.incarnation_id.get();
         let own = image
             .cluster
@@ -126,8 +127,10 @@ impl Host {
         if let Some(own) = own {
             self.broker_epoch.store(own.epoch, Ordering::Release);
         }
+
         let is_registered = own.is_some() || incarnation_id.is_none();
-        self.is_registered.swap(is_registered, Ordering::AcqRel) != is_registered
+        let was_registered = self.is_registered.swap(is_registered, Ordering::AcqRel);
+        was_registered != is_registered
     }
 
     /// Records that an already registered partition has no log.

@@ -73,12 +73,13 @@ type Changes = Vec<(Arc<Partition>, IsrChange)>;
 fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartitionResponse) -> bool {
     let error = ErrorCode::from_code(response.error_code);
     let results = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let made = results
+    let applied = results
         .filter(|result| error == ErrorCode::None && result.error_code == ErrorCode::None.code())
         .count();
-    host.counters
-        .failed_isr_updates
-        .fetch_add(changes.len().saturating_sub(made) as u64, Ordering::Relaxed);
+    host.counters.failed_isr_updates.fetch_add(
+        changes.len().saturating_sub(applied) as u64,
+        Ordering::Relaxed,
+    );
 
     if error != ErrorCode::None {
         debug!(
@@ -86,44 +87,44 @@ fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartition
             changes.len(),
             error.name()
         );
-        changes
-            .iter()
-            .for_each(|(partition, _)| host.request_isr_change(partition.topic_partition()));
+        for (partition, _) in changes {
+            host.request_isr_change(partition.topic_partition());
+        }
         return true;
     }
 
     let results = changes.iter().map(|(partition, change)| {
-        (
-            Arc::clone(partition),
-            (change.clone(), find_partition_result(response, partition)),
-        )
+        let result = find_partition_result(response, partition);
+        (Arc::clone(partition), (change.clone(), result))
     });
-    let repeated = for_each(host, results, |partition, (change, result)| {
-        result
-            .clone()
-            .is_none_or(|result| partition.end_isr_change(change, result))
-            .then(|| Arc::clone(partition))
+    let to_retry = for_each_partition(host, results, |partition, (change, result)| {
+        let needs_retry = match result {
+            Some(result) => partition.end_isr_change(change, result.clone()),
+            None => true,
+        };
+        needs_retry.then(|| Arc::clone(partition))
     });
-    if let Some(first) = repeated.first() {
-        warn!(partitions = repeated.len(), first = %first.topic_partition(), "the controller did not apply some ISR changes, retrying");
-    }
 
-    for partition in &repeated {
+    if let Some(first) = to_retry.first() {
+        warn!(
+            partitions = to_retry.len(),
+            first = %first.topic_partition(),
+            "the controller did not apply some ISR changes, retrying"
+        );
+    }
+    for partition in &to_retry {
         host.request_isr_change(partition.topic_partition());
     }
 
-    !repeated.is_empty()
+    !to_retry.is_empty()
 }
 
 fn pending_changes(replicas: &Replicas) -> Changes {
-    let wanted = replicas.host().take_isr_changes().into_iter();
-    let wanted = wanted.filter_map(|wanted| {
-        Some((
-            replicas.partition(&wanted.topic, wanted.partition).ok()?,
-            (),
-        ))
-    });
-    for_each(replicas.host(), wanted, |partition, ()| {
+    let names = replicas.host().take_isr_changes().into_iter();
+    let partitions = names
+        .filter_map(|name| replicas.partition(&name.topic, name.partition).ok())
+        .map(|partition| (partition, ()));
+    for_each_partition(replicas.host(), partitions, |partition, ()| {
         Some((Arc::clone(partition), partition.pending_isr_change()?))
     })
 }
@@ -133,7 +134,7 @@ fn shrink_isrs(replicas: &Replicas) {
         .take_lagging()
         .into_iter()
         .map(|partition| (partition, ()));
-    for_each(replicas.host(), lagging, |partition, ()| {
+    for_each_partition(replicas.host(), lagging, |partition, ()| {
         partition.maybe_shrink_isr();
         None::<()>
     });
@@ -141,21 +142,14 @@ fn shrink_isrs(replicas: &Replicas) {
 
 /// Runs `work` on each partition, deferring those on stalled disks. Their followers lag only
 /// because of the leader's disk, so they must stay eligible for election.
-fn for_each<A: Send + Sync + 'static, T: Send + 'static>(
+fn for_each_partition<A: Send + Sync + 'static, T: Send + 'static>(
     host: &Arc<Host>,
     partitions: impl Iterator<Item = (Arc<Partition>, A)>,
     work: fn(&Arc<Partition>, &A) -> Option<T>,
 ) -> Vec<T> {
-    stall_bypass::run_all(
-        PartitionWork {
-            host: Arc::clone(host),
-            work,
-        },
-        partitions.collect(),
-    )
-    .into_iter()
-    .flatten()
-    .collect()
+    let host = Arc::clone(host);
+    let outputs = stall_bypass::run_all(PartitionWork { host, work }, partitions.collect());
+    outputs.into_iter().flatten().collect()
 }
 
 struct PartitionWork<A, T> {
@@ -198,7 +192,6 @@ fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
                 ..Default::default()
             });
         }
-
         let Some(topic) = request.topics.last_mut() else {
             continue;
         };
@@ -208,7 +201,6 @@ fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
             broker_epoch,
             ..Default::default()
         };
-
         topic.partitions.push(PartitionData {
             partition_index: partition.topic_partition().partition,
             leader_epoch: change.leader_epoch,
@@ -234,7 +226,7 @@ fn find_partition_result(
     let found = topic
         .partitions
         .iter()
-        .find(|it| it.partition_index == partition.topic_partition().partition)?;
+        .find(|result| result.partition_index == partition.topic_partition().partition)?;
     Some(to_accepted_isr(found))
 }
 

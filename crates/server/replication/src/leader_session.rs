@@ -98,8 +98,9 @@ impl LeaderSession {
     /// Returns how long to wait after requesting an early response, which grows with the cost of a
     /// new session. Returns `None` if there is no large session to keep.
     pub(crate) fn hurry_timeout_ms(&self) -> Option<u64> {
-        (self.epoch != INITIAL_EPOCH && self.wanted.len() > SMALL_SESSION_PARTITIONS)
-            .then_some(20 + self.wanted.len() as u64 / 100)
+        let partitions = self.wanted.len();
+        let is_worth_keeping = self.epoch != INITIAL_EPOCH && partitions > SMALL_SESSION_PARTITIONS;
+        is_worth_keeping.then_some(20 + partitions as u64 / 100)
     }
 
     pub fn position(&self, key: PartitionKey) -> Option<Position> {
@@ -111,6 +112,15 @@ impl LeaderSession {
         request.session_id = self.id;
         request.session_epoch = self.epoch;
 
+        let is_full = self.epoch == INITIAL_EPOCH;
+        self.add_partitions(request, is_full, partition_max_bytes);
+        if !is_full {
+            self.add_forgotten(request);
+        }
+    }
+
+    /// Lists all partitions in a full request, and otherwise those whose position has changed.
+    fn add_partitions(&self, request: &mut FetchRequest, is_full: bool, partition_max_bytes: i32) {
         let mut add = |&(topic_id, partition): &PartitionKey, wanted: &FetchTarget| {
             if request
                 .topics
@@ -122,7 +132,6 @@ impl LeaderSession {
                     ..Default::default()
                 });
             }
-
             let Some(topic) = request.topics.last_mut() else {
                 return;
             };
@@ -137,36 +146,30 @@ impl LeaderSession {
             });
         };
 
-        let is_full = self.epoch == INITIAL_EPOCH;
         let unsent = self
             .unsent
             .iter()
             .filter_map(|key| self.wanted.get_key_value(key));
-
         if is_full || self.has_new {
-            let mut named: Vec<_> = if is_full {
+            let mut listed: Vec<_> = if is_full {
                 self.wanted.iter().collect()
             } else {
                 unsent.collect()
             };
-            self.order.sort(&mut named, |(key, _)| key);
-            named.into_iter().for_each(|(key, wanted)| add(key, wanted));
+            self.order.sort(&mut listed, |(key, _)| key);
+            listed
+                .into_iter()
+                .for_each(|(key, wanted)| add(key, wanted));
         } else {
             unsent.for_each(|(key, wanted)| add(key, wanted));
         }
+    }
 
-        if is_full {
-            return;
-        }
-
+    fn add_forgotten(&self, request: &mut FetchRequest) {
         for &(topic_id, partition) in &self.forgotten {
-            match request
-                .forgotten_topics_data
-                .last_mut()
-                .filter(|topic| topic.topic_id == topic_id)
-            {
-                Some(topic) => topic.partitions.push(partition),
-                None => request.forgotten_topics_data.push(ForgottenTopic {
+            match request.forgotten_topics_data.last_mut() {
+                Some(topic) if topic.topic_id == topic_id => topic.partitions.push(partition),
+                _ => request.forgotten_topics_data.push(ForgottenTopic {
                     topic_id,
                     partitions: vec![partition],
                     ..Default::default()
@@ -180,6 +183,7 @@ impl LeaderSession {
         self.unsent.clear();
         self.has_new = false;
         self.forgotten.clear();
+
         self.epoch = match session_id {
             NO_SESSION => INITIAL_EPOCH,
             _ => self.epoch.checked_add(1).unwrap_or(1),
@@ -220,7 +224,7 @@ mod tests {
         (
             (request.session_id, request.session_epoch),
             partitions
-                .map(|it| (it.partition, it.fetch_offset))
+                .map(|asked| (asked.partition, asked.fetch_offset))
                 .collect(),
             request
                 .forgotten_topics_data

@@ -126,7 +126,7 @@ pub struct Partition<L = Log> {
     gaps: Mutex<Gaps>,
     /// Never held while another lock of the partition is taken.
     absence: Mutex<Absence>,
-    pub(super) agreement: LastCopyTracker,
+    pub(super) last_copy: LastCopyTracker,
     #[doc(hidden)]
     pub copy_state: CopyState,
 }
@@ -154,11 +154,11 @@ impl<L: ReplicaLog> Partition<L> {
         registration: Arc<PartitionRegistration>,
         log: Option<Arc<L>>,
     ) -> Partition<L> {
+        // Only a replica that has others can compare its log with theirs.
+        let replicated_log = log.as_ref().filter(|_| registration.replicas.len() > 1);
+
         // Errors can be ignored here, because they take the log directory offline.
-        let gaps = log
-            .as_ref()
-            .filter(|_| registration.replicas.len() > 1)
-            .and_then(|log| log.unexplained_gaps().ok());
+        let gaps = replicated_log.and_then(|log| log.unexplained_gaps().ok());
         if gaps.as_ref().is_some_and(|gaps| !gaps.is_empty()) {
             host.repairs
                 .logs_with_gaps
@@ -166,13 +166,12 @@ impl<L: ReplicaLog> Partition<L> {
                 .push(topic_partition.clone());
         }
 
-        let last_write = log
-            .as_ref()
-            .filter(|log| registration.replicas.len() > 1 && log.config().cleanup_policy.compact)
+        let last_write = replicated_log
+            .filter(|log| log.config().cleanup_policy.compact)
             .and_then(|log| log.last_write());
 
         let disk = log.as_ref().and_then(|log| log.disk());
-        let agreement = LastCopyTracker::new(registration.leader_epoch);
+        let last_copy = LastCopyTracker::new(registration.leader_epoch);
         let state = State {
             log,
             registration,
@@ -200,7 +199,7 @@ impl<L: ReplicaLog> Partition<L> {
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
             absence: Mutex::new(Absence::new(last_write)),
-            agreement,
+            last_copy,
             copy_state: CopyState::default(),
         };
 
@@ -447,7 +446,8 @@ impl<L: ReplicaLog> Partition<L> {
             }
 
             state.registration = Arc::clone(registration);
-            state.take_role(&self.host, known_epoch < registration.partition_epoch)
+            let is_new = known_epoch < registration.partition_epoch;
+            state.take_role(&self.host, is_new)
         };
 
         self.handle_log_result(role_change);
@@ -486,6 +486,7 @@ impl<L: ReplicaLog> Partition<L> {
         self.swap_log(|_| replace())
     }
 
+    /// Like [`Partition::replace_log`], but `replace` also sees the locked registration.
     fn swap_log<E>(
         &self,
         replace: impl FnOnce(&PartitionRegistration) -> Result<Option<Arc<L>>, E>,
@@ -527,6 +528,7 @@ impl<L: ReplicaLog> Partition<L> {
             return;
         }
 
+        // Only the first thread to find the failure logs it.
         if self.state_mut().drop_offline_log(&self.host).is_some() {
             tracing::error!(
                 "{}: {error}; taking the partition offline",
@@ -699,6 +701,7 @@ impl<L: ReplicaLog> State<L> {
         }
     }
 
+    /// Stops leading and removes the log. Returns the log, unless it was already offline.
     fn drop_offline_log(&mut self, host: &Host) -> Option<Arc<L>> {
         host.note_missing_log();
         self.leading_since = None;

@@ -12,6 +12,8 @@ use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{
 };
 use ottla_wire::protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
+const MISSING_PARTITION: &str = "leaves the partition out of its response";
+
 pub struct PeerOffsets {
     pub local_log_start_offset: i64,
     pub log_end_offset: i64,
@@ -43,23 +45,23 @@ pub(super) async fn list_offset(
         topics,
         ..Default::default()
     };
+
     let response = connection
         .send(&request)
         .await
         .map_err(|error| format!("does not answer: {error}"))?;
-    to_epoch_and_offset(
-        response
-            .topics
-            .first()
-            .and_then(|it| it.partitions.first())
-            .map(|it| (it.error_code, it.leader_epoch, it.offset)),
-    )
+    let partition = response
+        .topics
+        .first()
+        .and_then(|topic| topic.partitions.first())
+        .ok_or(MISSING_PARTITION)?;
+    check_error_code(partition.error_code)?;
+    Ok((partition.leader_epoch, partition.offset))
 }
 
-pub(super) fn to_epoch_and_offset(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
-    let (code, epoch, offset) = found.ok_or("leaves the partition out of its response")?;
+fn check_error_code(code: i16) -> Result<(), String> {
     match ErrorCode::from_code(code) {
-        ErrorCode::None => Ok((epoch, offset)),
+        ErrorCode::None => Ok(()),
         ErrorCode::TopicAuthorizationFailed => {
             Err("did not return its offsets; give the brokers Describe on the topic".to_owned())
         }
@@ -71,7 +73,8 @@ pub(super) fn to_epoch_and_offset(found: Option<(i16, i32, i64)>) -> Result<(i32
 pub(super) async fn end_of_epoch(
     connection: &Connection,
     name: &TopicPartition,
-    (replica_id, current_leader_epoch): (i32, i32),
+    replica_id: i32,
+    current_leader_epoch: i32,
     leader_epoch: i32,
 ) -> Result<(i32, i64), String> {
     let asked = OffsetForLeaderPartition {
@@ -85,16 +88,21 @@ pub(super) async fn end_of_epoch(
         partitions: vec![asked],
         ..Default::default()
     }];
-    let response = connection
-        .send(&OffsetForLeaderEpochRequest {
-            replica_id,
-            topics,
-            ..Default::default()
-        })
-        .await;
+    let request = OffsetForLeaderEpochRequest {
+        replica_id,
+        topics,
+        ..Default::default()
+    };
 
-    let response = response.map_err(|error| error.to_string())?;
-    let found = response.topics.first().and_then(|it| it.partitions.first());
-    to_epoch_and_offset(found.map(|it| (it.error_code, it.leader_epoch, it.end_offset)))
-        .map_err(|problem| format!("the leader {problem}"))
+    let response = connection
+        .send(&request)
+        .await
+        .map_err(|error| error.to_string())?;
+    let partition = response
+        .topics
+        .first()
+        .and_then(|topic| topic.partitions.first())
+        .ok_or_else(|| format!("the leader {MISSING_PARTITION}"))?;
+    check_error_code(partition.error_code).map_err(|problem| format!("the leader {problem}"))?;
+    Ok((partition.leader_epoch, partition.end_offset))
 }

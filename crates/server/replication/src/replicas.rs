@@ -34,6 +34,7 @@ use self::changes::{Backlog, PartitionAction};
 pub use self::switch_off::Drain;
 #[doc(hidden)]
 pub use self::tiers::TierConfigs;
+use ottla_log::internal::maybe_unclean_elections;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{
     ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory,
@@ -172,11 +173,14 @@ impl Replicas {
         for partition in self.partitions() {
             let name = partition.topic_partition();
             let registration = image.topics.partition(&name.topic, name.partition);
-            if registration.is_some_and(|it| it.replicas.len() > 1) && is_compacted(&name.topic) {
+            let is_replicated =
+                registration.is_some_and(|registration| registration.replicas.len() > 1);
+            if is_replicated && is_compacted(&name.topic) {
                 partition.note_if_in_sync(&image);
                 times.push(partition.present_ms());
             }
         }
+
         if let Some(earliest_ms) = times.into_iter().min() {
             self.log_dirs.set_replicated_ms(earliest_ms);
         }
@@ -190,9 +194,9 @@ impl Replicas {
         if let Some(fetchers) = self.fetchers.get() {
             fetchers.assign(others);
         }
-        stalled
-            .iter()
-            .for_each(|partition| self.host.defer_partition(partition.topic_partition()));
+        for partition in stalled {
+            self.host.defer_partition(partition.topic_partition());
+        }
     }
 
     /// Registers a partition for group commit. Called whenever it gets a new log.
@@ -225,6 +229,7 @@ impl Replicas {
             return Ok(Arc::clone(found));
         }
         drop(topics);
+
         match self.image().topics.partition(topic, partition) {
             Some(_) => Err(ErrorCode::NotLeaderOrFollower),
             None => Err(ErrorCode::UnknownTopicOrPartition),
@@ -260,23 +265,26 @@ impl Replicas {
     /// Returns the replica's log directory id to report to the controller, if any.
     #[doc(hidden)]
     pub fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
-        if self.lost.lock().contains(&partition_key(partition))
-            || self.tiers.is_refused(partition_key(partition))
-        {
+        let key = partition_key(partition);
+        if self.lost.lock().contains(&key) || self.tiers.is_refused(key) {
             return Some(directory::LOST);
         }
+
         // If the partition does not use its online log, that log may be a stale copy of an offline
         // one.
+        let name = partition.topic_partition();
         let is_unused = !partition.is_stalled()
             && partition.log().is_err()
-            && self.log_dirs.log(partition.topic_partition()).is_some();
+            && self.log_dirs.log(name).is_some();
+
         // A withdrawn replica stays assigned to LOST, unless it moves to another directory.
         let withdrawn_from = self
             .log_dirs
-            .directory_of(partition.topic_partition())
+            .directory_of(name)
             .filter(|_| partition.is_withdrawn.load(Ordering::Acquire));
+
         self.log_dirs
-            .announced_directory_of(partition.topic_partition())
+            .announced_directory_of(name)
             .filter(|&id| !is_unused && Some(id) != withdrawn_from)
     }
 
@@ -290,16 +298,7 @@ impl Replicas {
         let mut partitions = 0_usize;
         for partition in self.partitions() {
             let name = partition.topic_partition();
-            let known = || {
-                self.host
-                    .image()
-                    .topics
-                    .topic_by_id(partition.topic_id())?
-                    .partition(name.partition)
-                    .cloned()
-            };
-
-            if partition.leave_failed_disk(known) {
+            if partition.leave_failed_disk() {
                 debug!("{name} is offline with its log directory");
                 self.assign_fetchers([&partition]);
                 // A concurrently applied image may have updated the abandoned state, so reapply it.
@@ -340,20 +339,12 @@ impl Replicas {
         };
 
         let image = self.image();
-        let wanted = missing
+        let changes = missing
             .iter()
-            .filter(|partition| !partition.is_stalled() && self.can_open_log(partition));
-        self.change_all(
-            &image,
-            wanted
-                .map(|partition| {
-                    (
-                        PartitionAction::OpenLog,
-                        partition.topic_partition().clone(),
-                    )
-                })
-                .collect(),
-        );
+            .filter(|partition| !partition.is_stalled() && self.can_open_log(partition))
+            .map(|partition| partition.topic_partition().clone())
+            .map(|name| (PartitionAction::OpenLog, name));
+        self.change_all(&image, changes.collect());
     }
 
     fn can_open_log(&self, partition: &Partition) -> bool {
@@ -408,7 +399,9 @@ impl Replicas {
     fn renew_log_defaults(&self, image: &MetadataImage) -> bool {
         let new = (self.log_configs)(image, "");
         let mut known = self.log_defaults.lock();
-        std::mem::replace(&mut *known, Arc::clone(&new)) != new
+        let has_changed = *known != new;
+        *known = new;
+        has_changed
     }
 
     /// Creates all partitions of this broker, with the logs that are on its disks.
@@ -418,14 +411,9 @@ impl Replicas {
 
         let mut partitions = Vec::new();
         for topic in image.topics.iter() {
-            partitions.extend(
-                topic
-                    .partitions
-                    .iter()
-                    .filter_map(|(&index, registration)| {
-                        self.apply(topic, index, registration, image)
-                    }),
-            );
+            for (&index, registration) in topic.partitions.iter() {
+                partitions.extend(self.apply(topic, index, registration, image));
+            }
         }
 
         self.loaded.store(true, Ordering::SeqCst);
@@ -447,29 +435,31 @@ impl Replicas {
     }
 
     fn apply_delta(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
-        for (&(topic_id, index), &leader_epoch) in
-            ottla_log::internal::maybe_unclean_elections(delta)
-        {
-            let hosted = image
-                .topics
-                .topic_by_id(topic_id)
-                .and_then(|topic| self.partition(&topic.name, index).ok());
-            hosted
-                .iter()
-                .for_each(|partition| partition.agreement.doubt(leader_epoch));
+        // This comes first, because it decides whether a replica that is removed keeps its log.
+        for (&(topic_id, index), &leader_epoch) in maybe_unclean_elections(delta) {
+            if let Some(topic) = image.topics.topic_by_id(topic_id)
+                && let Ok(partition) = self.partition(&topic.name, index)
+            {
+                partition
+                    .last_copy
+                    .note_maybe_unclean_election(leader_epoch);
+            }
         }
 
+        self.apply_topic_changes(delta, image);
+        self.apply_config_changes(delta, image);
+    }
+
+    /// Creates, updates and removes the partitions that `delta` changes.
+    fn apply_topic_changes(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let mut changes = Vec::new();
         for topic in delta.deleted_topics() {
-            let hosted = topic
-                .partitions
-                .keys()
-                .map(|&index| TopicPartition::new(topic.name.clone(), index));
-            changes.extend(
-                hosted
-                    .filter(|name| self.is_hosted(name))
-                    .map(|name| (PartitionAction::Remove, name)),
-            );
+            for &index in topic.partitions.keys() {
+                let name = TopicPartition::new(topic.name.clone(), index);
+                if self.is_hosted(&name) {
+                    changes.push((PartitionAction::Remove, name));
+                }
+            }
         }
 
         for (topic, changed) in delta.changed_topics() {
@@ -480,27 +470,32 @@ impl Replicas {
                 }
 
                 let name = TopicPartition::new(topic.name.clone(), index);
-                if topic
+                let is_assigned = topic
                     .partition(index)
-                    .is_some_and(|it| it.replicas.contains(&self.host.broker_id))
-                    || self.is_hosted(&name)
-                {
+                    .is_some_and(|partition| partition.replicas.contains(&self.host.broker_id));
+                if is_assigned || self.is_hosted(&name) {
                     changes.push((PartitionAction::Apply, name));
                 }
             }
         }
 
         self.change_all(image, changes);
+    }
+
+    /// Reconfigures the partitions whose topic configs or broker defaults have changed.
+    fn apply_config_changes(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let changed = delta.changed_configs();
         let has_new_defaults = self.renew_log_defaults(image);
-        if has_new_defaults || !changed.is_empty() {
-            let concerns_all = has_new_defaults
-                || changed.contains(&ConfigResource::broker_default())
-                || changed.contains(&ConfigResource::broker(self.host.broker_id));
-            let concerns =
-                |topic: &str| concerns_all || changed.contains(&ConfigResource::topic(topic));
-            self.update_hosted_partitions(image, PartitionAction::Configure, concerns);
+        if !has_new_defaults && changed.is_empty() {
+            return;
         }
+
+        let concerns_all = has_new_defaults
+            || changed.contains(&ConfigResource::broker_default())
+            || changed.contains(&ConfigResource::broker(self.host.broker_id));
+        let concerns =
+            |topic: &str| concerns_all || changed.contains(&ConfigResource::topic(topic));
+        self.update_hosted_partitions(image, PartitionAction::Configure, concerns);
     }
 
     fn is_hosted(&self, name: &TopicPartition) -> bool {
@@ -554,7 +549,6 @@ impl Replicas {
                 .filter(|hosted| hosted.id == topic.id)
                 .and_then(|hosted| hosted.partitions.get(&index).cloned())
         };
-
         if let Some(partition) = existing {
             // If this broker is elected in the same update that disables tiering, disable it before
             // leading.
@@ -567,6 +561,18 @@ impl Replicas {
             return Some(partition);
         }
 
+        self.create_partition(topic, index, registration, image)
+    }
+
+    /// Opens a new partition's log and starts serving it. Returns `None` if, during a disk stall,
+    /// its topic was deleted or another thread has created it.
+    fn create_partition(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        registration: &Arc<PartitionRegistration>,
+        image: &MetadataImage,
+    ) -> Option<Arc<Partition>> {
         let topic_partition = TopicPartition::new(topic.name.clone(), index);
         let log = self.open_log(&topic_partition, topic, registration, image);
         let partition = Arc::new(Partition::new(
@@ -586,17 +592,19 @@ impl Replicas {
             // Check that the topic still exists: newer images may have been applied during a disk
             // stall.
             self.host.image().topics.topic_by_id(topic.id)?;
-            let new = || HostedTopic {
+
+            let empty_topic = || HostedTopic {
                 id: topic.id,
                 partitions: lookup_map(),
             };
-            let hosted = topics.entry(topic.name.clone()).or_insert_with(new);
-            let replaced = (hosted.id != topic.id).then(|| std::mem::replace(hosted, new()));
-            let Entry::Vacant(place) = hosted.partitions.entry(index) else {
+            let hosted = topics.entry(topic.name.clone()).or_insert_with(empty_topic);
+            let replaced =
+                (hosted.id != topic.id).then(|| std::mem::replace(hosted, empty_topic()));
+
+            let Entry::Vacant(entry) = hosted.partitions.entry(index) else {
                 return None;
             };
-
-            place.insert(Arc::clone(&partition));
+            entry.insert(Arc::clone(&partition));
             replaced
         };
 
@@ -644,7 +652,6 @@ impl Replicas {
             self.log_dirs.has_offline_directory()
                 && self.log_dirs.directory_of(topic_partition).is_none()
         };
-
         if !self.loaded.load(Ordering::SeqCst)
             && may_lead(registration, self.host.broker_id)
             && is_missing()
@@ -660,31 +667,13 @@ impl Replicas {
         }
 
         let config = (self.log_configs)(image, &topic.name);
-        let is_kept = self
+        let already_exists = self
             .log_dirs
             .log(topic_partition)
             .is_some_and(|log| log.topic_id().is_none_or(|id| id == topic.id));
 
-        let created =
-            match self
-                .log_dirs
-                .create(topic_partition, topic.id, assigned, Arc::clone(&config))
-            {
-                Err(LogDirsError::InconsistentTopicId { found, wanted, .. }) => {
-                    warn!(
-                        "the log of {topic_partition} belongs to an older topic of that name \
-                         ({found}, not {wanted}); quarantining it"
-                    );
-                    self.log_dirs.mark_stray(topic_partition).and_then(|()| {
-                        self.log_dirs
-                            .create(topic_partition, topic.id, assigned, config)
-                    })
-                }
-                result => result,
-            };
-
-        match created {
-            Ok(log) if is_kept => {
+        match self.create_log(topic_partition, topic.id, assigned, config) {
+            Ok(log) if already_exists => {
                 self.set_tier_config(&log, tier_config);
                 Some(log)
             }
@@ -696,6 +685,31 @@ impl Replicas {
                 error!("could not create the log of {topic_partition}: {failure}");
                 None
             }
+        }
+    }
+
+    /// Opens or creates a log. A log of an older topic with the same name is quarantined first.
+    fn create_log(
+        &self,
+        topic_partition: &TopicPartition,
+        topic_id: Uuid,
+        directory: Option<Uuid>,
+        config: Arc<LogConfig>,
+    ) -> Result<Arc<Log>, LogDirsError> {
+        let create = |config| {
+            self.log_dirs
+                .create(topic_partition, topic_id, directory, config)
+        };
+        match create(Arc::clone(&config)) {
+            Err(LogDirsError::InconsistentTopicId { found, wanted, .. }) => {
+                warn!(
+                    "the log of {topic_partition} belongs to an older topic of that name ({found}, \
+                     not {wanted}); quarantining it"
+                );
+                self.log_dirs.mark_stray(topic_partition)?;
+                create(config)
+            }
+            result => result,
         }
     }
 
@@ -713,7 +727,6 @@ impl Replicas {
             }
             removed
         };
-
         let Some(partition) = removed else { return };
 
         // Look the log up in `log_dirs`: a partition that is offline for lack of tiering does not
@@ -722,13 +735,14 @@ impl Replicas {
             .log_dirs
             .log(partition.topic_partition())
             .filter(|_| topic_id == Some(partition.topic_id()));
-        let kept = log.filter(|log| partition.agreement.may_have_last_copy(log));
+        let to_quarantine = log.filter(|log| partition.last_copy.may_have_last_copy(log));
+
         partition.set_gone();
         self.lost.lock().remove(&partition_key(&partition));
         self.tiers.set_refused(partition_key(&partition), false);
         self.assign_fetchers([&partition]);
 
-        if let Some(log) = kept {
+        if let Some(log) = to_quarantine {
             self.quarantine_replaced(&log);
         } else if let Err(failure) = self.log_dirs.delete(partition.topic_partition()) {
             error!(
@@ -739,6 +753,7 @@ impl Replicas {
     }
 }
 
+/// Returns the replica's directory in the metadata, unless that is a placeholder other than LOST.
 fn assigned_directory(registration: &PartitionRegistration, broker_id: i32) -> Option<Uuid> {
     registration
         .directory(broker_id)
@@ -747,13 +762,9 @@ fn assigned_directory(registration: &PartitionRegistration, broker_id: i32) -> O
 
 /// Returns whether this broker's replica can be elected leader without catching up first.
 fn may_lead(registration: &PartitionRegistration, broker_id: i32) -> bool {
-    [
-        &registration.isr,
-        &registration.elr,
-        &registration.last_known_elr,
-    ]
-    .iter()
-    .any(|brokers| brokers.contains(&broker_id))
+    registration.isr.contains(&broker_id)
+        || registration.elr.contains(&broker_id)
+        || registration.last_known_elr.contains(&broker_id)
 }
 
 fn partition_key(partition: &Partition) -> PartitionKey {
@@ -771,6 +782,7 @@ impl Publisher for Replicas {
             .lock()
             .update(delta, self.host.broker_id);
         let registration_changed = self.host.set_image(image);
+
         if self.loaded.load(Ordering::SeqCst) {
             if self.host.is_registered() {
                 fencing::report(self.host.broker_id, delta, image);
@@ -782,6 +794,7 @@ impl Publisher for Replicas {
         } else if self.host.is_registered() {
             self.apply_first_image(image);
         }
+
         *self.image.write() = Arc::clone(image);
     }
 }

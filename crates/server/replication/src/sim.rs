@@ -176,11 +176,11 @@ struct Sim {
     is_healed: bool,
     /// The number of records still to append after all faults are healed.
     last_appends: u32,
-    sabotage: InjectedBug,
+    bug: InjectedBug,
 }
 
 impl Sim {
-    fn new(seed: u64, sabotage: InjectedBug) -> Sim {
+    fn new(seed: u64, bug: InjectedBug) -> Sim {
         let partition = Arc::new(PartitionRegistration {
             replicas: BROKERS.to_vec(),
             directories: vec![Uuid::ZERO; BROKERS.len()],
@@ -210,7 +210,7 @@ impl Sim {
             committed: Vec::new(),
             is_healed: false,
             last_appends: 3,
-            sabotage,
+            bug,
         };
 
         for id in BROKERS {
@@ -369,7 +369,7 @@ impl Sim {
         let is_eligible = |&(id, epoch): &(i32, i64)| {
             cluster
                 .broker(id)
-                .is_some_and(|it| it.is_active() && (epoch == -1 || epoch == it.epoch))
+                .is_some_and(|broker| broker.is_active() && (epoch == -1 || epoch == broker.epoch))
         };
         if !change.isr.iter().all(is_eligible) {
             return Err(ErrorCode::IneligibleReplica);
@@ -387,7 +387,7 @@ impl Sim {
         broker.cluster = metadata.cluster;
         let Some(partition) = metadata
             .partition
-            .filter(|it| it.partition_epoch >= broker.partition.partition_epoch)
+            .filter(|partition| partition.partition_epoch >= broker.partition.partition_epoch)
         else {
             return;
         };
@@ -397,7 +397,7 @@ impl Sim {
     }
 
     fn fetch(&mut self, id: i32) {
-        let exaggeration = i64::from(self.sabotage == InjectedBug::FollowersExaggerate);
+        let exaggeration = i64::from(self.bug == InjectedBug::FollowersExaggerate);
         let broker = self.broker(id);
         let (Some(broker_epoch), leader) = (broker.epoch, broker.partition.leader) else {
             return;
@@ -485,7 +485,7 @@ impl Sim {
                 position,
                 response,
             } => {
-                let truncates = self.sabotage != InjectedBug::FollowersDoNotTruncate;
+                let truncates = self.bug != InjectedBug::FollowersDoNotTruncate;
                 let broker = self.broker(to);
                 if broker.epoch != Some(broker_epoch) {
                     return;
@@ -834,8 +834,8 @@ impl Broker {
     }
 }
 
-fn run_simulation(seed: u64, sabotage: InjectedBug) {
-    let mut sim = Sim::new(seed, sabotage);
+fn run_simulation(seed: u64, bug: InjectedBug) {
+    let mut sim = Sim::new(seed, bug);
     for _ in 0..EVENTS {
         sim.step();
     }
@@ -853,12 +853,12 @@ fn committed_records_survive_random_histories() {
 
 #[test]
 fn broken_followers_are_noticed() {
-    for sabotage in [
+    for bug in [
         InjectedBug::FollowersExaggerate,
         InjectedBug::FollowersDoNotTruncate,
     ] {
-        let is_noticed = (0..100)
-            .any(|seed| std::panic::catch_unwind(|| run_simulation(seed, sabotage)).is_err());
-        assert!(is_noticed, "{sabotage:?}");
+        let is_noticed =
+            (0..100).any(|seed| std::panic::catch_unwind(|| run_simulation(seed, bug)).is_err());
+        assert!(is_noticed, "{bug:?}");
     }
 }

@@ -22,7 +22,7 @@ pub(super) trait BypassableWork: Send + Sync + 'static {
     fn run(&self, item: &Self::Item) -> Self::Output;
 
     /// Called when the caller stops waiting for an item.
-    fn leave(&self, _: &Self::Item) {}
+    fn abandon(&self, _: &Self::Item) {}
 
     /// Called when an abandoned item eventually completes.
     fn finish_abandoned(&self, item: &Self::Item);
@@ -52,27 +52,29 @@ pub(super) fn run_all<W: BypassableWork>(work: W, items: Vec<W::Item>) -> Vec<W:
         current: None,
         outputs: Vec::new(),
     });
-    let round = Arc::new(WorkQueue {
+    let queue = Arc::new(WorkQueue {
         work,
         state,
         ended: Condvar::new(),
     });
-    round.start_helper();
+    queue.start_helper();
 
-    let mut state = round.state();
+    let mut state = queue.state();
     while state.is_running() {
-        let due = state.due.len();
-        state = round
+        let due_before = state.due.len();
+        state = queue
             .ended
             .wait_timeout_while(state, STALL_TIMEOUT, |state| state.is_running())
             .unwrap_or_else(PoisonError::into_inner)
             .0;
-        let is_stuck = state.due.len() == due && is_any_stalled();
+
+        // If the helper has taken no item since, leave it behind and start another.
+        let is_stuck = state.due.len() == due_before && is_any_stalled();
         if let Some(item) = state.current.take_if(|_| is_stuck) {
-            round.work.leave(&item);
+            queue.work.abandon(&item);
             drop(state);
-            round.start_helper();
-            state = round.state();
+            queue.start_helper();
+            state = queue.state();
         }
     }
 
@@ -94,28 +96,31 @@ impl<W: BypassableWork> WorkQueue<W> {
     }
 
     fn start_helper(self: &Arc<Self>) {
-        let round = Arc::clone(self);
-        if std::thread::Builder::new()
+        let queue = Arc::clone(self);
+        let spawned = std::thread::Builder::new()
             .name("partitions".to_owned())
-            .spawn(move || round.help())
-            .is_err()
-        {
-            self.help();
+            .spawn(move || queue.process_items());
+        if spawned.is_err() {
+            // Without a helper, a hung disk cannot be bypassed, but the work still gets done.
+            self.process_items();
         }
     }
 
-    fn help(&self) {
+    /// Runs the queued items, until none is left or the caller has abandoned this thread's item.
+    fn process_items(&self) {
         let mut state = self.state();
         while let Some(item) = state.due.pop_front().map(Arc::new) {
             state.current = Some(Arc::clone(&item));
             drop(state);
+
             let output = catch_unwind(AssertUnwindSafe(|| step(|| self.work.run(&item))));
+
             state = self.state();
-            if state
+            let is_abandoned = state
                 .current
                 .take_if(|current| Arc::ptr_eq(current, &item))
-                .is_none()
-            {
+                .is_none();
+            if is_abandoned {
                 drop(state);
                 return self.work.finish_abandoned(&item);
             }

@@ -102,6 +102,7 @@ impl Throttle {
             Some((latest, sum)) if *latest == second => *sum += bytes,
             _ => used.push_back((second, bytes)),
         }
+
         while used
             .front()
             .is_some_and(|&(oldest, _)| oldest + WINDOW_SECS <= second)
@@ -122,28 +123,34 @@ impl Throttle {
         if limit == NO_LIMIT {
             return false;
         }
+
         let used = self.used.lock();
-        let recent = used
-            .iter()
-            .filter(|&&(second, _)| second + WINDOW_SECS > now_ms / 1000);
-        let (oldest, sum) = recent.fold(
-            (u64::MAX, unrecorded_bytes as u64),
-            |(oldest, sum), &(second, bytes)| (oldest.min(second), sum + bytes),
-        );
-        let elapsed_ms = now_ms.saturating_sub(oldest.saturating_mul(1000)).max(1000);
-        u128::from(sum) * 1000 > u128::from(limit) * u128::from(elapsed_ms)
+        let mut oldest_second = u64::MAX;
+        let mut total_bytes = unrecorded_bytes as u64;
+        for &(second, bytes) in used.iter() {
+            if second + WINDOW_SECS > now_ms / 1000 {
+                oldest_second = oldest_second.min(second);
+                total_bytes += bytes;
+            }
+        }
+
+        // Measure over at least a second, so that the first bytes do not count as a huge rate.
+        let elapsed_ms = now_ms
+            .saturating_sub(oldest_second.saturating_mul(1000))
+            .max(1000);
+        u128::from(total_bytes) * 1000 > u128::from(limit) * u128::from(elapsed_ms)
     }
 }
 
 /// Returns whether a list such as `0:1,0:2` or `*` contains the replica.
 fn contains_replica(replicas: &str, partition: i32, broker_id: i32) -> bool {
-    let is_it = |replica: &str| {
+    let is_match = |replica: &str| {
         let ids = replica
             .split_once(':')
             .map(|(partition, broker)| (partition.trim().parse(), broker.trim().parse()));
         ids == Some((Ok(partition), Ok(broker_id)))
     };
-    replicas.trim() == "*" || replicas.split(',').any(is_it)
+    replicas.trim() == "*" || replicas.split(',').any(is_match)
 }
 
 #[cfg(test)]

@@ -61,13 +61,13 @@ impl Rebuilder {
         } else {
             self.skip_timeout
         };
+
+        // The permit is held until the log is rebuilt.
         let found = tokio::time::timeout(limit, async {
-            (
-                self.permits.acquire().await,
-                self.find_end(&leader, cause).await,
-            )
+            let permit = self.permits.acquire().await;
+            (permit, self.find_end(&leader, cause).await)
         });
-        let (_turn, end) = found.await.map_err(|_| {
+        let (_permit, end) = found.await.map_err(|_| {
             format!("the store or its list of segments has not answered within {limit:?}")
         })?;
         let Some(end) = end? else { return Ok(false) };
@@ -83,17 +83,20 @@ impl Rebuilder {
             .map_err(|error| error.to_string())
     }
 
+    /// Returns the end of the remote segment after which the log should continue, or `None` if too
+    /// little is uploaded to skip ahead.
     async fn find_end(
         &self,
         leader: &LeaderClient,
         cause: RebuildCause,
     ) -> Result<Option<RemoteEndState>, String> {
         let last_uploaded = leader.offset(LATEST_TIERED_TIMESTAMP).await;
-        if let RebuildCause::Behind(worthwhile) = cause {
+        if let RebuildCause::Behind(min_skip_offset) = cause {
             let (epoch, offset) = last_uploaded?;
-            if offset < worthwhile {
+            if offset < min_skip_offset {
                 return Ok(None);
             }
+
             // Retry, because this broker's remote segment list may lag the leader's.
             loop {
                 if let Some(end) = self.end_at(leader, epoch, offset).await? {
@@ -103,34 +106,33 @@ impl Rebuilder {
             }
         }
 
+        // Find the epoch of the last record before the leader's local log.
         let (mut epoch, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
         if epoch > 0 {
-            let (previous, its_end) = leader.end_of(epoch - 1).await?;
-            epoch = if its_end >= local_start {
-                previous
-            } else {
-                epoch
-            };
+            let (previous_epoch, previous_end) = leader.end_of(epoch - 1).await?;
+            if previous_end >= local_start {
+                epoch = previous_epoch;
+            }
         }
-
-        let mut places = vec![(epoch, local_start - 1)];
+        let mut candidates = vec![(epoch, local_start - 1)];
 
         // Ignore errors, because leaders before Kafka 3.9 cannot report their last uploaded offset.
-        places.extend(
+        candidates.extend(
             last_uploaded
                 .ok()
                 .filter(|&(_, offset)| offset >= local_start),
         );
 
-        if leader.partition.log().is_ok_and(|log| {
+        let prefers_last_uploaded = leader.partition.log().is_ok_and(|log| {
             log.tier_config()
                 .is_some_and(|config| config.skips_uploaded)
-        }) {
-            places.reverse();
+        });
+        if prefers_last_uploaded {
+            candidates.reverse();
         }
 
         let mut problem = String::new();
-        for (epoch, offset) in places {
+        for (epoch, offset) in candidates {
             match self.end_at(leader, epoch, offset).await {
                 Ok(Some(end)) => return Ok(Some(end)),
                 Ok(None) => {
@@ -157,20 +159,18 @@ impl Rebuilder {
         if last_offset < local_start {
             return Ok(());
         }
+
         let (_, start) = leader.offset(EARLIEST_TIMESTAMP).await?;
-        let own = leader
+        let own_start = leader
             .partition
             .log()
             .ok()
             .filter(|log| log.size_bytes() > 0)
             .map(|log| log.local_log_start_offset());
+        let lowest_local_start =
+            own_start.map_or(local_start, |own_start| own_start.min(local_start));
         self.remote
-            .confirm(
-                &leader.partition,
-                own.map_or(local_start, |own| own.min(local_start))
-                    .max(start),
-                end,
-            )
+            .confirm(&leader.partition, lowest_local_start.max(start), end)
             .await
     }
 
@@ -188,15 +188,18 @@ impl Rebuilder {
         else {
             return Ok(None);
         };
+
         let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);
         self.confirm_skipped(leader, offset, &end).await?;
-        match leader.end_of(last_epoch).await? {
-            (found, its_end) if found == last_epoch && its_end >= end.next_offset => Ok(Some(end)),
-            _ => Err(format!(
+
+        let (leader_epoch, leader_end) = leader.end_of(last_epoch).await?;
+        if leader_epoch != last_epoch || leader_end < end.next_offset {
+            return Err(format!(
                 "the remote segment with offset {offset} ends with records that the leader lacks; \
                  waiting for the next one"
-            )),
+            ));
         }
+        Ok(Some(end))
     }
 }
 
@@ -226,7 +229,8 @@ impl LeaderClient {
         end_of_epoch(
             &self.connection,
             self.partition.topic_partition(),
-            (self.replica_id, self.epoch),
+            self.replica_id,
+            self.epoch,
             leader_epoch,
         )
         .await

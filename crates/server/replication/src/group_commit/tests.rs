@@ -82,7 +82,7 @@ impl Fixture {
                 .apply(Provenance::default())
                 .topics
                 .topic("t")
-                .and_then(|it| it.partition(0))
+                .and_then(|topic| topic.partition(0))
                 .expect("there"),
         );
 
@@ -152,22 +152,22 @@ impl Fixture {
 
     /// Returns a fetcher state that has just appended one record from the leader.
     fn copied(&self) -> FetchStates {
-        let mut copies = FetchStates::new(2, Arc::clone(&self.host), 1000);
-        copies.follow((TOPIC, 0), Arc::clone(&self.partition), EPOCH);
+        let mut states = FetchStates::new(2, Arc::clone(&self.host), 1000);
+        states.follow((TOPIC, 0), Arc::clone(&self.partition), EPOCH);
         let data = PartitionData {
             records: Some(Records::Bytes(batch(0))),
             high_watermark: 0,
             log_start_offset: 0,
             ..Default::default()
         };
-        copies.take((TOPIC, 0), &data, &mut FollowUps::default());
+        states.apply_response((TOPIC, 0), &data, &mut FollowUps::default());
         assert_eq!(self.log.log_end_offset(), 1);
-        copies
+        states
     }
 
     /// Runs the truncations that `copies` has started, until their partitions are fetched again.
-    fn finish_truncations(&self, copies: &mut FetchStates) {
-        while copies.retry().is_some() {
+    fn finish_truncations(&self, states: &mut FetchStates) {
+        while states.resume_due().is_some() {
             self.runtime.block_on(tokio::task::yield_now());
         }
     }
@@ -192,24 +192,27 @@ fn batch(sequence: i32) -> bytes::Bytes {
 
 #[test]
 fn neither_a_batch_nor_its_duplicate_is_acknowledged_before_the_sync() {
-    let it = Fixture::new(flush_every_record_config(), BROKER, &[BROKER]);
-    let held = it.hold_syncs();
+    let fixture = Fixture::new(flush_every_record_config(), BROKER, &[BROKER]);
+    let held = fixture.hold_syncs();
     assert_eq!(
-        [it.append(0), it.append(1), it.append(0)],
+        [fixture.append(0), fixture.append(1), fixture.append(0)],
         [false, false, true]
     );
     assert_eq!(
-        (it.acknowledged(0), it.partition.is_committed(1, EPOCH)),
+        (
+            fixture.acknowledged(0),
+            fixture.partition.is_committed(1, EPOCH)
+        ),
         (Ok((false, false)), Ok(false))
     );
-    it.release(held);
-    assert_eq!(it.acknowledged(1), Ok((true, true)));
-    assert!(!it.partition.awaits_sync());
+    fixture.release(held);
+    assert_eq!(fixture.acknowledged(1), Ok((true, true)));
+    assert!(!fixture.partition.awaits_sync());
 }
 
 #[test]
 fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_records() {
-    let it = Fixture::new(flush_every_record_config(), BROKER, &[BROKER, 2]);
+    let fixture = Fixture::new(flush_every_record_config(), BROKER, &[BROKER, 2]);
     let fetch = |fetch_offset| {
         let isolation = FetchIsolation::LogEnd;
         let params = FetchParams {
@@ -226,36 +229,37 @@ fn the_high_watermark_waits_for_the_leader_although_the_followers_have_the_recor
             broker_epoch: -1,
             log_start_offset: 0,
         };
-        it.partition
+        fixture
+            .partition
             .fetch_as_follower(&params, &follower, true)
             .expect("fetched");
     };
 
-    let held = it.hold_syncs();
-    it.append(0);
-    it.append(1);
+    let held = fixture.hold_syncs();
+    fixture.append(0);
+    fixture.append(1);
     fetch(1);
-    assert_eq!(it.acknowledged(0), Ok((false, false)));
+    assert_eq!(fixture.acknowledged(0), Ok((false, false)));
 
-    it.release(held);
+    fixture.release(held);
     assert_eq!(
-        (it.acknowledged(0), it.acknowledged(1)),
+        (fixture.acknowledged(0), fixture.acknowledged(1)),
         (Ok((true, true)), Ok((true, false)))
     );
 
     fetch(2);
-    assert_eq!(it.acknowledged(1), Ok((true, true)));
+    assert_eq!(fixture.acknowledged(1), Ok((true, true)));
 }
 
 #[test]
 fn a_failed_sync_acknowledges_nothing() {
-    let it = Fixture::new(flush_every_record_config(), BROKER, &[BROKER]);
-    let held = it.hold_syncs();
-    it.append(0);
-    it.break_disk();
-    it.release(held);
+    let fixture = Fixture::new(flush_every_record_config(), BROKER, &[BROKER]);
+    let held = fixture.hold_syncs();
+    fixture.append(0);
+    fixture.break_disk();
+    fixture.release(held);
     assert_eq!(
-        (it.acknowledged(0), it.log.high_watermark()),
+        (fixture.acknowledged(0), fixture.log.high_watermark()),
         (Err(ErrorCode::KafkaStorageError), 0)
     );
 }
@@ -263,11 +267,11 @@ fn a_failed_sync_acknowledges_nothing() {
 #[test]
 fn a_follower_reports_an_offset_only_after_its_sync() {
     for is_broken in [false, true] {
-        let it = Fixture::new(flush_every_record_config(), 2, &[BROKER, 2]);
-        let held = it.hold_syncs();
-        let mut copies = it.copied();
+        let fixture = Fixture::new(flush_every_record_config(), 2, &[BROKER, 2]);
+        let held = fixture.hold_syncs();
+        let mut states = fixture.copied();
         {
-            let mut synced = pin!(copies.synced());
+            let mut synced = pin!(states.wait_for_syncs());
             assert!(
                 synced
                     .as_mut()
@@ -275,37 +279,37 @@ fn a_follower_reports_an_offset_only_after_its_sync() {
                     .is_pending()
             );
             if is_broken {
-                it.break_disk();
+                fixture.break_disk();
             }
-            it.release(held);
-            it.runtime.block_on(synced);
+            fixture.release(held);
+            fixture.runtime.block_on(synced);
         }
 
         assert_eq!(
-            copies
+            states
                 .session
                 .position((TOPIC, 0))
                 .map(|position| position.fetch_offset),
             (!is_broken).then_some(1)
         );
-        assert_eq!(it.log.high_watermark(), 0, "only the leader commits");
+        assert_eq!(fixture.log.high_watermark(), 0, "only the leader commits");
     }
 }
 
 #[test]
 fn a_topic_without_the_setting_waits_for_no_sync() {
-    let it = Fixture::new(LogConfig::default(), BROKER, &[BROKER]);
-    let _held = it.hold_syncs();
-    it.append(0);
+    let fixture = Fixture::new(LogConfig::default(), BROKER, &[BROKER]);
+    let _held = fixture.hold_syncs();
+    fixture.append(0);
     assert_eq!(
-        (it.acknowledged(0), it.partition.awaits_sync()),
+        (fixture.acknowledged(0), fixture.partition.awaits_sync()),
         (Ok((true, true)), false)
     );
 }
 
 #[test]
 fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
-    let it = Fixture::new(
+    let fixture = Fixture::new(
         LogConfig {
             flush_ms: 1,
             ..LogConfig::default()
@@ -315,22 +319,23 @@ fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
     );
 
     for sequence in 0..3 {
-        it.append(sequence);
-        assert_eq!(it.acknowledged(sequence.into()), Ok((true, true)));
+        fixture.append(sequence);
+        assert_eq!(fixture.acknowledged(sequence.into()), Ok((true, true)));
         let flushed = async {
-            while it.log.recovery_point() <= sequence.into() {
+            while fixture.log.recovery_point() <= sequence.into() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
         // The timeout is generous, and only guards against a hang.
-        it.runtime
+        fixture
+            .runtime
             .block_on(async { tokio::time::timeout(Duration::from_secs(60), flushed).await })
             .expect("flushed");
     }
 }
 
-fn next_fetch_offset(copies: &FetchStates, index: i32) -> Option<i64> {
-    let position = copies.session.position((TOPIC, index));
+fn next_fetch_offset(states: &FetchStates, index: i32) -> Option<i64> {
+    let position = states.session.position((TOPIC, index));
     position.map(|position| position.fetch_offset)
 }
 
@@ -349,55 +354,56 @@ fn diverging_response() -> PartitionData {
 #[test]
 fn other_partitions_are_replicated_during_a_truncation_or_a_reset() {
     for (is_reset, end_offset) in [(false, 0), (true, 5)] {
-        let [it, other] = [(); 2].map(|()| Fixture::new(LogConfig::default(), 2, &[BROKER, 2]));
-        let _entered = it.runtime.enter();
-        let mut copies = it.copied();
-        copies.follow((TOPIC, 1), Arc::clone(&other.partition), EPOCH);
+        let [fixture, other] =
+            [(); 2].map(|()| Fixture::new(LogConfig::default(), 2, &[BROKER, 2]));
+        let _entered = fixture.runtime.enter();
+        let mut states = fixture.copied();
+        states.follow((TOPIC, 1), Arc::clone(&other.partition), EPOCH);
 
-        let held = it.hold_syncs();
+        let held = fixture.hold_syncs();
         if is_reset {
-            copies.restart((TOPIC, 0), Ok(5), Ok(9));
+            states.reset((TOPIC, 0), Ok(5), Ok(9));
         } else {
-            copies.take((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
+            states.apply_response((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
         }
         let data = PartitionData {
             records: Some(Records::Bytes(batch(0))),
             ..Default::default()
         };
-        copies.take((TOPIC, 1), &data, &mut FollowUps::default());
-        assert!(copies.retry().is_some());
-        assert_eq!(next_fetch_offset(&copies, 0), None);
-        assert_eq!(next_fetch_offset(&copies, 1), Some(1));
-        assert_eq!(it.log.log_end_offset(), 1);
+        states.apply_response((TOPIC, 1), &data, &mut FollowUps::default());
+        assert!(states.resume_due().is_some());
+        assert_eq!(next_fetch_offset(&states, 0), None);
+        assert_eq!(next_fetch_offset(&states, 1), Some(1));
+        assert_eq!(fixture.log.log_end_offset(), 1);
 
         drop(held);
-        it.finish_truncations(&mut copies);
-        assert_eq!(it.log.log_end_offset(), end_offset);
-        assert_eq!(next_fetch_offset(&copies, 0), Some(end_offset));
+        fixture.finish_truncations(&mut states);
+        assert_eq!(fixture.log.log_end_offset(), end_offset);
+        assert_eq!(next_fetch_offset(&states, 0), Some(end_offset));
     }
 }
 
 #[test]
 fn the_backoff_grows_until_a_fetch_succeeds() {
-    let it = Fixture::new(LogConfig::default(), 2, &[BROKER, 2]);
-    let _entered = it.runtime.enter();
-    let mut copies = it.copied();
+    let fixture = Fixture::new(LogConfig::default(), 2, &[BROKER, 2]);
+    let _entered = fixture.runtime.enter();
+    let mut states = fixture.copied();
     let rejection = PartitionData {
         error_code: ErrorCode::NotLeaderOrFollower.code(),
         ..Default::default()
     };
 
     for failures in 1..=3 {
-        copies.take((TOPIC, 0), &rejection, &mut FollowUps::default());
-        while copies.retry().is_some() {
+        states.apply_response((TOPIC, 0), &rejection, &mut FollowUps::default());
+        while states.resume_due().is_some() {
             std::thread::yield_now();
         }
-        assert_eq!(copies.failures((TOPIC, 0)), failures);
+        assert_eq!(states.failures((TOPIC, 0)), failures);
     }
 
     let no_records = PartitionData::default();
-    copies.take((TOPIC, 0), &no_records, &mut FollowUps::default());
-    assert_eq!(copies.failures((TOPIC, 0)), 0);
+    states.apply_response((TOPIC, 0), &no_records, &mut FollowUps::default());
+    assert_eq!(states.failures((TOPIC, 0)), 0);
 }
 
 #[test]
@@ -406,7 +412,7 @@ fn a_fetcher_syncs_only_a_few_new_logs_itself() {
     let logs = [(); 4].map(new_log);
     let last = &logs[3];
     let _entered = last.runtime.enter();
-    let mut copies = FetchStates::new(2, Arc::clone(&last.host), 1000);
+    let mut states = FetchStates::new(2, Arc::clone(&last.host), 1000);
     let data = PartitionData {
         records: Some(Records::Bytes(batch(0))),
         ..Default::default()
@@ -414,37 +420,37 @@ fn a_fetcher_syncs_only_a_few_new_logs_itself() {
 
     let held = last.hold_syncs();
     let mut response = FollowUps::default();
-    for (index, it) in (0..4).rev().zip(&logs) {
-        copies.follow((TOPIC, index), Arc::clone(&it.partition), EPOCH);
-        copies.take((TOPIC, index), &data, &mut response);
+    for (index, fixture) in (0..4).rev().zip(&logs) {
+        states.follow((TOPIC, index), Arc::clone(&fixture.partition), EPOCH);
+        states.apply_response((TOPIC, index), &data, &mut response);
     }
-    assert_eq!(next_fetch_offset(&copies, 1), Some(1));
-    assert_eq!(next_fetch_offset(&copies, 0), None);
+    assert_eq!(next_fetch_offset(&states, 1), Some(1));
+    assert_eq!(next_fetch_offset(&states, 0), None);
 
     drop(held);
-    last.finish_truncations(&mut copies);
+    last.finish_truncations(&mut states);
     assert!(!last.log.has_unsynced_id());
-    assert_eq!(next_fetch_offset(&copies, 0), Some(0));
+    assert_eq!(next_fetch_offset(&states, 0), Some(0));
 }
 
 #[test]
 fn a_partition_that_is_assigned_again_waits_for_its_truncation_which_a_new_epoch_fences() {
     for (leader_epoch, end_offset) in [(EPOCH, 0), (EPOCH + 1, 1)] {
-        let it = Fixture::new(LogConfig::default(), 2, &[BROKER, 2]);
-        let _entered = it.runtime.enter();
-        let mut copies = it.copied();
-        let held = it.hold_syncs();
-        copies.take((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
+        let fixture = Fixture::new(LogConfig::default(), 2, &[BROKER, 2]);
+        let _entered = fixture.runtime.enter();
+        let mut states = fixture.copied();
+        let held = fixture.hold_syncs();
+        states.apply_response((TOPIC, 0), &diverging_response(), &mut FollowUps::default());
 
-        let mut registration = it.partition.registration();
+        let mut registration = fixture.partition.registration();
         Arc::make_mut(&mut registration).leader_epoch = leader_epoch;
-        it.partition.update(&registration);
-        copies.follow((TOPIC, 0), Arc::clone(&it.partition), leader_epoch);
-        assert_eq!(next_fetch_offset(&copies, 0), None);
+        fixture.partition.update(&registration);
+        states.follow((TOPIC, 0), Arc::clone(&fixture.partition), leader_epoch);
+        assert_eq!(next_fetch_offset(&states, 0), None);
 
         drop(held);
-        it.finish_truncations(&mut copies);
-        assert_eq!(it.log.log_end_offset(), end_offset);
-        assert_eq!(next_fetch_offset(&copies, 0), Some(end_offset));
+        fixture.finish_truncations(&mut states);
+        assert_eq!(fixture.log.log_end_offset(), end_offset);
+        assert_eq!(next_fetch_offset(&states, 0), Some(end_offset));
     }
 }

@@ -16,21 +16,12 @@ impl Followers {
         fetch_offset: i64,
         isr: &[i32],
     ) -> bool {
-        let known = self.progress_of(fetch.replica_id).map(|known| {
-            (
-                known.log_end_offset,
-                known.log_start_offset,
-                known.broker_epoch,
-            )
+        let is_unchanged = self.progress_of(fetch.replica_id).is_some_and(|known| {
+            known.log_end_offset == fetch_offset
+                && known.log_start_offset == fetch.log_start_offset
+                && known.broker_epoch == Some(fetch.broker_epoch)
         });
-        self.pending.is_none()
-            && isr.contains(&fetch.replica_id)
-            && known
-                == Some((
-                    fetch_offset,
-                    fetch.log_start_offset,
-                    Some(fetch.broker_epoch),
-                ))
+        self.pending.is_none() && isr.contains(&fetch.replica_id) && is_unchanged
     }
 
     /// Marks a follower idle: each session fetch counts it as caught up until the watch closes.
@@ -64,7 +55,9 @@ impl Followers {
                 .progress
                 .iter_mut()
                 .find(|follower| follower.replica_id == *replica_id);
-            if let Some(follower) = follower.filter(|_| isr.contains(replica_id)) {
+            if let Some(follower) = follower
+                && isr.contains(replica_id)
+            {
                 follower.last_caught_up_ms =
                     follower.last_caught_up_ms.max(Some(watch.last_fetch_ms()));
             }

@@ -38,7 +38,7 @@ impl Fixture {
         followers.register(LEADER, &registration, true);
         followers.begin_epoch(isr, 0, true, 1000);
 
-        let mut it = Fixture {
+        let mut fixture = Fixture {
             followers,
             registration,
             cluster: ClusterImage::default(),
@@ -47,8 +47,8 @@ impl Fixture {
             log_end_offset: 0,
             now_ms: 1000,
         };
-        (1..=3).for_each(|id| it.change_broker(id, |_| {}));
-        it
+        (1..=3).for_each(|id| fixture.change_broker(id, |_| {}));
+        fixture
     }
 
     /// Registers a broker with its id as its epoch, and applies `change` to the registration.
@@ -102,36 +102,40 @@ impl Fixture {
 
 #[test]
 fn the_slowest_in_sync_replica_holds_the_high_watermark() {
-    let mut it = Fixture::new(&[1, 2, 3]);
-    it.log_end_offset = 10;
-    assert_eq!(it.high_watermark(), Some(-1), "nobody has fetched yet");
-    it.fetch(2, 8).expect("noted");
-    it.fetch(3, 4).expect("noted");
-    assert_eq!(it.high_watermark(), Some(4));
+    let mut fixture = Fixture::new(&[1, 2, 3]);
+    fixture.log_end_offset = 10;
+    assert_eq!(fixture.high_watermark(), Some(-1), "nobody has fetched yet");
+    fixture.fetch(2, 8).expect("noted");
+    fixture.fetch(3, 4).expect("noted");
+    assert_eq!(fixture.high_watermark(), Some(4));
 }
 
 #[test]
 fn the_leader_knows_for_which_followers_the_high_watermark_waits() {
-    let waits = |it: &mut Fixture| {
-        [2, 3].map(|id| it.act(|followers, moment| followers.waits_for(id, moment)))
+    let waits = |fixture: &mut Fixture| {
+        [2, 3].map(|id| fixture.act(|followers, moment| followers.waits_for(id, moment)))
     };
-    let mut it = Fixture::new(&[1, 2]);
-    it.log_end_offset = 10;
-    it.fetch(3, 4).expect("noted");
-    assert_eq!(waits(&mut it), [true, false]);
+    let mut fixture = Fixture::new(&[1, 2]);
+    fixture.log_end_offset = 10;
+    fixture.fetch(3, 4).expect("noted");
+    assert_eq!(waits(&mut fixture), [true, false]);
 
-    it.fetch(3, 10).expect("noted");
-    it.log_end_offset = 20;
-    assert_eq!(waits(&mut it), [true, true], "3 has just been caught up");
-    it.now_ms += MAX_LAG_MS + 1;
-    assert_eq!(waits(&mut it), [true, false]);
-
-    it.fetch(3, 20).expect("noted");
-    assert!(it.expand(3));
-    it.log_end_offset = 30;
-    it.now_ms += MAX_LAG_MS + 1;
+    fixture.fetch(3, 10).expect("noted");
+    fixture.log_end_offset = 20;
     assert_eq!(
-        waits(&mut it),
+        waits(&mut fixture),
+        [true, true],
+        "3 has just been caught up"
+    );
+    fixture.now_ms += MAX_LAG_MS + 1;
+    assert_eq!(waits(&mut fixture), [true, false]);
+
+    fixture.fetch(3, 20).expect("noted");
+    assert!(fixture.expand(3));
+    fixture.log_end_offset = 30;
+    fixture.now_ms += MAX_LAG_MS + 1;
+    assert_eq!(
+        waits(&mut fixture),
         [true, true],
         "the controller may have added 3 to the ISR"
     );
@@ -139,58 +143,62 @@ fn the_leader_knows_for_which_followers_the_high_watermark_waits() {
 
 #[test]
 fn the_high_watermark_does_not_advance_under_min_isr() {
-    let mut it = Fixture::new(&[1]);
-    it.log_end_offset = 10;
-    it.min_insync_replicas = 2;
-    assert_eq!(it.high_watermark(), None);
+    let mut fixture = Fixture::new(&[1]);
+    fixture.log_end_offset = 10;
+    fixture.min_insync_replicas = 2;
+    assert_eq!(fixture.high_watermark(), None);
 }
 
 #[test]
 fn a_joining_follower_holds_the_high_watermark_until_it_stops() {
-    let mut it = Fixture::new(&[1]);
-    it.log_end_offset = 10;
-    it.fetch(2, 10).expect("noted");
-    it.log_end_offset = 12;
-    assert_eq!(it.high_watermark(), Some(10));
+    let mut fixture = Fixture::new(&[1]);
+    fixture.log_end_offset = 10;
+    fixture.fetch(2, 10).expect("noted");
+    fixture.log_end_offset = 12;
+    assert_eq!(fixture.high_watermark(), Some(10));
     // The high watermark does not wait for a broker in controlled shutdown (KAFKA-15021).
-    it.change_broker(2, |broker| broker.in_controlled_shutdown = true);
-    assert_eq!(it.high_watermark(), Some(12));
-    it.change_broker(2, |_| {});
-    it.now_ms += MAX_LAG_MS + 1;
-    assert_eq!(it.high_watermark(), Some(12));
+    fixture.change_broker(2, |broker| broker.in_controlled_shutdown = true);
+    assert_eq!(fixture.high_watermark(), Some(12));
+    fixture.change_broker(2, |_| {});
+    fixture.now_ms += MAX_LAG_MS + 1;
+    assert_eq!(fixture.high_watermark(), Some(12));
 }
 
 #[test]
 fn a_pending_isr_change_uses_the_maximal_isr() {
-    let mut it = Fixture::new(&[1, 2]);
-    it.log_end_offset = 10;
-    it.fetch(2, 10).expect("noted");
-    it.fetch(3, 10).expect("noted");
-    it.high_watermark = 10;
-    assert!(it.expand(3) && !it.expand(3));
+    let mut fixture = Fixture::new(&[1, 2]);
+    fixture.log_end_offset = 10;
+    fixture.fetch(2, 10).expect("noted");
+    fixture.fetch(3, 10).expect("noted");
+    fixture.high_watermark = 10;
+    assert!(fixture.expand(3) && !fixture.expand(3));
     assert_eq!(
-        it.followers.pending().expect("a change").isr,
+        fixture.followers.pending().expect("a change").isr,
         [(1, 1), (2, 2), (3, 3)]
     );
-    assert_eq!(it.followers.maximal_isr_len(&it.registration), 3);
+    assert_eq!(fixture.followers.maximal_isr_len(&fixture.registration), 3);
 
-    it.log_end_offset = 12;
-    it.now_ms += MAX_LAG_MS + 1;
-    it.fetch(2, 12).expect("noted");
-    assert_eq!(it.high_watermark(), Some(10), "broker 3 may be in the ISR");
+    fixture.log_end_offset = 12;
+    fixture.now_ms += MAX_LAG_MS + 1;
+    fixture.fetch(2, 12).expect("noted");
+    assert_eq!(
+        fixture.high_watermark(),
+        Some(10),
+        "broker 3 may be in the ISR"
+    );
 
-    it.followers.end_change();
+    fixture.followers.end_change();
     assert!(
-        !it.act(|followers, moment| followers.maybe_shrink(LEADER, moment)),
+        !fixture.act(|followers, moment| followers.maybe_shrink(LEADER, moment)),
         "broker 2 is caught up"
     );
 
-    it.log_end_offset = 13;
-    it.now_ms += MAX_LAG_MS + 1;
-    assert!(it.act(|followers, moment| followers.maybe_shrink(LEADER, moment)));
-    assert_eq!(it.followers.pending().expect("a change").isr, [(1, 1)]);
+    fixture.log_end_offset = 13;
+    fixture.now_ms += MAX_LAG_MS + 1;
+    assert!(fixture.act(|followers, moment| followers.maybe_shrink(LEADER, moment)));
+    assert_eq!(fixture.followers.pending().expect("a change").isr, [(1, 1)]);
     assert_eq!(
-        it.high_watermark(),
+        fixture.high_watermark(),
         Some(12),
         "broker 2 may still be in the ISR"
     );
@@ -198,113 +206,115 @@ fn a_pending_isr_change_uses_the_maximal_isr() {
 
 #[test]
 fn only_brokers_that_the_controller_would_accept_join() {
-    let mut it = Fixture::new(&[1]);
-    it.fetch(2, 0).expect("noted");
-    it.change_broker(2, |broker| broker.fenced = true);
-    assert!(!it.expand(2));
-    it.change_broker(2, |broker| broker.in_controlled_shutdown = true);
-    assert!(!it.expand(2));
+    let mut fixture = Fixture::new(&[1]);
+    fixture.fetch(2, 0).expect("noted");
+    fixture.change_broker(2, |broker| broker.fenced = true);
+    assert!(!fixture.expand(2));
+    fixture.change_broker(2, |broker| broker.in_controlled_shutdown = true);
+    assert!(!fixture.expand(2));
     // The broker has restarted since its fetch.
-    it.change_broker(2, |broker| broker.epoch = 9);
-    assert!(!it.expand(2));
-    it.change_broker(2, |_| {});
-    assert!(it.expand(2));
+    fixture.change_broker(2, |broker| broker.epoch = 9);
+    assert!(!fixture.expand(2));
+    fixture.change_broker(2, |_| {});
+    assert!(fixture.expand(2));
 }
 
 #[test]
 fn a_fetch_from_before_a_restart_is_refused() {
-    let mut it = Fixture::new(&[1]);
-    it.change_broker(2, |broker| broker.epoch = 9);
-    assert_eq!(it.fetch(2, 0), Err(ErrorCode::NotLeaderOrFollower));
+    let mut fixture = Fixture::new(&[1]);
+    fixture.change_broker(2, |broker| broker.epoch = 9);
+    assert_eq!(fixture.fetch(2, 0), Err(ErrorCode::NotLeaderOrFollower));
     let without_epoch = FollowerFetch {
         replica_id: 2,
         broker_epoch: -1,
         log_start_offset: 0,
     };
     assert!(
-        it.act(|followers, moment| followers.note_fetch(&without_epoch, 0, moment))
+        fixture
+            .act(|followers, moment| followers.note_fetch(&without_epoch, 0, moment))
             .is_ok()
     );
-    assert!(it.expand(2));
+    assert!(fixture.expand(2));
 }
 
 #[test]
 fn a_follower_must_reach_the_leader_epoch() {
-    let mut it = Fixture::new(&[1]);
-    it.followers.begin_epoch(&[1], 10, true, 1000);
-    it.log_end_offset = 10;
-    it.high_watermark = 5;
-    it.fetch(2, 7).expect("noted");
-    it.fetch(2, 7).expect("noted");
-    assert!(!it.expand(2));
-    it.fetch(2, 10).expect("noted");
-    assert!(it.expand(2));
+    let mut fixture = Fixture::new(&[1]);
+    fixture.followers.begin_epoch(&[1], 10, true, 1000);
+    fixture.log_end_offset = 10;
+    fixture.high_watermark = 5;
+    fixture.fetch(2, 7).expect("noted");
+    fixture.fetch(2, 7).expect("noted");
+    assert!(!fixture.expand(2));
+    fixture.fetch(2, 10).expect("noted");
+    assert!(fixture.expand(2));
 }
 
 #[test]
 fn a_slow_follower_does_not_flap_in_and_out_of_the_isr() {
     // Under min ISR the high watermark is frozen, so the slow follower passes it (KAFKA-19996).
-    let mut it = Fixture::new(&[1]);
-    it.min_insync_replicas = 2;
-    it.high_watermark = 5;
-    it.log_end_offset = 1000;
+    let mut fixture = Fixture::new(&[1]);
+    fixture.min_insync_replicas = 2;
+    fixture.high_watermark = 5;
+    fixture.log_end_offset = 1000;
     for fetch_offset in 6..20 {
-        it.now_ms += MAX_LAG_MS;
-        it.log_end_offset += 10;
-        it.fetch(2, fetch_offset).expect("noted");
-        assert!(!it.expand(2));
+        fixture.now_ms += MAX_LAG_MS;
+        fixture.log_end_offset += 10;
+        fixture.fetch(2, fetch_offset).expect("noted");
+        assert!(!fixture.expand(2));
     }
-    it.fetch(2, it.log_end_offset).expect("noted");
-    assert!(it.expand(2));
+    fixture.fetch(2, fixture.log_end_offset).expect("noted");
+    assert!(fixture.expand(2));
 }
 
 #[test]
 fn a_reader_is_sent_to_the_fullest_in_sync_replica_in_its_rack() {
-    let mut it = Fixture::new(&[1, 2, 3]);
-    it.log_end_offset = 10;
-    it.fetch(2, 8).expect("noted");
-    it.fetch(3, 9).expect("noted");
+    let mut fixture = Fixture::new(&[1, 2, 3]);
+    fixture.log_end_offset = 10;
+    fixture.fetch(2, 8).expect("noted");
+    fixture.fetch(3, 9).expect("noted");
 
-    let preferred = |it: &mut Fixture, fetch_offset| {
+    let preferred = |fixture: &mut Fixture, fetch_offset| {
         let reader = Reader {
             rack: "a",
             listener: "PLAINTEXT",
             fetch_offset,
         };
-        it.act(|followers, moment| followers.preferred_replica(&reader, moment))
+        fixture.act(|followers, moment| followers.preferred_replica(&reader, moment))
     };
-    assert_eq!(preferred(&mut it, 5), None);
+    assert_eq!(preferred(&mut fixture, 5), None);
 
-    it.change_broker(2, |broker| broker.rack = Some("a".to_owned()));
-    assert_eq!(preferred(&mut it, 5), Some(2));
-    it.change_broker(3, |broker| broker.rack = Some("a".to_owned()));
+    fixture.change_broker(2, |broker| broker.rack = Some("a".to_owned()));
+    assert_eq!(preferred(&mut fixture, 5), Some(2));
+    fixture.change_broker(3, |broker| broker.rack = Some("a".to_owned()));
     assert_eq!(
-        (preferred(&mut it, 5), preferred(&mut it, 10)),
+        (preferred(&mut fixture, 5), preferred(&mut fixture, 10)),
         (Some(3), None)
     );
 
-    it.registration.isr = vec![1, 2];
-    assert_eq!(preferred(&mut it, 5), Some(2));
-    it.change_broker(1, |broker| broker.rack = Some("a".to_owned()));
-    assert_eq!(preferred(&mut it, 5), None);
+    fixture.registration.isr = vec![1, 2];
+    assert_eq!(preferred(&mut fixture, 5), Some(2));
+    fixture.change_broker(1, |broker| broker.rack = Some("a".to_owned()));
+    assert_eq!(preferred(&mut fixture, 5), None);
 }
 
 #[test]
 fn a_replica_in_a_failed_directory_does_not_join() {
-    let mut it = Fixture::new(&[1]);
+    let mut fixture = Fixture::new(&[1]);
     let [sound, failed] = [1_000, 2_000].map(Uuid::from_u128);
-    it.change_broker(2, |broker| broker.directories = vec![sound]);
+    fixture.change_broker(2, |broker| broker.directories = vec![sound]);
     for (directory, joins) in [(failed, false), (sound, true)] {
-        it.registration.directories[1] = directory;
+        fixture.registration.directories[1] = directory;
         let fetch = FollowerFetch {
             replica_id: 2,
             broker_epoch: 2,
             log_start_offset: 0,
         };
-        it.act(|followers, moment| followers.note_fetch(&fetch, 0, moment))
+        fixture
+            .act(|followers, moment| followers.note_fetch(&fetch, 0, moment))
             .expect("noted");
         assert_eq!(
-            it.act(|followers, moment| followers.maybe_expand(2, moment)),
+            fixture.act(|followers, moment| followers.maybe_expand(2, moment)),
             joins
         );
     }

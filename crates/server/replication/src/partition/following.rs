@@ -4,8 +4,11 @@
 //! Invariant: a fetcher modifies the log only while this broker is a follower in the fetcher's
 //! leader epoch. The epoch cannot change during the modification.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_log::metadata::image::PartitionRegistration;
+use ottla_log::storage::config::LogConfig;
 use ottla_log::storage::errors::AppendError;
 use ottla_log::storage::log::FetchIsolation;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -55,37 +58,18 @@ impl<L: ReplicaLog> Partition<L> {
                 return Ok(());
             }
 
-            self.agreement.agree(leader_epoch);
+            self.last_copy.note_agreement(leader_epoch);
             if self.detect_outdated(log, fetched) {
                 return Ok(());
             }
 
             let config = log.config();
-            let records = up_to_epoch(fetched.records, leader_epoch);
-            let appended = match self.gaps().batches_before_hole(
-                &config,
-                fetched.fetch_offset,
-                fetched.high_watermark,
-                records,
-            ) {
-                ([], Some(hole)) => {
-                    return Err(AppendError::UnexpectedAppendOffset(format!(
-                        "the leader lacks offsets {} to {}, and the topic is not compacted; elect \
-                         another leader, or accept the loss by setting the topic's \
-                         min.insync.replicas to 1 for a minute",
-                        hole.start,
-                        hole.end - 1
-                    )));
-                }
-                ([], None) => Ok(()),
-                (whole, _) => log.append_as_follower(whole).map(drop),
-            };
-
-            // A full disk needs the new log start offset to free space.
-            if appended.as_ref().is_err_and(
-                |error| !matches!(error, AppendError::Storage(error) if error.is_full()),
-            ) {
-                return appended;
+            let appended = self.append_until_hole(log, &config, leader_epoch, fetched);
+            match &appended {
+                Ok(()) => {}
+                // A full disk needs the new log start offset to free space.
+                Err(AppendError::Storage(error)) if error.is_full() => {}
+                Err(_) => return appended,
             }
 
             if log.log_end_offset() >= fetched.high_watermark {
@@ -104,6 +88,37 @@ impl<L: ReplicaLog> Partition<L> {
 
         self.prepare_fetch()?;
         position
+    }
+
+    /// Appends the fetched batches up to the first hole in the leader's log. Fails if they start
+    /// with a hole.
+    fn append_until_hole(
+        &self,
+        log: &L,
+        config: &Arc<LogConfig>,
+        leader_epoch: i32,
+        fetched: &FetchedRecords<'_>,
+    ) -> Result<(), AppendError> {
+        let records = up_to_epoch(fetched.records, leader_epoch);
+        let gaps = self.gaps();
+        let (batches, hole) = gaps.batches_before_hole(
+            config,
+            fetched.fetch_offset,
+            fetched.high_watermark,
+            records,
+        );
+        if !batches.is_empty() {
+            return log.append_as_follower(batches).map(drop);
+        }
+
+        let Some(hole) = hole else { return Ok(()) };
+        Err(AppendError::UnexpectedAppendOffset(format!(
+            "the leader lacks offsets {} to {}, and the topic is not compacted; elect another \
+             leader, or accept the loss by setting the topic's min.insync.replicas to 1 for a \
+             minute",
+            hole.start,
+            hole.end - 1
+        )))
     }
 
     /// Returns whether the leader's `records` show that this log lost data and must be truncated to
@@ -175,6 +190,7 @@ impl<L: ReplicaLog> Partition<L> {
                 .end_offset_for_epoch(diverging.epoch)
                 .map(|(epoch, end_offset)| EpochEnd { epoch, end_offset });
             let offset = truncation_offset(diverging, own, log.log_end_offset());
+
             let high_watermark = log.high_watermark();
             log.truncate_to(offset)?;
             if offset < high_watermark {
@@ -193,17 +209,17 @@ impl<L: ReplicaLog> Partition<L> {
     /// election would have removed them, and an electable replica must not move backwards.
     pub(crate) fn needs_leader_log_start(&self) -> bool {
         let state = self.state();
-        let registration = &state.registration;
-        let can_lead = registration
-            .isr
-            .iter()
-            .chain(&registration.elr)
-            .any(|&id| id == self.host.broker_id);
-        !can_lead
+        !self.is_electable(&state.registration)
             && state
                 .log
                 .as_deref()
                 .is_some_and(|log| log.log_end_offset() > 0 && has_no_records(log))
+    }
+
+    /// Returns whether this replica is in the ISR or the ELR.
+    pub(super) fn is_electable(&self, registration: &PartitionRegistration) -> bool {
+        let broker_id = &self.host.broker_id;
+        registration.isr.contains(broker_id) || registration.elr.contains(broker_id)
     }
 
     /// Resets an out-of-range log to fit the leader's offsets. An empty log restarts at the
@@ -276,8 +292,8 @@ impl<L: ReplicaLog> Partition<L> {
                 .log
                 .as_ref()
                 .ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
-            let changed = change(log);
 
+            let changed = change(log);
             if changed.is_ok() && !log.is_online() {
                 // The disk may have failed during the write, so do not report the new offset to the
                 // leader.
@@ -306,13 +322,9 @@ impl<L: ReplicaLog> Partition<L> {
 fn has_no_records(log: &impl ReplicaLog) -> bool {
     let start = log.log_start_offset();
     let has_no_batch = || {
-        log.read(
-            log.local_log_start_offset(),
-            1,
-            true,
-            FetchIsolation::LogEnd,
-        )
-        .is_ok_and(|read| read.records.is_empty())
+        let local_start = log.local_log_start_offset();
+        log.read(local_start, 1, true, FetchIsolation::LogEnd)
+            .is_ok_and(|read| read.records.is_empty())
     };
     start == log.log_end_offset() || (log.latest_epoch().is_none() && has_no_batch())
 }

@@ -107,6 +107,7 @@ impl<L: ReplicaLog> Partition<L> {
                     {
                         return false;
                     }
+
                     followers.end_change();
                     tracing::debug!("{}: the ISR is {:?}", self.topic_partition, accepted.isr);
                     state.registration = Arc::new(PartitionRegistration {
@@ -120,6 +121,7 @@ impl<L: ReplicaLog> Partition<L> {
                 Err(ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica) => {
                     followers.end_change()
                 }
+                // The metadata is stale, so the change stays pending.
                 Err(
                     ErrorCode::UnknownTopicOrPartition
                     | ErrorCode::UnknownTopicId

@@ -24,11 +24,13 @@ impl LastCopyTracker {
         }
     }
 
-    pub(super) fn agree(&self, leader_epoch: i32) {
+    /// Records that the leader of `leader_epoch` has found no divergence in this log.
+    pub(super) fn note_agreement(&self, leader_epoch: i32) {
         self.agreed_epoch.store(leader_epoch, Ordering::Relaxed);
     }
 
-    pub(crate) fn doubt(&self, leader_epoch: i32) {
+    /// Records that the election of `leader_epoch` may have lost committed records.
+    pub(crate) fn note_maybe_unclean_election(&self, leader_epoch: i32) {
         self.maybe_unclean_epoch
             .fetch_max(leader_epoch, Ordering::Relaxed);
     }
@@ -39,7 +41,7 @@ impl LastCopyTracker {
             .agreed_epoch
             .load(Ordering::Relaxed)
             .max(log.latest_epoch().unwrap_or(-1));
-        log.log_end_offset() > log.local_log_start_offset()
-            && agreed_epoch < self.maybe_unclean_epoch.load(Ordering::Relaxed)
+        let has_records = log.log_end_offset() > log.local_log_start_offset();
+        has_records && agreed_epoch < self.maybe_unclean_epoch.load(Ordering::Relaxed)
     }
 }

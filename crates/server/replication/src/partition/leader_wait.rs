@@ -33,6 +33,7 @@ struct BudgetPeriod {
 }
 
 impl LeaderWaitBudget {
+    /// Returns the current period, and refills the budget if the last one has ended.
     fn period(&self, now_ms: u64) -> MutexGuard<'_, BudgetPeriod> {
         let mut period = self.0.lock();
         if now_ms >= period.end_ms {
@@ -72,12 +73,14 @@ impl<L: ReplicaLog> Partition<L> {
 
         let waiter = Waiter::new();
         let _registration = self.register(&waiter);
-        let leads = async {
+        let until_leading = async {
             while self.state().leading_since.is_none() {
                 waiter.woken().await;
             }
         };
-        let leads = timeout(Duration::from_millis(left_ms), leads).await.is_ok();
+        let limit = Duration::from_millis(left_ms);
+        let leads = timeout(limit, until_leading).await.is_ok();
+
         let waited_ms = if leads {
             self.host.clock.monotonic_ms().saturating_sub(begun_ms)
         } else {

@@ -105,6 +105,7 @@ impl Partition {
 
         let own_id = self.host.broker_id;
         let fetches = self.stalled_fetches.lock();
+        // A follower without a fetch (`None`), or with one in an older epoch, compares as less.
         let needed = (registration.leader_epoch, end_offset);
         let lacks_records = |id: &i32| *id != own_id && fetches.get(id) < Some(&needed);
         registration.leader == own_id && registration.isr.iter().any(lacks_records)
@@ -526,7 +527,7 @@ mod tests {
                 .apply(Provenance::default())
                 .topics
                 .topic("t")
-                .and_then(|it| it.partition(0))
+                .and_then(|topic| topic.partition(0))
                 .expect("there"),
         );
 

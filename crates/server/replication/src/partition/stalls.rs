@@ -40,8 +40,8 @@ impl<L: ReplicaLog> Partition<L> {
     #[doc(hidden)]
     pub fn check_disk(&self) -> Result<(), ErrorCode> {
         if self.is_stalled() {
-            self.check_not_deposed()
-                .and(Err(ErrorCode::KafkaStorageError))
+            self.check_not_deposed()?;
+            Err(ErrorCode::KafkaStorageError)
         } else {
             Ok(())
         }
@@ -84,6 +84,7 @@ impl<L: ReplicaLog> Partition<L> {
         }))
     }
 
+    /// Fails if another broker leads, or the disk has failed.
     fn check_worth_waiting(&self) -> Result<(), ErrorCode> {
         if self.has_other_leader() {
             return Err(ErrorCode::NotLeaderOrFollower);
@@ -99,34 +100,35 @@ impl<L: ReplicaLog> Partition<L> {
     /// Returns the latest registration, even if a stall has kept it from being applied.
     #[doc(hidden)]
     pub fn latest_registration(&self) -> Option<Arc<PartitionRegistration>> {
-        let published = Arc::clone(
-            self.host
-                .image()
-                .topics
-                .topic_by_id(self.topic_id)?
-                .partition(self.topic_partition.partition)?,
-        );
+        let published = self.published_registration()?;
         let applied = self
             .state
             .try_read()
             .map(|state| Arc::clone(&state.registration));
-        Some(
-            applied
-                .filter(|applied| applied.partition_epoch > published.partition_epoch)
-                .unwrap_or(published),
-        )
+
+        // An AlterPartition response can be ahead of the metadata.
+        let newer = applied.filter(|applied| applied.partition_epoch > published.partition_epoch);
+        Some(newer.unwrap_or(published))
+    }
+
+    /// Returns the registration in the latest metadata image, unless the partition was deleted.
+    fn published_registration(&self) -> Option<Arc<PartitionRegistration>> {
+        let image = self.host.image();
+        let topic = image.topics.topic_by_id(self.topic_id)?;
+        topic.partition(self.topic_partition.partition).cloned()
     }
 
     /// Returns whether another broker leads the partition, or it was deleted.
     pub(crate) fn has_other_leader(&self) -> bool {
         self.latest_registration()
-            .is_none_or(|it| it.has_leader() && it.leader != self.host.broker_id)
+            .is_none_or(|latest| latest.has_leader() && latest.leader != self.host.broker_id)
     }
 
     /// Stops or resumes acknowledging writes, for a leader change that cannot be applied yet.
     #[doc(hidden)]
     pub fn set_deposed(&self, is_deposed: bool) {
-        if self.is_deposed.swap(is_deposed, Ordering::AcqRel) != is_deposed {
+        let was_deposed = self.is_deposed.swap(is_deposed, Ordering::AcqRel);
+        if was_deposed != is_deposed {
             self.wake_all();
         }
     }
@@ -142,11 +144,7 @@ impl<L: ReplicaLog> Partition<L> {
     }
 
     /// Takes the partition offline if its directory has failed, and returns whether it was online.
-    /// `known` supplies the registration in case a stuck thread holds the state lock.
-    pub(crate) fn leave_failed_disk(
-        &self,
-        known: impl FnOnce() -> Option<Arc<PartitionRegistration>>,
-    ) -> bool {
+    pub(crate) fn leave_failed_disk(&self) -> bool {
         let is_failed =
             |disk: &Option<Arc<DirHealth>>| disk.as_ref().is_some_and(|disk| !disk.is_online());
         if !is_failed(&self.state.disk()) {
@@ -155,20 +153,21 @@ impl<L: ReplicaLog> Partition<L> {
 
         let was_online = if let Some(mut state) = self.state.try_write() {
             // Recheck the disk, because the replica may just have moved to a healthy directory.
-            if self
+            let has_failed = self
                 .state
                 .disk()
                 .take_if(|disk| !disk.is_online())
-                .is_none()
-            {
+                .is_some();
+            if !has_failed {
                 return false;
             }
             state.drop_offline_log(&self.host).is_some()
         } else {
-            let known = known();
-            let gone = known.is_none();
-            let registration = known.unwrap_or_else(unassigned_registration);
-            if !self.state.replace(State {
+            // The holder of the lock may be stuck for ever, so replace the whole state.
+            let published = self.published_registration();
+            let gone = published.is_none();
+            let registration = published.unwrap_or_else(unassigned_registration);
+            let offline = State {
                 log: None,
                 registration,
                 gone,
@@ -176,7 +175,8 @@ impl<L: ReplicaLog> Partition<L> {
                 lost_leadership_ms: None,
                 followers: None,
                 tier_status: TierStatus::Unknown,
-            }) {
+            };
+            if !self.state.replace(offline) {
                 // The next call tries the lock again.
                 return false;
             }

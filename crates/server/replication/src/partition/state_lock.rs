@@ -95,6 +95,7 @@ impl<T> StateLock<T> {
 fn retry<G>(mut attempt: impl FnMut() -> Option<G>) -> G {
     const MIN_BACKOFF: Duration = Duration::from_micros(10);
     const MAX_BACKOFF: Duration = Duration::from_millis(50);
+
     let mut waited = Duration::ZERO;
     loop {
         if let Some(guard) = attempt() {

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use ottla_log::storage::errors::StorageError;
+use ottla_log::storage::log::Log;
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::Partition;
@@ -69,66 +71,69 @@ impl Partition {
     /// Returns the same errors as [`Partition::is_committed`].
     #[doc(hidden)]
     pub fn is_settled(&self, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
-        Ok(self
-            .state()
-            .leader_log_since(self.host.broker_id, leader_epoch)?
-            .settled_end_offset()
-            > last_offset)
+        let state = self.state();
+        let log = state.leader_log_since(self.host.broker_id, leader_epoch)?;
+        Ok(log.settled_end_offset() > last_offset)
     }
 
     /// Marks an fsync as due. Returns whether the caller must schedule [`Partition::sync`].
     pub(crate) fn request_sync(&self) -> bool {
-        let wanted = |state| (state != FAILED).then_some(SYNC_REQUESTED);
-        self.sync_state
-            .0
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, wanted)
-            == Ok(IDLE)
+        let unless_failed = |state| (state != FAILED).then_some(SYNC_REQUESTED);
+        let previous =
+            self.sync_state
+                .0
+                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, unless_failed);
+        previous == Ok(IDLE)
     }
 
     /// Syncs the log if that is due, moves the leader's high watermark, and wakes the waiters.
     /// Returns whether it must be called again.
     pub(crate) fn sync(&self) -> bool {
         self.sync_state.set(RUNNING);
-        let log = self.log().ok();
-        match log.as_ref().map(|log| log.sync_if_due()) {
-            Some(Ok(())) => {
-                let state = self.state();
-                if state.leader_log(self.host.broker_id).is_ok() {
-                    state.advance_high_watermark(&self.host);
-                }
-                drop(state);
-                let is_done = self.sync_state.change(RUNNING, IDLE);
-                self.waiters.wake_all();
-                !is_done
-            }
-            failed => {
-                let mut state = self.state_mut();
-                if state
-                    .log
-                    .as_ref()
-                    .map(Arc::as_ptr)
-                    .is_some_and(|current| Some(current) != log.as_ref().map(Arc::as_ptr))
-                {
-                    // The replica has moved to another directory meanwhile.
-                    return true;
-                }
-
-                self.sync_state.set(FAILED);
-                let lost = state.drop_offline_log(&self.host);
-                drop(state);
-
-                // If the log is still online, the error only means that deletion or shutdown closed
-                // it.
-                if let (Some(Err(error)), Some(_)) = (failed, lost.filter(|log| !log.is_online())) {
-                    tracing::error!(
-                        "{}: {error}; taking the partition offline",
-                        self.topic_partition
-                    );
-                }
-
-                self.wake_all();
-                false
-            }
+        let Ok(log) = self.log() else {
+            return self.handle_failed_sync(None, None);
+        };
+        if let Err(error) = log.sync_if_due() {
+            return self.handle_failed_sync(Some(&log), Some(error));
         }
+
+        let state = self.state();
+        if state.leader_log(self.host.broker_id).is_ok() {
+            state.advance_high_watermark(&self.host);
+        }
+        drop(state);
+
+        // An append during the fsync may have requested another one.
+        let is_done = self.sync_state.change(RUNNING, IDLE);
+        self.waiters.wake_all();
+        !is_done
+    }
+
+    /// Takes the partition offline, because it had no `log` or its sync failed with `error`. If it
+    /// has another log by now, returns true instead, so that the caller syncs that one.
+    fn handle_failed_sync(&self, log: Option<&Arc<Log>>, error: Option<StorageError>) -> bool {
+        let mut state = self.state_mut();
+        if let Some(current) = &state.log
+            && log.is_none_or(|log| !Arc::ptr_eq(log, current))
+        {
+            // The replica has moved to another directory meanwhile.
+            return true;
+        }
+
+        self.sync_state.set(FAILED);
+        let removed = state.drop_offline_log(&self.host);
+        drop(state);
+
+        // If the log is still online, the error only means that deletion or shutdown closed it.
+        let is_offline = removed.is_some_and(|log| !log.is_online());
+        if is_offline && let Some(error) = error {
+            tracing::error!(
+                "{}: {error}; taking the partition offline",
+                self.topic_partition
+            );
+        }
+
+        self.wake_all();
+        false
     }
 }

@@ -41,6 +41,8 @@ pub struct RemoteLogState {
 }
 
 impl RemoteLogState {
+    /// Continues `log` after the remote log if that reaches at least as far. Otherwise only adopts
+    /// the remote log start offset.
     fn apply(self, log: &Log) -> Result<(), StorageError> {
         let start = self.log_start_offset;
         let Some((end, markers)) = self
@@ -73,6 +75,7 @@ impl RemoteLogState {
 }
 
 impl<L: ReplicaLog> State<L> {
+    /// Returns the status that follows from the current one and the current registration.
     pub(super) fn next_tier_status(&self, host: &Host) -> TierStatus {
         let registration = &self.registration;
         let Some(log) = self
@@ -84,24 +87,27 @@ impl<L: ReplicaLog> State<L> {
         };
 
         if registration.leader != host.broker_id {
-            return if registration.has_leader() && registration.isr.contains(&host.broker_id) {
+            let is_in_sync =
+                registration.has_leader() && registration.isr.contains(&host.broker_id);
+            return if is_in_sync {
                 TierStatus::InSync
             } else {
                 TierStatus::Unknown
             };
         }
 
-        let is_clean = self.tier_status == TierStatus::InSync
+        let is_elected_from_isr = self.tier_status == TierStatus::InSync
             && registration.leader_recovery_state == LeaderRecoveryState::Recovered;
 
         // A paused leader may see both its replacement and its re-election in one delta.
-        let has_stayed = self.leading_since.is_some()
+        let has_kept_leading = self.leading_since.is_some()
             && !(self.is_unclean() && log.latest_epoch() < Some(registration.leader_epoch));
-        let is_trusted = is_clean
+        let is_trusted = is_elected_from_isr
             || self.tier_status == TierStatus::Compared
-            || has_stayed
+            || has_kept_leading
             || registration.leader_epoch == 0;
-        let has_tiered = || {
+
+        let store_may_have_records = || {
             [METADATA_TOPIC, OWNER_TOPIC]
                 .iter()
                 .any(|name| host.image().topics.topic(name).is_some())
@@ -110,19 +116,20 @@ impl<L: ReplicaLog> State<L> {
 
         // With one replica, nothing else would reveal that the disk was rolled back.
         let is_alone = registration.replicas.len() == 1;
-        let must_ask = !is_trusted
+        let must_check_store = !is_trusted
             && (is_alone || self.may_lack_log_tail(log) || self.replaces_lost_disk(host))
-            && has_tiered();
+            && store_may_have_records();
 
-        match must_ask {
-            true => TierStatus::AwaitsStore,
-            false if is_clean || self.tier_status == TierStatus::ElectedFromIsr => {
-                TierStatus::ElectedFromIsr
-            }
-            false => TierStatus::Unknown,
+        if must_check_store {
+            TierStatus::AwaitsStore
+        } else if is_elected_from_isr || self.tier_status == TierStatus::ElectedFromIsr {
+            TierStatus::ElectedFromIsr
+        } else {
+            TierStatus::Unknown
         }
     }
 
+    /// Returns whether the leader was elected uncleanly from several replicas.
     fn is_unclean(&self) -> bool {
         self.registration.leader_recovery_state != LeaderRecoveryState::Recovered
             && self.registration.replicas.len() > 1
@@ -191,10 +198,10 @@ impl Partition {
     pub fn lead_from_remote_state(
         &self,
         leader_epoch: i32,
-        inheritance: RemoteLogState,
+        remote: RemoteLogState,
     ) -> Result<(), ErrorCode> {
         self.check_disk()?;
-        let begun = {
+        let role_change = {
             let mut state = self.state_mut();
             state.check_leader_epoch(leader_epoch)?;
             if state.gone || state.tier_status != TierStatus::AwaitsStore {
@@ -202,19 +209,19 @@ impl Partition {
             }
 
             let log = state.log.clone().ok_or(ErrorCode::KafkaStorageError)?;
-            let inherited = if log.is_tiered() {
-                inheritance.apply(&log)
+            let applied = if log.is_tiered() {
+                remote.apply(&log)
             } else {
                 Ok(())
             };
-            inherited.and_then(|()| {
+            applied.and_then(|()| {
                 state.tier_status = TierStatus::Compared;
                 state.take_role(&self.host, true)
             })
         };
 
         self.wake_all();
-        begun
+        role_change
             .inspect_err(|error| self.log_failed(error))
             .map_err(|_| ErrorCode::KafkaStorageError)
     }
@@ -223,17 +230,20 @@ impl Partition {
     #[doc(hidden)]
     pub fn expire_before(&self, leader_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
         self.check_disk()?;
+
         let state = self.state();
         state.check_leader_epoch(leader_epoch)?;
         let log = Arc::clone(state.leader_log(self.host.broker_id)?);
         let deleted = log.advance_log_start_offset(offset);
         drop(state);
+
         let deleted = deleted.and_then(|_| match log.sync_log_start_offset() {
             // A move has closed the log, and has checkpointed its start.
             Err(_) if log.is_online() => Ok(()),
             synced => Ok(synced?),
         });
         self.wake_all();
+
         match deleted {
             Ok(_) => Ok(()),
             Err(ReadError::OffsetOutOfRange { .. }) => Err(ErrorCode::OffsetOutOfRange),
@@ -268,6 +278,7 @@ impl Partition {
         if self.is_stalled() {
             return false;
         }
+
         let state = self.state();
         let Ok(log) = state.leader_log(self.host.broker_id) else {
             return true;
@@ -275,15 +286,22 @@ impl Partition {
         if log.tier_config().is_none_or(|config| config.copy_disable) {
             return true;
         }
+
         // Ignore errors: either the log directory is already offline or the disk is full.
-        let Some((highest, active)) = log
-            .highest_remote_offset()
-            .zip(log.local_segments().ok().and_then(|mut all| all.pop()))
-        else {
+        let highest_uploaded = log.highest_remote_offset();
+        let active = log
+            .local_segments()
+            .ok()
+            .and_then(|mut segments| segments.pop());
+        let (Some(highest_uploaded), Some(active)) = (highest_uploaded, active) else {
             return false;
         };
-        active.size_bytes == 0
-            || (active.base_offset <= log.log_start_offset().max(highest + 1) && log.roll().is_ok())
+        if active.size_bytes == 0 {
+            return true;
+        }
+
+        let first_to_upload = log.log_start_offset().max(highest_uploaded + 1);
+        active.base_offset <= first_to_upload && log.roll().is_ok()
     }
 
     /// Returns the offset that uploads must reach before skipping ahead pays off. A skip discards
@@ -294,20 +312,20 @@ impl Partition {
             log.tier_config()
                 .is_some_and(|config| config.skips_uploaded)
         })?;
+
         let log_end_offset = log.log_end_offset();
-        let offsets = Batches::new(records)
-            .map_while(Result::ok)
-            .last()?
+        let last_batch = Batches::new(records).map_while(Result::ok).last()?;
+        let fetched_offsets = last_batch
             .header()
             .next_offset()
             .saturating_sub(log_end_offset);
-        let offset_bytes = (records.len() as u64)
-            .checked_div(u64::try_from(offsets).ok()?)?
-            .max(1);
-        let bytes = log
+        let fetched_offsets = u64::try_from(fetched_offsets).ok()?;
+        let bytes_per_offset = (records.len() as u64).checked_div(fetched_offsets)?.max(1);
+
+        let bytes_to_save = log
             .size_bytes()
             .min(log.config().segment_bytes.unsigned_abs().into());
-        Some(log_end_offset.saturating_add_unsigned(bytes / offset_bytes))
+        Some(log_end_offset.saturating_add_unsigned(bytes_to_save / bytes_per_offset))
     }
 
     /// Resets this follower's log to start after a remote segment. If it is ahead of the segment,
@@ -318,12 +336,7 @@ impl Partition {
         start: i64,
         end: &RemoteEndState,
     ) -> Result<Position, PartitionAppendError> {
-        let registration = self.registration();
-        let can_lead = registration
-            .isr
-            .iter()
-            .chain(&registration.elr)
-            .any(|&id| id == self.host.broker_id);
+        let is_electable = self.is_electable(&self.registration());
         let refusal = |reason: &str| Err(AppendError::UnexpectedAppendOffset(reason.to_owned()));
 
         self.follow(leader_epoch, |log| {
@@ -346,7 +359,7 @@ impl Partition {
                     return Ok(());
                 }
 
-                if can_lead {
+                if is_electable {
                     return refusal(
                         "cannot reset this replica's log while it may have a gap and is eligible \
                          for election",

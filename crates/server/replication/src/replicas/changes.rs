@@ -59,13 +59,13 @@ impl Replicas {
     #[doc(hidden)]
     pub fn is_behind(&self, topic_partition: &TopicPartition) -> bool {
         let backlog = self.backlog();
-        backlog.due.contains(topic_partition) || self.host.behind().contains(topic_partition)
+        backlog.due.contains(topic_partition) || self.host.deferred().contains(topic_partition)
     }
 
     /// Applies the changes deferred because of a stalled disk. Called about once a second.
     #[doc(hidden)]
     pub fn catch_up(&self) {
-        if self.host.behind().is_empty() {
+        if self.host.deferred().is_empty() {
             return;
         }
         let Some(_changing) = self.changing.try_lock() else {
@@ -73,30 +73,28 @@ impl Replicas {
         };
 
         let image = self.image();
-        let mut due = self.host.behind().clone();
+        let mut due = self.host.deferred().clone();
         due.retain(|name| !self.must_wait(name, &image));
         self.backlog().due.clone_from(&due);
-        self.host.behind().retain(|name| !due.contains(name));
+        self.host.deferred().retain(|name| !due.contains(name));
 
-        let all = |change| due.iter().map(move |name| (change, name.clone()));
-        self.change_all(
-            &image,
-            [
-                PartitionAction::Remove,
-                PartitionAction::Apply,
-                PartitionAction::ReapplyRole,
-                PartitionAction::Configure,
-            ]
-            .into_iter()
-            .flat_map(all)
-            .collect(),
-        );
-
+        // Which changes a partition has missed is not recorded, so apply every kind.
+        let mut changes = Vec::new();
+        for action in [
+            PartitionAction::Remove,
+            PartitionAction::Apply,
+            PartitionAction::ReapplyRole,
+            PartitionAction::Configure,
+        ] {
+            changes.extend(due.iter().map(|name| (action, name.clone())));
+        }
+        self.change_all(&image, changes);
         self.backlog().due.clear();
 
         // An ISR change request or its response may have been deferred too.
-        due.iter()
-            .for_each(|name| self.host.request_isr_change(name));
+        for name in &due {
+            self.host.request_isr_change(name);
+        }
     }
 
     /// Applies the deferred changes, and wakes the fetches that got no records during a stall.
@@ -114,17 +112,18 @@ impl Replicas {
         image: &Arc<MetadataImage>,
         changes: Vec<(PartitionAction, TopicPartition)>,
     ) {
-        let round = ChangeContext {
+        let context = ChangeContext {
             image: Arc::clone(image),
             configs: Mutex::default(),
         };
         let changed = match self.this.upgrade() {
-            Some(replicas) => stall_bypass::run_all(ChangeWork { replicas, round }, changes),
+            Some(replicas) => stall_bypass::run_all(ChangeWork { replicas, context }, changes),
             None => changes
                 .iter()
-                .map(|(change, name)| self.change(*change, name, &round))
+                .map(|(change, name)| self.change(*change, name, &context))
                 .collect(),
         };
+
         // Assign all at the end, because each new assignment interrupts a fetch in flight.
         self.assign_fetchers(changed.iter().flatten());
     }
@@ -134,9 +133,9 @@ impl Replicas {
         &self,
         change: PartitionAction,
         name: &TopicPartition,
-        round: &ChangeContext,
+        context: &ChangeContext,
     ) -> Option<Arc<Partition>> {
-        let image = &*round.image;
+        let image = &*context.image;
         if self.must_wait(name, image) {
             self.defer(name);
             return None;
@@ -146,60 +145,68 @@ impl Replicas {
         let hosted = || self.partition(&name.topic, name.partition).ok();
         match change {
             PartitionAction::Remove => {
-                if hosted().is_some_and(|partition| {
+                let is_deleted = hosted().is_some_and(|partition| {
                     topic.is_none_or(|topic| topic.id != partition.topic_id())
-                }) {
+                });
+                if is_deleted {
                     self.remove(&name.topic, name.partition, None);
                 }
                 None
             }
-            PartitionAction::Apply => self.apply(
-                topic?,
-                name.partition,
-                topic?.partition(name.partition)?,
-                image,
-            ),
+            PartitionAction::Apply => {
+                let topic = topic?;
+                let registration = topic.partition(name.partition)?;
+                self.apply(topic, name.partition, registration, image)
+            }
             PartitionAction::ReapplyRole => {
-                hosted().inspect(|partition| partition.update(&partition.registration()))
+                let partition = hosted()?;
+                partition.update(&partition.registration());
+                Some(partition)
             }
             PartitionAction::Configure => {
                 let partition = hosted()?;
                 partition
                     .set_max_decompressed_message_bytes((self.record_limits)(image, &name.topic));
+
                 let has_other_log = self.configure_tier(&partition, image);
                 if let Ok(log) = partition.log() {
-                    log.update_config(round.config(self, &partition));
+                    log.update_config(context.config(self, &partition));
                     partition.note_config_change();
                     self.register_group_commit(&partition);
                 }
                 has_other_log.then_some(partition)
             }
             PartitionAction::OpenLog => {
-                hosted().filter(|partition| self.open_missing_log(partition, image))
+                let partition = hosted()?;
+                let is_opened = self.open_missing_log(&partition, image);
+                is_opened.then_some(partition)
             }
         }
     }
 
+    /// Defers a partition's change. It stops acknowledging writes at once if another broker leads.
     fn defer(&self, name: &TopicPartition) {
         self.host.defer_partition(name);
-        if let Some(partition) = self
-            .partition(&name.topic, name.partition)
-            .ok()
-            .filter(|it| it.has_other_leader())
+        if let Ok(partition) = self.partition(&name.topic, name.partition)
+            && partition.has_other_leader()
         {
             partition.set_deposed(true);
         }
     }
 
+    /// Returns whether a partition's change must be deferred, because it could block on a disk or
+    /// run concurrently with an earlier change.
     fn must_wait(&self, name: &TopicPartition, image: &MetadataImage) -> bool {
         let is_stalled = self.log_dirs.has_stalled_directory();
         if self.backlog().stuck.contains_key(name) {
-            return is_stalled
-                || !self
-                    .log_dirs
+            // Wait for the stuck helper thread, unless a disk has been marked failed after a hang.
+            let has_failed_disk = || {
+                self.log_dirs
                     .health_by_dir()
                     .iter()
-                    .any(|(_, health)| health.is_offline_after_hang());
+                    .any(|(_, health)| health.is_offline_after_hang())
+            };
+            return is_stalled || !has_failed_disk();
         }
 
         if !is_any_stalled() {
@@ -210,7 +217,7 @@ impl Replicas {
             image
                 .topics
                 .partition(&name.topic, name.partition)
-                .and_then(|it| assigned_directory(it, self.host.broker_id))
+                .and_then(|registration| assigned_directory(registration, self.host.broker_id))
         };
 
         // A partition in a directory that just failed is deferred until it is offline.
@@ -237,7 +244,7 @@ impl ChangeContext {
 
 struct ChangeWork {
     replicas: Arc<Replicas>,
-    round: ChangeContext,
+    context: ChangeContext,
 }
 
 impl BypassableWork for ChangeWork {
@@ -245,10 +252,10 @@ impl BypassableWork for ChangeWork {
     type Output = Option<Arc<Partition>>;
 
     fn run(&self, (change, name): &Self::Item) -> Self::Output {
-        self.replicas.change(*change, name, &self.round)
+        self.replicas.change(*change, name, &self.context)
     }
 
-    fn leave(&self, (_, name): &Self::Item) {
+    fn abandon(&self, (_, name): &Self::Item) {
         *self
             .replicas
             .backlog()
@@ -260,14 +267,12 @@ impl BypassableWork for ChangeWork {
 
     fn finish_abandoned(&self, (_, name): &Self::Item) {
         let mut backlog = self.replicas.backlog();
-        if let Some(others) = backlog
-            .stuck
-            .remove(name)
-            .map(|threads| threads - 1)
-            .filter(|&others| others > 0)
+        if let Some(threads) = backlog.stuck.remove(name)
+            && threads > 1
         {
-            backlog.stuck.insert(name.clone(), others);
+            backlog.stuck.insert(name.clone(), threads - 1);
         }
+
         // The late change applied a possibly stale image, so apply the latest one.
         self.replicas.host.defer_partition(name);
     }

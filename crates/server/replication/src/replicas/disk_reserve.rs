@@ -21,12 +21,12 @@ impl Replicas {
     /// Blocks or unblocks writes to tiered partitions by free space. Called about once a second.
     #[doc(hidden)]
     pub fn reserve_space_for_uploads(&self) {
-        let mut short = self.log_dirs.health_by_dir();
-        let is_short = |(total, free): (u64, u64)| free < MAX_RESERVED_BYTES.min(total / 20);
-        short.retain(|(path, disk)| {
-            disk.is_online() && !disk.is_stalled() && fs::space(path).is_ok_and(is_short)
+        let mut low_disks = self.log_dirs.health_by_dir();
+        let is_low = |(total, free): (u64, u64)| free < MAX_RESERVED_BYTES.min(total / 20);
+        low_disks.retain(|(path, disk)| {
+            disk.is_online() && !disk.is_stalled() && fs::space(path).is_ok_and(is_low)
         });
-        if short.is_empty() && !self.tiers.reserves_disk.load(Ordering::Relaxed) {
+        if low_disks.is_empty() && !self.tiers.reserves_disk.load(Ordering::Relaxed) {
             return;
         }
 
@@ -35,7 +35,9 @@ impl Replicas {
             .iter()
             .map(|partition| uploading_log(partition))
             .collect();
-        short.retain(|(_, disk)| {
+
+        // Blocking writes helps only on a disk where segments wait for their upload.
+        low_disks.retain(|(_, disk)| {
             logs.iter()
                 .flatten()
                 .any(|log| Arc::ptr_eq(log.dir_health(), disk) && has_backlog(log))
@@ -43,7 +45,7 @@ impl Replicas {
 
         for (partition, log) in partitions.iter().zip(logs) {
             let reserves_disk = log.is_some_and(|log| {
-                short
+                low_disks
                     .iter()
                     .any(|(_, disk)| Arc::ptr_eq(log.dir_health(), disk))
             });
@@ -52,12 +54,11 @@ impl Replicas {
                 .store(reserves_disk, Ordering::Relaxed);
         }
 
-        match (
-            self.tiers
-                .reserves_disk
-                .swap(!short.is_empty(), Ordering::Relaxed),
-            short.first(),
-        ) {
+        let was_reserving = self
+            .tiers
+            .reserves_disk
+            .swap(!low_disks.is_empty(), Ordering::Relaxed);
+        match (was_reserving, low_disks.first()) {
             (false, Some((path, _))) => error!(
                 "{} is almost full, so its tiered partitions refuse writes until their segments \
                  are uploaded; ottla health says what holds the uploads up",
@@ -69,20 +70,22 @@ impl Replicas {
     }
 }
 
+/// Returns the partition's log if this broker uploads its segments.
 fn uploading_log(partition: &Partition) -> Option<Arc<Log>> {
-    let log = partition
-        .check_disk()
-        .and_then(|()| partition.leader_log(-1))
-        .ok()?;
+    partition.check_disk().ok()?;
+    let log = partition.leader_log(-1).ok()?;
     log.tier_config()
         .is_some_and(|config| !config.copy_disable)
         .then_some(log)
 }
 
+/// Returns whether a closed segment is not uploaded yet.
 fn has_backlog(log: &Log) -> bool {
     let first_pending = log
         .highest_remote_offset()
         .map_or(0, |highest| highest + 1)
         .max(log.log_start_offset());
-    log.size_bytes_from(first_pending) > log.size_bytes_from(i64::MAX)
+    let pending_bytes = log.size_bytes_from(first_pending);
+    let active_segment_bytes = log.size_bytes_from(i64::MAX);
+    pending_bytes > active_segment_bytes
 }

@@ -26,13 +26,10 @@ pub fn fetched(response: FetchResponse) -> (ErrorCode, i64, Bytes) {
     else {
         return (ErrorCode::from_code(response.error_code), -1, Bytes::new());
     };
-    (
-        ErrorCode::from_code(data.error_code),
-        data.log_start_offset,
-        data.records
-            .and_then(|it| it.as_bytes().cloned())
-            .unwrap_or_default(),
-    )
+
+    let error = ErrorCode::from_code(data.error_code);
+    let records = data.records.and_then(|records| records.as_bytes().cloned());
+    (error, data.log_start_offset, records.unwrap_or_default())
 }
 
 impl Replicas {
@@ -77,7 +74,7 @@ impl Replicas {
         broker_id: i32,
         name: &TopicPartition,
     ) -> Result<PeerOffsets, String> {
-        let asked = async {
+        let query = async {
             let is_running = self
                 .image()
                 .cluster
@@ -102,7 +99,7 @@ impl Replicas {
             })
         };
 
-        let found = tokio::time::timeout(REQUEST_TIMEOUT, asked)
+        let found = tokio::time::timeout(REQUEST_TIMEOUT, query)
             .await
             .unwrap_or_else(|_| Err("does not answer".to_owned()));
         found.map_err(|problem| format!("broker {broker_id} {problem}"))

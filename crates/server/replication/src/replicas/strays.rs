@@ -38,39 +38,48 @@ pub(super) struct UncleanElections(BTreeMap<Uuid, BTreeMap<i32, i32>>);
 impl UncleanElections {
     pub(super) fn update(&mut self, delta: &MetadataDelta, broker_id: i32) {
         // A snapshot hides earlier elections. They do not matter to a replica that is in sync.
-        for topic in loaded_snapshot(delta)
-            .iter()
-            .flat_map(|snapshot| snapshot.topics.iter())
-        {
-            for (&index, partition) in topic
-                .partitions
-                .iter()
-                .filter(|(_, partition)| !partition.isr.contains(&broker_id))
-            {
-                self.0
-                    .entry(topic.id)
-                    .or_default()
-                    .insert(index, partition.leader_epoch);
+        if let Some(snapshot) = loaded_snapshot(delta) {
+            for topic in snapshot.topics.iter() {
+                for (&index, partition) in topic.partitions.iter() {
+                    if !partition.isr.contains(&broker_id) {
+                        self.insert(topic.id, index, partition.leader_epoch);
+                    }
+                }
             }
         }
 
         for (&(topic_id, index), &leader_epoch) in maybe_unclean_elections(delta) {
-            self.0
-                .entry(topic_id)
-                .or_default()
-                .insert(index, leader_epoch);
+            self.insert(topic_id, index, leader_epoch);
         }
 
         for topic in delta.deleted_topics() {
             self.0.remove(&topic.id);
         }
     }
+
+    fn insert(&mut self, topic_id: Uuid, index: i32, leader_epoch: i32) {
+        self.0
+            .entry(topic_id)
+            .or_default()
+            .insert(index, leader_epoch);
+    }
+
+    fn last_epoch(&self, topic_id: Uuid, index: i32) -> Option<i32> {
+        self.0.get(&topic_id)?.get(&index).copied()
+    }
+}
+
+/// A stray to which `balancer.delete.strays` applies, with its partition's current state.
+struct DeletableStray {
+    replica: ReplacedReplica,
+    name: TopicPartition,
+    partition: Arc<PartitionRegistration>,
 }
 
 impl Replicas {
     /// Quarantines the logs that `image` does not assign to this broker.
     pub(super) fn quarantine_strays(&self, image: &MetadataImage) {
-        let expected = |found: &TopicPartition| {
+        let assigned_topic_id = |found: &TopicPartition| {
             let topic = image.topics.topic(&found.topic)?;
             topic
                 .partition(found.partition)?
@@ -78,11 +87,14 @@ impl Replicas {
                 .contains(&self.host.broker_id)
                 .then_some(topic.id)
         };
+
         let logs = self.log_dirs.logs();
-        self.log_dirs.settle(&expected);
-        logs.iter()
-            .filter(|log| expected(log.topic_partition()).is_none())
-            .for_each(|log| self.mark_replaced(log));
+        self.log_dirs.settle(&assigned_topic_id);
+        for log in logs.iter() {
+            if assigned_topic_id(log.topic_partition()).is_none() {
+                self.mark_replaced(log);
+            }
+        }
     }
 
     /// Quarantines the log of a replica that was reassigned while this broker was running.
@@ -112,11 +124,8 @@ impl Replicas {
         };
 
         let has_records = log.log_end_offset() > log.local_log_start_offset();
-        if has_records
-            && !log
-                .latest_epoch()
-                .is_some_and(|epoch| self.is_clean_since(epoch, &marker, index, &partition))
-        {
+        let is_clean = |epoch| self.is_clean_since(epoch, &marker, index, &partition);
+        if has_records && !log.latest_epoch().is_some_and(is_clean) {
             return warn!(
                 "{} stays in the quarantine, because an election may have lost its records",
                 path.display()
@@ -131,7 +140,7 @@ impl Replicas {
             committed_epoch,
             high_watermark,
         });
-        rewrite(&Marker { replaced, ..marker }, &path);
+        write_marker(&Marker { replaced, ..marker }, &path);
     }
 
     fn find_partition(
@@ -155,25 +164,24 @@ impl Replicas {
         index: i32,
         partition: &PartitionRegistration,
     ) -> bool {
-        let unclean = self
+        let unclean_epoch = self
             .unclean_elections
             .lock()
-            .0
-            .get(&marker.topic_id)
-            .and_then(|epochs| epochs.get(&index).copied());
-        (unclean.unwrap_or(-1)..=partition.leader_epoch).contains(&epoch)
+            .last_epoch(marker.topic_id, index);
+        unclean_epoch.unwrap_or(-1) <= epoch && epoch <= partition.leader_epoch
     }
 
     /// Returns an entry's replica and partition if `balancer.delete.strays` applies to it.
-    fn replaced_replica(
-        &self,
-        entry: &QuarantineEntry,
-    ) -> Option<(ReplacedReplica, TopicPartition, Arc<PartitionRegistration>)> {
+    fn deletable_stray(&self, entry: &QuarantineEntry) -> Option<DeletableStray> {
         let marker = entry.marker?;
         let replica = marker.replaced?;
         let (name, partition) = self.find_partition(&marker, entry.name.partition)?;
         self.is_clean_since(replica.verified_epoch, &marker, name.partition, &partition)
-            .then_some((replica, name, partition))
+            .then_some(DeletableStray {
+                replica,
+                name,
+                partition,
+            })
     }
 
     /// Returns the time until an entry expires, or why it does not expire.
@@ -212,15 +220,18 @@ impl Replicas {
         let remaining_ms = self.remaining_ms(entry);
         let known = entry
             .marker
-            .and_then(|it| self.find_partition(&it, entry.name.partition));
+            .and_then(|marker| self.find_partition(&marker, entry.name.partition));
         let is_unverified = entry.kind == QuarantineEntry::STRAY
             && known.is_some()
-            && self.replaced_replica(entry).is_none();
-        let notes: Vec<&str> = remaining_ms
-            .err()
-            .into_iter()
-            .chain(is_unverified.then_some(LAST_COPY_NOTE))
-            .collect();
+            && self.deletable_stray(entry).is_none();
+
+        let mut notes = Vec::new();
+        if let Err(reason) = remaining_ms {
+            notes.push(reason);
+        }
+        if is_unverified {
+            notes.push(LAST_COPY_NOTE);
+        }
 
         ReportedEntry {
             path: std::path::absolute(&entry.path)
@@ -244,7 +255,7 @@ impl Replicas {
         self.log_dirs
             .quarantine_entries()
             .into_iter()
-            .filter(|entry| !deletes_strays || self.replaced_replica(entry).is_none())
+            .filter(|entry| !deletes_strays || self.deletable_stray(entry).is_none())
             .collect()
     }
 
@@ -253,7 +264,9 @@ impl Replicas {
     pub fn expire_quarantine(&self) {
         for entry in self.log_dirs.quarantine_entries() {
             // The metadata may be outdated until it has this process's registration.
-            if self.is_loaded_and_registered() && self.remaining_ms(&entry).is_ok_and(|ms| ms < 0) {
+            let has_expired =
+                self.is_loaded_and_registered() && self.remaining_ms(&entry).is_ok_and(|ms| ms < 0);
+            if has_expired {
                 self.delete_quarantined(&entry, "its topic's retention.ms has passed");
             }
         }
@@ -277,73 +290,78 @@ impl Replicas {
         }
 
         let log_dirs = Arc::clone(&self.log_dirs);
-        for entry in spawn_blocking(move || log_dirs.quarantine_entries())
-            .await
-            .unwrap_or_default()
-        {
+        let entries = spawn_blocking(move || log_dirs.quarantine_entries()).await;
+        for entry in entries.unwrap_or_default() {
             let Ok(Some(is_replicated)) =
                 timeout(REQUEST_TIMEOUT, self.leader_has_committed_offsets(&entry)).await
             else {
                 continue;
             };
 
+            // The setting may have changed during the request.
             if !is_allowed() {
                 return;
             }
 
             let replicas = Arc::clone(self);
-            let finish = move || {
-                if is_replicated {
-                    replicas.delete_quarantined(
-                        &entry,
-                        "other brokers have replaced this replica (balancer.delete.strays)",
-                    );
-                } else if let Some(marker) = entry.marker {
-                    warn!(
-                        "{} stays in the quarantine, because the leader lacks its committed \
-                         records",
-                        entry.path.display()
-                    );
-                    rewrite(
-                        &Marker {
-                            replaced: None,
-                            ..marker
-                        },
-                        &entry.path,
-                    );
-                }
-            };
+            let _ = spawn_blocking(move || replicas.delete_or_keep(&entry, is_replicated)).await;
+        }
+    }
 
-            let _ = spawn_blocking(finish).await;
+    /// Deletes a stray whose records the leader has. Keeps any other, and stops checking it.
+    fn delete_or_keep(&self, entry: &QuarantineEntry, is_replicated: bool) {
+        if is_replicated {
+            self.delete_quarantined(
+                entry,
+                "other brokers have replaced this replica (balancer.delete.strays)",
+            );
+        } else if let Some(mut marker) = entry.marker {
+            warn!(
+                "{} stays in the quarantine, because the leader lacks its committed records",
+                entry.path.display()
+            );
+            marker.replaced = None;
+            write_marker(&marker, &entry.path);
         }
     }
 
     /// Returns whether the leader's log reaches a stray's high watermark, which guards against
     /// lagging or restored metadata. Returns `None` if the stray cannot be deleted now.
     async fn leader_has_committed_offsets(&self, entry: &QuarantineEntry) -> Option<bool> {
-        let (replica, name, partition) = self
-            .replaced_replica(entry)
-            .filter(|(.., it)| it.has_leader() && it.isr.len() >= it.replicas.len())?;
+        let DeletableStray {
+            replica,
+            name,
+            partition,
+        } = self.deletable_stray(entry)?;
+        if !partition.has_leader() || partition.isr.len() < partition.replicas.len() {
+            return None;
+        }
+
         let leader = self
             .fetchers()?
             .spare_connection(partition.leader)
             .await
             .ok()?;
-        let (_, end) = end_of_epoch(
+        let (_, end_offset) = end_of_epoch(
             &leader,
             &name,
-            (self.host.broker_id, partition.leader_epoch),
+            self.host.broker_id,
+            partition.leader_epoch,
             replica.committed_epoch,
         )
         .await
         .ok()?;
-        let is_unchanged =
-            self.replaced_replica(entry)?.2.partition_epoch == partition.partition_epoch;
-        (is_unchanged && end >= 0).then_some(end >= replica.high_watermark)
+
+        // The response proves nothing if the partition has changed during the request.
+        let latest = self.deletable_stray(entry)?.partition;
+        if latest.partition_epoch != partition.partition_epoch || end_offset < 0 {
+            return None;
+        }
+        Some(end_offset >= replica.high_watermark)
     }
 }
 
-fn rewrite(marker: &Marker, entry: &Path) {
+fn write_marker(marker: &Marker, entry: &Path) {
     if let Err(error) = marker.write(entry) {
         warn!("cannot update an entry of the quarantine: {error}");
     }

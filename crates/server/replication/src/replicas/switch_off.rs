@@ -26,6 +26,18 @@ pub(super) const DRAINING: TierConfig = TierConfig {
     skips_uploaded: false,
 };
 
+/// The next attempt of a background task for one log. The default is due at once.
+#[derive(Default)]
+pub(super) struct Retry {
+    pub(super) due_ms: u64,
+    pub(super) failures: u32,
+}
+
+/// Returns the pause before a [`Retry`]: a second, doubled after every four failures.
+pub(super) fn retry_backoff_ms(earlier_failures: u32, max_doublings: u32) -> u64 {
+    1000 << (earlier_failures / 4).min(max_doublings)
+}
+
 /// The state of a draining replica.
 #[doc(hidden)]
 #[derive(Clone, Default)]
@@ -34,6 +46,7 @@ pub struct Drain {
     pub led_in_epoch: Option<i32>,
     /// Why the backfill keeps failing.
     pub problem: Option<String>,
+    /// Whether the backfill has finished.
     is_done: bool,
 }
 
@@ -56,9 +69,11 @@ impl Replicas {
         has_followers: bool,
         led_in_epoch: Option<i32>,
     ) {
-        let (name, Some(remote)) = (log.topic_partition(), self.tiers.remote.get()) else {
+        let name = log.topic_partition();
+        let Some(remote) = self.tiers.remote.get() else {
             return self.set_tier_config(log, config);
         };
+
         let is_off = config.is_none()
             && (log.was_tiered()
                 || (has_followers && may_be_switched_off(&self.host.image(), &name.topic)));
@@ -70,25 +85,26 @@ impl Replicas {
         // Apache Kafka's logs have no tiering marker. The only hint is a log start below the local
         // start, which a stale checkpoint can also cause.
         let was_tiered = is_off || (config.is_none() && has_followers && log.relies_on_store());
-        let is_shortened = was_tiered && log.local_log_start_offset() > 0;
+        let may_need_backfill = was_tiered && log.local_log_start_offset() > 0;
+
         let has_changed = {
             let mut state = self.tiers.state();
             let known = state.draining.remove(name);
-            let has_drained = known.is_some();
+            let was_draining = known.is_some();
             let drain = known.unwrap_or(Drain {
                 led_in_epoch,
                 ..Drain::default()
             });
-            let drains = may_drain && !drain.is_done;
-            if drains {
+            let is_draining = may_drain && !drain.is_done;
+            if is_draining {
                 state.draining.insert(name.clone(), drain);
             }
 
-            if drains || is_shortened {
-                state.switched_off.insert(name.clone(), (0, 0));
+            if is_draining || may_need_backfill {
+                state.switched_off.insert(name.clone(), Retry::default());
             }
 
-            drains != has_drained
+            is_draining != was_draining
         };
 
         self.set_tier_config(log, config);
@@ -109,59 +125,69 @@ impl Replicas {
             .tiers
             .state()
             .switched_off
-            .extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms)
+            .extract_if(.., |_, retry| retry.due_ms <= now_ms)
             .collect();
 
-        for (name, (_, tries)) in due {
+        for (name, retry) in due {
             let Ok(partition) = self.partition(&name.topic, name.partition) else {
                 self.tiers.state().draining.remove(&name);
                 continue;
             };
 
-            let outcome = backfill(&partition);
-            let drains = self.is_draining(&name);
-            let Err(problem) = outcome else {
-                // A concurrent config change schedules another check.
-                let mut state = self.tiers.state();
-                if drains && !state.switched_off.contains_key(&name) {
-                    state
-                        .draining
-                        .entry(name.clone())
-                        .and_modify(|drain| drain.is_done = true);
-                    drop(state);
-                    self.host.defer_partition(&name);
-                }
-                continue;
-            };
-
-            match tries % 4 {
-                3 if drains => {
-                    let problem = format!(
-                        "this replica stays tiered until its disk has the partition's oldest \
-                         records: {problem}"
-                    );
-                    warn!("{name}: {problem}");
-                    self.tiers
-                        .state()
-                        .draining
-                        .entry(name.clone())
-                        .and_modify(|drain| drain.problem = Some(problem));
-                }
-                3 => warn!(
-                    "{name}: this replica may lack its leader's oldest records, which are lost if \
-                     it is elected: {problem}"
-                ),
-                _ => {}
+            match backfill(&partition) {
+                Ok(()) => self.finish_draining(&name),
+                Err(problem) => self.retry_backfill(name, retry.failures, &problem),
             }
-
-            // Deleting remote objects waits for a draining replica, so keep its backoff short.
-            let due_ms = self.host.clock.monotonic_ms()
-                + (1000 << (tries / 4).min(if drains { 4 } else { 10 }));
-            self.tiers
-                .state()
-                .switched_off
-                .entry(name)
-                .or_insert((due_ms, tries + 1));
         }
+    }
+
+    /// Lets a draining replica that has been backfilled disable tiering.
+    fn finish_draining(&self, name: &TopicPartition) {
+        let is_draining = self.is_draining(name);
+        let mut state = self.tiers.state();
+        // A concurrent config change schedules another check.
+        if !is_draining || state.switched_off.contains_key(name) {
+            return;
+        }
+
+        if let Some(drain) = state.draining.get_mut(name) {
+            drain.is_done = true;
+        }
+        drop(state);
+
+        // Catching up applies the partition's configs again, which ends the drain.
+        self.host.defer_partition(name);
+    }
+
+    /// Schedules another backfill after a failure, and warns of every fourth one.
+    fn retry_backfill(&self, name: TopicPartition, earlier_failures: u32, problem: &str) {
+        let is_draining = self.is_draining(&name);
+        let failures = earlier_failures + 1;
+        let should_warn = failures.is_multiple_of(4);
+        if should_warn && is_draining {
+            let problem = format!(
+                "this replica stays tiered until its disk has the partition's oldest records: \
+                 {problem}"
+            );
+            warn!("{name}: {problem}");
+            if let Some(drain) = self.tiers.state().draining.get_mut(&name) {
+                drain.problem = Some(problem);
+            }
+        } else if should_warn {
+            warn!(
+                "{name}: this replica may lack its leader's oldest records, which are lost if it \
+                 is elected: {problem}"
+            );
+        }
+
+        // Deleting remote objects waits for a draining replica, so keep its backoff short.
+        let max_doublings = if is_draining { 4 } else { 10 };
+        let due_ms =
+            self.host.clock.monotonic_ms() + retry_backoff_ms(earlier_failures, max_doublings);
+        self.tiers
+            .state()
+            .switched_off
+            .entry(name)
+            .or_insert(Retry { due_ms, failures });
     }
 }

@@ -129,23 +129,23 @@ fn partition(id: Uuid, leader: i32, isr: &[i32]) -> MetadataRecord {
 #[test]
 fn a_created_partition_takes_records_and_a_deleted_one_is_gone() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
-    assert_eq!(it.append().expect("appended"), 0);
-    let held = it.replicas.partition("t", 0).expect("the partition");
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
+    assert_eq!(fixture.append().expect("appended"), 0);
+    let held = fixture.replicas.partition("t", 0).expect("the partition");
     assert_eq!(held.log().expect("its log").high_watermark(), 1);
     assert_eq!(
-        it.replicas.partition("t", 1).err(),
+        fixture.replicas.partition("t", 1).err(),
         Some(ErrorCode::UnknownTopicOrPartition)
     );
 
-    it.publish(&[RemoveTopicRecord {
+    fixture.publish(&[RemoveTopicRecord {
         topic_id: TOPIC,
         ..Default::default()
     }
     .into()]);
     assert_eq!(
-        it.replicas.partition("t", 0).err(),
+        fixture.replicas.partition("t", 0).err(),
         Some(ErrorCode::UnknownTopicOrPartition)
     );
     assert_eq!(
@@ -158,9 +158,9 @@ fn a_created_partition_takes_records_and_a_deleted_one_is_gone() {
 #[tokio::test]
 async fn a_client_that_knows_the_new_leader_first_waits_for_it() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
-    let held = it.replicas.partition("t", 0).expect("the partition");
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
+    let held = fixture.replicas.partition("t", 0).expect("the partition");
     assert!(!held.is_about_to_lead().await, "another broker leads");
 
     let change = |leader| {
@@ -174,11 +174,11 @@ async fn a_client_that_knows_the_new_leader_first_waits_for_it() {
     };
 
     let (leads, ()) = tokio::join!(held.is_about_to_lead(), async {
-        it.publish(&[change(BROKER)])
+        fixture.publish(&[change(BROKER)])
     });
     assert!(leads);
 
-    it.publish(&[change(2)]);
+    fixture.publish(&[change(2)]);
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     let answer = std::pin::pin!(held.is_about_to_lead()).poll(&mut context);
     assert_eq!(
@@ -191,11 +191,11 @@ async fn a_client_that_knows_the_new_leader_first_waits_for_it() {
 #[tokio::test]
 async fn a_connection_waits_for_a_wrong_leader_only_once_in_a_second() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
     let clock = Arc::new(ManualClock::new(0));
     let host = Arc::new(Host::new(BROKER, Arc::<ManualClock>::clone(&clock), 1000));
-    let registration = it
+    let registration = fixture
         .replicas
         .partition("t", 0)
         .expect("the partition")
@@ -226,12 +226,12 @@ async fn a_connection_waits_for_a_wrong_leader_only_once_in_a_second() {
 #[test]
 fn a_topic_deleted_and_created_again_starts_empty() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
-    it.append().expect("appended");
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
+    fixture.append().expect("appended");
 
     let again = Uuid::from_u128(2000);
-    it.publish(&[
+    fixture.publish(&[
         RemoveTopicRecord {
             topic_id: TOPIC,
             ..Default::default()
@@ -241,26 +241,27 @@ fn a_topic_deleted_and_created_again_starts_empty() {
         partition(again, BROKER, &[BROKER]),
     ]);
     assert_eq!(
-        it.replicas
+        fixture
+            .replicas
             .partition("t", 0)
             .expect("the new one")
             .topic_id(),
         again
     );
-    assert_eq!(it.append().expect("appended"), 0);
+    assert_eq!(fixture.append().expect("appended"), 0);
 }
 
 #[test]
 fn only_the_leader_appends_and_only_in_its_epoch() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
     assert_eq!(
-        it.append().map_err(|error| error.error_code()),
+        fixture.append().map_err(|error| error.error_code()),
         Err(ErrorCode::NotLeaderOrFollower)
     );
 
-    it.publish(&[PartitionChangeRecord {
+    fixture.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
         leader: BROKER,
@@ -268,9 +269,9 @@ fn only_the_leader_appends_and_only_in_its_epoch() {
         ..Default::default()
     }
     .into()]);
-    assert_eq!(it.append().expect("appended"), 0);
+    assert_eq!(fixture.append().expect("appended"), 0);
 
-    let partition = it.replicas.partition("t", 0).expect("the partition");
+    let partition = fixture.replicas.partition("t", 0).expect("the partition");
     assert_eq!(
         partition.leader_log(3).err(),
         Some(ErrorCode::FencedLeaderEpoch)
@@ -285,9 +286,9 @@ fn only_the_leader_appends_and_only_in_its_epoch() {
 #[test]
 fn a_coordinator_appends_as_long_as_no_other_broker_has_led() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
-    let partition = it.replicas.partition("t", 0).expect("the partition");
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
+    let partition = fixture.replicas.partition("t", 0).expect("the partition");
     let mut batch = BatchBuilder::new(Compression::None);
     batch
         .append(1, Some(b"key"), None, &[])
@@ -302,7 +303,7 @@ fn a_coordinator_appends_as_long_as_no_other_broker_has_led() {
     };
 
     let mut lead = |leader| {
-        it.publish(&[PartitionChangeRecord {
+        fixture.publish(&[PartitionChangeRecord {
             partition_id: 0,
             topic_id: TOPIC,
             leader,
@@ -330,13 +331,13 @@ fn a_coordinator_appends_as_long_as_no_other_broker_has_led() {
 #[test]
 fn the_high_watermark_waits_for_the_other_replicas() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
-    assert_eq!(it.append().expect("appended"), 0);
-    let partition = it.replicas.partition("t", 0).expect("the partition");
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
+    assert_eq!(fixture.append().expect("appended"), 0);
+    let partition = fixture.replicas.partition("t", 0).expect("the partition");
     assert_eq!(partition.is_replicated(0, 3), Ok(false));
     // The other replica leaves the ISR, so this broker's records count as replicated.
-    it.publish(&[PartitionChangeRecord {
+    fixture.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
         isr: Some(vec![BROKER]),
@@ -353,14 +354,14 @@ fn the_high_watermark_waits_for_the_other_replicas() {
 #[tokio::test]
 async fn partition_waiters_are_woken() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
-    let partition = it.replicas.partition("t", 0).expect("the partition");
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
+    let partition = fixture.replicas.partition("t", 0).expect("the partition");
     let waiter = Waiter::new();
     let _registration = partition.register(&waiter);
-    it.append().expect("appended");
+    fixture.append().expect("appended");
     waiter.woken().await;
-    it.publish(&[PartitionChangeRecord {
+    fixture.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
         leader: 2,
@@ -369,7 +370,7 @@ async fn partition_waiters_are_woken() {
     .into()]);
 
     waiter.woken().await;
-    it.publish(&[RemoveTopicRecord {
+    fixture.publish(&[RemoveTopicRecord {
         topic_id: TOPIC,
         ..Default::default()
     }
@@ -380,10 +381,10 @@ async fn partition_waiters_are_woken() {
 #[test]
 fn a_diverged_reader_gets_the_diverging_epoch() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
-    it.append().expect("appended in epoch 3");
-    it.publish(&[PartitionChangeRecord {
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
+    fixture.append().expect("appended in epoch 3");
+    fixture.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
         leader: BROKER,
@@ -391,8 +392,8 @@ fn a_diverged_reader_gets_the_diverging_epoch() {
     }
     .into()]);
 
-    it.append().expect("appended in epoch 4");
-    let partition = it.replicas.partition("t", 0).expect("the partition");
+    fixture.append().expect("appended in epoch 4");
+    let partition = fixture.replicas.partition("t", 0).expect("the partition");
     let fetch = |fetch_offset, last_fetched_epoch| {
         partition.fetch(&FetchParams {
             fetch_offset,
@@ -429,14 +430,14 @@ fn a_diverged_reader_gets_the_diverging_epoch() {
 fn unassigned_logs_become_strays_at_the_first_image() {
     let dir = tempfile::tempdir().expect("a directory");
     {
-        let mut it = open(dir.path());
-        it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
-        it.append().expect("appended");
-        it.replicas.log_dirs().shutdown(1);
+        let mut fixture = open(dir.path());
+        fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])]);
+        fixture.append().expect("appended");
+        fixture.replicas.log_dirs().shutdown(1);
     }
 
-    let mut it = open(dir.path());
-    it.publish(&[]);
+    let mut fixture = open(dir.path());
+    fixture.publish(&[]);
     assert!(!dir.path().join("t-0").exists());
 
     let names: Vec<String> = std::fs::read_dir(dir.path())
@@ -460,41 +461,44 @@ fn unassigned_logs_become_strays_at_the_first_image() {
 #[test]
 fn a_restarted_broker_leads_only_after_its_registration() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.replicas.host().await_registration(Uuid::from_u128(5));
+    let mut fixture = open(dir.path());
+    fixture
+        .replicas
+        .host()
+        .await_registration(Uuid::from_u128(5));
     let register = |incarnation| RegisterBrokerRecord {
         broker_id: BROKER,
         incarnation_id: Uuid::from_u128(incarnation),
         ..Default::default()
     };
-    it.publish(&[
+    fixture.publish(&[
         register(4).into(),
         topic(TOPIC),
         partition(TOPIC, BROKER, &[BROKER]),
     ]);
     assert_eq!(
-        it.append().map_err(|error| error.error_code()),
+        fixture.append().map_err(|error| error.error_code()),
         Err(ErrorCode::NotLeaderOrFollower)
     );
-    it.publish(&[register(5).into()]);
-    assert_eq!(it.append().expect("appended"), 0);
+    fixture.publish(&[register(5).into()]);
+    assert_eq!(fixture.append().expect("appended"), 0);
 }
 
 #[test]
 fn an_alter_partition_response_may_race_with_newer_metadata() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
+    let mut fixture = open(dir.path());
     let follower = RegisterBrokerRecord {
         broker_id: 2,
         fenced: false,
         ..Default::default()
     };
-    it.publish(&[
+    fixture.publish(&[
         follower.into(),
         topic(TOPIC),
         partition(TOPIC, BROKER, &[BROKER]),
     ]);
-    let partition = it.replicas.partition("t", 0).expect("the partition");
+    let partition = fixture.replicas.partition("t", 0).expect("the partition");
     let wanted_change = || {
         let params = FetchParams {
             fetch_offset: 0,
@@ -531,7 +535,7 @@ fn an_alter_partition_response_may_race_with_newer_metadata() {
 
     // Newer metadata arrives before the AlterPartition response, making it stale (KAFKA-12686).
     let change = wanted_change();
-    it.publish(&[isr_record(&[BROKER]).into()]);
+    fixture.publish(&[isr_record(&[BROKER]).into()]);
     assert_eq!(partition.pending_isr_change(), None);
     assert!(!partition.end_isr_change(&change, accepted(&change)));
     assert_eq!(partition.registration().isr, [BROKER]);
@@ -554,7 +558,7 @@ fn an_alter_partition_response_may_race_with_newer_metadata() {
         ),
         (&[BROKER, 2][..], None)
     );
-    it.publish(&[isr_record(&[BROKER, 2]).into()]);
+    fixture.publish(&[isr_record(&[BROKER, 2]).into()]);
     assert_eq!(
         partition.registration().partition_epoch,
         change.partition_epoch + 1
@@ -564,8 +568,11 @@ fn an_alter_partition_response_may_race_with_newer_metadata() {
 #[test]
 fn a_process_acts_only_under_its_own_registration() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.replicas.host().await_registration(Uuid::from_u128(5));
+    let mut fixture = open(dir.path());
+    fixture
+        .replicas
+        .host()
+        .await_registration(Uuid::from_u128(5));
 
     let register = |incarnation, broker_epoch| {
         RegisterBrokerRecord {
@@ -577,38 +584,39 @@ fn a_process_acts_only_under_its_own_registration() {
         .into()
     };
 
-    let followed = |it: &Fixture| {
-        it.replicas
+    let followed = |fixture: &Fixture| {
+        fixture
+            .replicas
             .partition("t", 0)
             .ok()
             .and_then(|partition| partition.leader_to_follow())
     };
 
     // Another process is registered with this broker id, so this one is rejected.
-    it.publish(&[
+    fixture.publish(&[
         register(4, 40),
         topic(TOPIC),
         partition(TOPIC, 2, &[BROKER, 2]),
     ]);
     assert_eq!(
-        (followed(&it), dir.path().join("t-0").exists()),
+        (followed(&fixture), dir.path().join("t-0").exists()),
         (None, false)
     );
 
-    it.publish(&[register(5, 50)]);
+    fixture.publish(&[register(5, 50)]);
     assert_eq!(
-        (followed(&it), it.replicas.host().broker_epoch()),
+        (followed(&fixture), fixture.replicas.host().broker_epoch()),
         (Some((2, 3)), 50)
     );
 
     // A new process replaces this one, and is elected.
-    it.publish(&[register(6, 60)]);
+    fixture.publish(&[register(6, 60)]);
     assert_eq!(
-        (followed(&it), it.replicas.host().broker_epoch()),
+        (followed(&fixture), fixture.replicas.host().broker_epoch()),
         (None, 50)
     );
 
-    it.publish(&[PartitionChangeRecord {
+    fixture.publish(&[PartitionChangeRecord {
         partition_id: 0,
         topic_id: TOPIC,
         leader: BROKER,
@@ -616,7 +624,7 @@ fn a_process_acts_only_under_its_own_registration() {
     }
     .into()]);
     assert_eq!(
-        it.append().map_err(|error| error.error_code()),
+        fixture.append().map_err(|error| error.error_code()),
         Err(ErrorCode::NotLeaderOrFollower)
     );
 }
@@ -626,8 +634,8 @@ fn a_loaded_log_gets_the_config_of_the_first_image() {
     let dir = tempfile::tempdir().expect("a directory");
     let records = [topic(TOPIC), partition(TOPIC, BROKER, &[BROKER])];
     open(dir.path()).publish(&records);
-    let mut it = open(dir.path());
-    let log = it
+    let mut fixture = open(dir.path());
+    let log = fixture
         .replicas
         .log_dirs()
         .log(&TopicPartition::new("t", 0))
@@ -637,21 +645,21 @@ fn a_loaded_log_gets_the_config_of_the_first_image() {
         retention_ms: 1000,
         ..LogConfig::default()
     }));
-    it.publish(&records);
+    fixture.publish(&records);
     assert_eq!(log.config().retention_ms, LogConfig::default().retention_ms);
 }
 
 #[test]
 fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_it_lagged() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
+    let mut fixture = open(dir.path());
 
     // As in a broker, a topic without overrides always gets the same config.
     let defaults = Arc::<LogConfig>::default();
-    it.replicas.log_configs = Box::new(move |_, _| Arc::clone(&defaults));
-    it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[2])]);
+    fixture.replicas.log_configs = Box::new(move |_, _| Arc::clone(&defaults));
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, 2, &[2])]);
 
-    let follower = it.replicas.partition("t", 0).expect("the partition");
+    let follower = fixture.replicas.partition("t", 0).expect("the partition");
     let offer = |fetch_offset, base_offset: i64| {
         let mut batch = BatchBuilder::new(Compression::None);
         batch
@@ -677,7 +685,7 @@ fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_i
     for value in [Some("compact".to_owned()), None] {
         let resource_name = "t".to_owned();
         let name = "cleanup.policy".to_owned();
-        it.publish(&[ConfigRecord {
+        fixture.publish(&[ConfigRecord {
             resource_type: 2,
             resource_name,
             name,
@@ -693,10 +701,10 @@ fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_i
 #[test]
 fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[2])]);
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, 2, &[2])]);
 
-    let follower = it.replicas.partition("t", 0).expect("the partition");
+    let follower = fixture.replicas.partition("t", 0).expect("the partition");
     let offer = |offset: i64, epoch: i32| {
         let mut batch = BatchBuilder::new(Compression::None);
         batch

@@ -17,7 +17,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use super::switch_off::{DRAINING, Drain};
+use super::switch_off::{DRAINING, Drain, Retry, retry_backoff_ms};
 use super::{Replicas, partition_key};
 use crate::leader_session::PartitionKey;
 use crate::partition::Partition;
@@ -52,10 +52,10 @@ pub(super) struct State {
     rolls: BTreeMap<TopicPartition, u64>,
     /// The earliest time at which a follower may trigger another segment roll, per partition.
     rolled_for_followers: BTreeMap<TopicPartition, u64>,
-    /// The logs with missing leader epochs, with the next retry time and attempt count.
-    incomplete: BTreeMap<TopicPartition, (u64, u32)>,
-    /// The logs that may need backfill after tiering was disabled, with retry time and count.
-    pub(super) switched_off: BTreeMap<TopicPartition, (u64, u32)>,
+    /// The logs with missing leader epochs.
+    missing_epochs: BTreeMap<TopicPartition, Retry>,
+    /// The logs that may need backfill after tiering was disabled.
+    pub(super) switched_off: BTreeMap<TopicPartition, Retry>,
     /// The logs still draining after tiering was disabled.
     pub(super) draining: BTreeMap<TopicPartition, Drain>,
 }
@@ -77,7 +77,9 @@ impl Tiers {
         } else {
             state.refused.remove(&key)
         };
-        state.refusal_changes += u64::from(has_changed);
+        if has_changed {
+            state.refusal_changes += 1;
+        }
         has_changed
     }
 }
@@ -119,6 +121,7 @@ impl Replicas {
         })
     }
 
+    /// Sets a log's tiering config, and schedules its early rolls and the recovery of its epochs.
     pub(super) fn set_tier_config(&self, log: &Log, config: Option<TierConfig>) {
         let config = config.or_else(|| self.is_draining(log.topic_partition()).then_some(DRAINING));
 
@@ -143,7 +146,7 @@ impl Replicas {
         if !log.history().is_complete() {
             self.tiers
                 .state()
-                .incomplete
+                .missing_epochs
                 .entry(log.topic_partition().clone())
                 .or_default();
         }
@@ -156,7 +159,8 @@ impl Replicas {
         config: Option<TierConfig>,
         registration: &PartitionRegistration,
     ) {
-        if config.is_some() && (registration.partition_epoch, registration.leader_epoch) != (0, 0) {
+        let is_new_partition = registration.partition_epoch == 0 && registration.leader_epoch == 0;
+        if config.is_some() && !is_new_partition {
             // Ignore errors, which take the log directory offline by themselves.
             let _ = log.set_lost_end(true);
         }
@@ -179,7 +183,7 @@ impl Replicas {
         {
             let has_followers = topic
                 .partition(name.partition)
-                .is_some_and(|it| it.replicas.len() > 1);
+                .is_some_and(|partition| partition.replicas.len() > 1);
             self.switch_tiering(&log, config, has_followers, led_in_epoch);
         }
 
@@ -187,6 +191,7 @@ impl Replicas {
             return false;
         }
 
+        // Log only once for each topic.
         let is_first = self
             .tiers
             .state()
@@ -194,8 +199,8 @@ impl Replicas {
             .range((topic.id, 0)..=(topic.id, i32::MAX))
             .next()
             .is_none();
-
-        if self.tiers.set_refused((topic.id, name.partition), true) && is_first {
+        let is_newly_refused = self.tiers.set_refused((topic.id, name.partition), true);
+        if is_newly_refused && is_first {
             error!(
                 "topic '{}' has remote.storage.enable=true and this broker has no remote storage, \
                  so its replicas here are offline; start the broker with \
@@ -216,17 +221,20 @@ impl Replicas {
 
         let name = partition.topic_partition();
         let config = self.tier_config(image, &topic.name);
-        let leader_epoch = topic.partition(name.partition).map(|it| it.leader_epoch);
+        let leader_epoch = topic
+            .partition(name.partition)
+            .map(|registration| registration.leader_epoch);
         let led_in_epoch = leader_epoch
             .filter(|&epoch| partition.is_leader() && epoch == partition.leader_epoch());
 
-        if partition
-            .with_same_log(|| self.apply_tier_config_or_reject(topic, name, config, led_in_epoch))
-        {
+        let is_refused = partition
+            .with_same_log(|| self.apply_tier_config_or_reject(topic, name, config, led_in_epoch));
+        if is_refused {
             partition.set_offline();
             return true;
         }
 
+        // Without tiering, a new leader has no remote state to wait for.
         if config.is_none() && partition.awaits_remote_state() {
             partition.update(&partition.registration());
         }
@@ -257,7 +265,7 @@ impl Replicas {
             // A move or rebuild may have lost epochs. Checking now could block on disk.
             self.tiers
                 .state()
-                .incomplete
+                .missing_epochs
                 .entry(log.topic_partition().clone())
                 .or_default();
         }
@@ -268,6 +276,11 @@ impl Replicas {
     #[doc(hidden)]
     pub fn roll_for_uploads(&self) {
         let now_ms = self.host.clock.monotonic_ms();
+        self.roll_after_upload_interval(now_ms);
+        self.roll_for_followers(now_ms);
+    }
+
+    fn roll_after_upload_interval(&self, now_ms: u64) {
         let due: Vec<_> = self
             .tiers
             .state()
@@ -286,13 +299,16 @@ impl Replicas {
             let is_done = self
                 .partition(&name.topic, name.partition)
                 .is_ok_and(|partition| partition.roll_for_upload());
-            self.tiers.state().rolls.entry(name).or_insert(if is_done {
+            let next_ms = if is_done {
                 now_ms.saturating_add(interval_ms)
             } else {
                 now_ms
-            });
+            };
+            self.tiers.state().rolls.entry(name).or_insert(next_ms);
         }
+    }
 
+    fn roll_for_followers(&self, now_ms: u64) {
         self.tiers
             .state()
             .rolled_for_followers
@@ -309,7 +325,6 @@ impl Replicas {
                 .and_then(|log| log.tier_config())
                 .is_some_and(|config| config.skips_uploaded);
             let is_wanted = skips && !self.tiers.state().rolled_for_followers.contains_key(&name);
-
             if is_wanted && partition.roll_for_upload() {
                 self.tiers
                     .state()
@@ -322,43 +337,45 @@ impl Replicas {
     /// Recovers missing leader epochs from remote storage. Called about once a second.
     #[doc(hidden)]
     pub async fn recover_leader_epochs(&self) {
-        let (Some(remote), now_ms) = (self.tiers.remote.get(), self.host.clock.monotonic_ms())
-        else {
+        let Some(remote) = self.tiers.remote.get() else {
             return;
         };
 
+        let now_ms = self.host.clock.monotonic_ms();
         let due: Vec<_> = self
             .tiers
             .state()
-            .incomplete
-            .extract_if(.., |_, (due_ms, _)| *due_ms <= now_ms)
+            .missing_epochs
+            .extract_if(.., |_, retry| retry.due_ms <= now_ms)
             .collect();
 
-        for (name, (_, tries)) in due {
+        for (name, retry) in due {
             let Ok(partition) = self.partition(&name.topic, name.partition) else {
                 continue;
             };
-            let completed =
-                timeout(EPOCHS_TIMEOUT, recover_epoch_history(&**remote, &partition)).await;
+            let recovered = timeout(EPOCHS_TIMEOUT, recover_epoch_history(&**remote, &partition))
+                .await
+                .unwrap_or_else(|_| Err("the store does not answer".to_owned()));
+            let Err(problem) = recovered else { continue };
 
-            if let Err(problem) =
-                completed.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
-            {
-                if tries == 2 {
-                    warn!(
-                        "{name} lacks the leader epochs of its oldest remote records, so this \
-                         replica cannot serve them yet: {problem}"
-                    );
-                }
-                self.tiers
-                    .state()
-                    .incomplete
-                    .insert(name, (now_ms + (1000 << (tries / 4).min(10)), tries + 1));
+            let failures = retry.failures + 1;
+            if failures == 3 {
+                warn!(
+                    "{name} lacks the leader epochs of its oldest remote records, so this replica \
+                     cannot serve them yet: {problem}"
+                );
             }
+
+            let due_ms = now_ms + retry_backoff_ms(retry.failures, 10);
+            self.tiers
+                .state()
+                .missing_epochs
+                .insert(name, Retry { due_ms, failures });
         }
     }
 }
 
+/// Extends a log's leader epoch history backwards from remote segments, until it is complete.
 async fn recover_epoch_history(
     remote: &dyn RemoteTier,
     partition: &Partition,
@@ -377,18 +394,20 @@ async fn recover_epoch_history(
             return Ok(());
         }
 
-        let first = history
-            .epochs
-            .first()
-            .copied()
-            .filter(|first| tried.replace(*first) != Some(*first));
-        let (epoch, offset) = first.ok_or("the log has no leader epoch to start recovery from")?;
+        // Give up if the last pass has found no earlier epoch.
+        let first = history.epochs.first().copied();
+        let (epoch, offset) = first
+            .filter(|_| first != tried)
+            .ok_or("the log has no leader epoch to start recovery from")?;
+        tried = first;
+
         let log = Arc::clone(&log);
         let earlier = epochs_before(remote, partition, epoch, offset).await?;
         let completed = tokio::task::spawn_blocking(move || log.complete_epochs(&earlier)).await;
         completed
             .map_err(|panic| panic.to_string())?
             .map_err(|error| error.to_string())?;
+
         info!(
             "{}: recovered the leader epochs before offset {offset} from the remote store",
             partition.topic_partition()
@@ -405,17 +424,14 @@ async fn epochs_before(
     epoch: i32,
     offset: i64,
 ) -> Result<Vec<(i32, i64)>, String> {
-    let recent = (epoch - MAX_EPOCH_PROBES).max(0);
-    let mut places = vec![(epoch, offset)];
-    places.extend(
-        (0..recent.min(MAX_EPOCH_PROBES))
-            .chain(recent..=epoch)
-            .rev()
-            .map(|epoch| (epoch, offset - 1)),
-    );
+    let first_recent = (epoch - MAX_EPOCH_PROBES).max(0);
+    let oldest_epochs = 0..first_recent.min(MAX_EPOCH_PROBES);
+    let newest_first = oldest_epochs.chain(first_recent..=epoch).rev();
+    let mut probes = vec![(epoch, offset)];
+    probes.extend(newest_first.map(|epoch| (epoch, offset - 1)));
 
-    for (epoch, at) in places {
-        let Some(end) = remote.segment_end(partition, epoch, at).await? else {
+    for (epoch, probed_offset) in probes {
+        let Some(end) = remote.segment_end(partition, epoch, probed_offset).await? else {
             continue;
         };
         let epochs = end.epochs()?;

@@ -27,7 +27,7 @@ pub struct DirtyPartitions {
 #[derive(Debug, Default)]
 struct Inbox {
     /// The session indexes of the partitions that have changed.
-    places: Vec<usize>,
+    indexes: Vec<usize>,
     waiter: Option<Arc<Waiter>>,
 }
 
@@ -39,14 +39,14 @@ impl DirtyPartitions {
 
     /// Drains the session indexes of the changed partitions.
     pub fn take(&self) -> Vec<usize> {
-        std::mem::take(&mut self.inbox().places)
+        std::mem::take(&mut self.inbox().indexes)
     }
 
     /// Sets the waiter to wake on a change, and wakes it at once if changes are pending.
     pub fn send_to(&self, waiter: &Arc<Waiter>) {
         let mut inbox = self.inbox();
         inbox.waiter = Some(Arc::clone(waiter));
-        if !inbox.places.is_empty() || self.is_hurried.load(Ordering::Acquire) {
+        if !inbox.indexes.is_empty() || self.is_hurried.load(Ordering::Acquire) {
             waiter.wake();
         }
     }
@@ -63,10 +63,10 @@ impl DirtyPartitions {
     }
 
     /// Starts watching the partition at this session index.
-    pub fn watch(self: &Arc<Self>, place: usize) -> WatchGuard {
+    pub fn watch(self: &Arc<Self>, index: usize) -> WatchGuard {
         WatchGuard(Arc::new(Watch {
             dirty: Arc::clone(self),
-            place,
+            index,
             ended_ms: AtomicU64::new(NOT_ENDED),
         }))
     }
@@ -80,7 +80,7 @@ impl DirtyPartitions {
 #[derive(Debug)]
 pub struct Watch {
     dirty: Arc<DirtyPartitions>,
-    place: usize,
+    index: usize,
     /// The session's last fetch time when the watch ended, or [`NOT_ENDED`].
     ended_ms: AtomicU64,
 }
@@ -100,8 +100,12 @@ impl Watch {
     /// If the watch is still active, ends it and notifies the session. Returns the waiter to wake.
     #[must_use]
     pub(super) fn fire(&self) -> Option<Arc<Waiter>> {
-        let mut inbox = self.end().then(|| self.dirty.inbox())?;
-        inbox.places.push(self.place);
+        if !self.end() {
+            return None;
+        }
+
+        let mut inbox = self.dirty.inbox();
+        inbox.indexes.push(self.index);
         inbox.waiter.clone()
     }
 

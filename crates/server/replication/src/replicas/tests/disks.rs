@@ -27,17 +27,17 @@ impl Disks {
             second,
             _root: root,
         };
-        let it = disks.start(TOPIC, SECOND_DIR_ID);
-        (0..3).for_each(|_| drop(it.append()));
-        it.replicas.log_dirs().shutdown(1);
+        let fixture = disks.start(TOPIC, SECOND_DIR_ID);
+        (0..3).for_each(|_| drop(fixture.append()));
+        fixture.replicas.log_dirs().shutdown(1);
         disks
     }
 
     /// Starts a broker that leads `t-0`, which the metadata assigns to `directory`.
     fn start(&self, id: Uuid, directory: Uuid) -> Fixture {
-        let mut it = open_all(&[&self.first, &self.second]);
-        it.publish(&[topic(id), replica(id, directory, BROKER)]);
-        it
+        let mut fixture = open_all(&[&self.first, &self.second]);
+        fixture.publish(&[topic(id), replica(id, directory, BROKER)]);
+        fixture
     }
 
     /// Makes opening the second directory fail, or succeed again.
@@ -78,21 +78,22 @@ fn no_empty_log_replaces_one_on_a_disk_that_cannot_be_opened() {
     ] {
         let disks = Disks::with_records();
         disks.set_broken(true);
-        let it = disks.start(TOPIC, assigned);
-        it.replicas.open_missing_logs();
+        let fixture = disks.start(TOPIC, assigned);
+        fixture.replicas.open_missing_logs();
         assert_eq!(
-            it.append().map_err(|error| error.error_code()),
+            fixture.append().map_err(|error| error.error_code()),
             Err(ErrorCode::KafkaStorageError)
         );
         assert!(!disks.first.join("t-0").exists());
-        assert_eq!(it.replicas.log_dirs().previous_broker_epoch(), -1);
+        assert_eq!(fixture.replicas.log_dirs().previous_broker_epoch(), -1);
         assert_eq!(
-            it.replicas
-                .directory_to_report(&it.replicas.partition("t", 0).expect("the partition")),
+            fixture
+                .replicas
+                .directory_to_report(&fixture.replicas.partition("t", 0).expect("the partition")),
             reported
         );
 
-        drop(it);
+        drop(fixture);
         disks.set_broken(false);
         assert_eq!(
             disks
@@ -109,19 +110,20 @@ fn new_replicas_are_created_while_another_disk_is_offline() {
     let disks = Disks::with_records();
     disks.set_broken(true);
     let again = Uuid::from_u128(2000);
-    let mut it = open_all(&[&disks.first, &disks.second]);
+    let mut fixture = open_all(&[&disks.first, &disks.second]);
 
     // A replica assigned while the broker was down must catch up before it can lead.
-    it.publish(&[topic(TOPIC), replica(TOPIC, directory::UNASSIGNED, 2)]);
+    fixture.publish(&[topic(TOPIC), replica(TOPIC, directory::UNASSIGNED, 2)]);
     assert!(
-        it.replicas
+        fixture
+            .replicas
             .partition("t", 0)
             .expect("the partition")
             .log()
             .is_ok()
     );
 
-    it.publish(&[
+    fixture.publish(&[
         RemoveTopicRecord {
             topic_id: TOPIC,
             ..Default::default()
@@ -130,7 +132,7 @@ fn new_replicas_are_created_while_another_disk_is_offline() {
         topic(again),
         replica(again, directory::UNASSIGNED, BROKER),
     ]);
-    assert_eq!(it.append().expect("appended"), 0);
+    assert_eq!(fixture.append().expect("appended"), 0);
 }
 
 fn count_strays(dir: &Path) -> usize {
@@ -175,9 +177,10 @@ fn a_disk_that_returns_does_not_displace_the_records_of_a_later_leader() {
 
     without.append().expect("appended");
     drop(without);
-    let it = disks.start(TOPIC, FIRST_DIR_ID);
+    let fixture = disks.start(TOPIC, FIRST_DIR_ID);
     assert_eq!(
-        it.replicas
+        fixture
+            .replicas
             .log_dirs()
             .directory_of(&TopicPartition::new("t", 0)),
         Some(FIRST_DIR_ID)

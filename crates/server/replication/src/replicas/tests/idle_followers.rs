@@ -7,7 +7,7 @@ use crate::waiters::dirty_partitions::{DirtyPartitions, WatchGuard};
 
 /// A leader and a caught-up follower whose fetch session has marked the partition idle.
 struct IdleFollower {
-    it: Fixture,
+    fixture: Fixture,
     clock: Arc<ManualClock>,
     dirty: Arc<DirtyPartitions>,
     guard: Option<WatchGuard>,
@@ -20,13 +20,13 @@ impl IdleFollower {
         let clock = Arc::new(ManualClock::new(0));
         let log_dirs = Arc::clone(open(dir.path()).replicas.log_dirs());
         let host = Arc::new(Host::new(BROKER, clock.clone(), MAX_LAG_MS));
-        let mut it = Fixture {
+        let mut fixture = Fixture {
             replicas: Replicas::on(host, log_dirs, Box::new(|_, _| Arc::default())),
             image: Arc::default(),
         };
-        it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
+        fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
 
-        let held = it.replicas.partition("t", 0).expect("the partition");
+        let held = fixture.replicas.partition("t", 0).expect("the partition");
         let dirty = Arc::new(DirtyPartitions::default());
         let follower = FollowerFetch {
             replica_id: 2,
@@ -52,7 +52,7 @@ impl IdleFollower {
         held.waiters(true)
             .watch(watch, held.waiters(true).wake_ups());
         IdleFollower {
-            it,
+            fixture,
             clock,
             dirty,
             guard: Some(guard),
@@ -70,12 +70,12 @@ impl IdleFollower {
     }
 
     fn is_removed_from_isr(&self) -> bool {
-        self.it
+        self.fixture
             .replicas
             .take_lagging()
             .iter()
             .for_each(|partition| partition.maybe_shrink_isr());
-        self.it
+        self.fixture
             .replicas
             .partition("t", 0)
             .expect("the partition")
@@ -89,7 +89,7 @@ fn the_lag_counts_from_the_last_request_before_the_first_write() {
     let follower = IdleFollower::new();
     follower.fetch_after(10 * MAX_LAG_MS);
     follower.pass(100);
-    follower.it.append().expect("appended");
+    follower.fixture.append().expect("appended");
     assert!(
         !follower.is_removed_from_isr(),
         "a long silence does not count against it"
@@ -108,10 +108,10 @@ fn a_dead_follower_stays_in_the_isr_until_it_lacks_a_record() {
     follower.pass(MAX_LAG_MS + 1);
     assert!(!follower.is_removed_from_isr());
     assert!(
-        follower.it.replicas.take_lagging().is_empty(),
+        follower.fixture.replicas.take_lagging().is_empty(),
         "the next check leaves the partition out"
     );
-    follower.it.append().expect("appended");
+    follower.fixture.append().expect("appended");
     assert!(follower.is_removed_from_isr());
 }
 
@@ -121,6 +121,6 @@ fn requests_do_not_count_for_a_partition_that_the_session_has_forgotten() {
     follower.fetch_after(500);
     drop(follower.guard.take());
     follower.fetch_after(MAX_LAG_MS + 1);
-    follower.it.append().expect("appended");
+    follower.fixture.append().expect("appended");
     assert!(follower.is_removed_from_isr());
 }

@@ -46,19 +46,23 @@ fn add_replica_record(id: i32) -> MetadataRecord {
 /// Leads in epoch 3 and writes a record. Returns whether the log is a stray after `history`.
 fn is_kept_as_stray(history: impl FnOnce(&mut Fixture)) -> bool {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut it = open(dir.path());
-    it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
-    it.append().expect("appended");
-    assert!(it.replicas.retained_quarantine(false).is_empty());
-    history(&mut it);
+    let mut fixture = open(dir.path());
+    fixture.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
+    fixture.append().expect("appended");
+    assert!(fixture.replicas.retained_quarantine(false).is_empty());
+    history(&mut fixture);
     assert!(!dir.path().join("t-0").exists());
-    !it.replicas.retained_quarantine(false).is_empty()
+    !fixture.replicas.retained_quarantine(false).is_empty()
 }
 
 /// Returns whether the log is kept as a stray when `history` is applied [in one delta, one by one].
 fn is_kept_after(history: &[MetadataRecord]) -> [bool; 2] {
     [history.len(), 1].map(|size| {
-        is_kept_as_stray(|it| history.chunks(size).for_each(|records| it.publish(records)))
+        is_kept_as_stray(|fixture| {
+            history
+                .chunks(size)
+                .for_each(|records| fixture.publish(records))
+        })
     })
 }
 
@@ -79,14 +83,14 @@ fn a_replica_that_missed_a_possibly_unclean_election_is_quarantined() {
 
 #[test]
 fn an_election_hidden_by_a_snapshot_counts_as_possibly_unclean() {
-    assert!(is_kept_as_stray(|it| {
-        let mut skipped = MetadataDelta::new(Arc::clone(&it.image));
+    assert!(is_kept_as_stray(|fixture| {
+        let mut skipped = MetadataDelta::new(Arc::clone(&fixture.image));
         [unclean_election(), removal()]
             .iter()
             .for_each(|record| skipped.replay(record).expect("a valid record"));
         let image = skipped.apply(Provenance::default());
-        it.replicas.publish(
-            &MetadataDelta::between(Arc::clone(&it.image), image.clone()),
+        fixture.replicas.publish(
+            &MetadataDelta::between(Arc::clone(&fixture.image), image.clone()),
             &Arc::new(image),
         );
     }));
@@ -94,12 +98,13 @@ fn an_election_hidden_by_a_snapshot_counts_as_possibly_unclean() {
 
 #[test]
 fn an_offline_replica_on_a_healthy_disk_is_quarantined() {
-    assert!(is_kept_as_stray(|it| {
-        it.replicas
+    assert!(is_kept_as_stray(|fixture| {
+        fixture
+            .replicas
             .partition("t", 0)
             .expect("the partition")
             .set_offline();
-        it.publish(&[unclean_election(), removal()]);
+        fixture.publish(&[unclean_election(), removal()]);
     }));
 }
 
@@ -116,27 +121,28 @@ fn any_other_replica_is_deleted_as_in_kafka() {
         [false; 2],
         "the move of a single replica"
     );
-    assert!(!is_kept_as_stray(|it| [
+    assert!(!is_kept_as_stray(|fixture| [
         election(-1, &[BROKER]),
         election(BROKER, &[BROKER]),
         removal()
     ]
     .chunks(1)
-    .for_each(|one| it.publish(one))));
-    assert!(!is_kept_as_stray(|it| {
-        it.publish(&[unclean_election()]);
+    .for_each(|one| fixture.publish(one))));
+    assert!(!is_kept_as_stray(|fixture| {
+        fixture.publish(&[unclean_election()]);
         let fetched = FetchedRecords {
             fetch_offset: 1,
             records: &[],
             high_watermark: 1,
             log_start_offset: 0,
         };
-        it.replicas
+        fixture
+            .replicas
             .partition("t", 0)
             .expect("the partition")
             .append_as_follower(4, &fetched)
             .expect("accepted");
-        it.publish(&[removal()]);
+        fixture.publish(&[removal()]);
     }));
 }
 
@@ -144,17 +150,17 @@ fn any_other_replica_is_deleted_as_in_kafka() {
 fn stopped_broker() -> (tempfile::TempDir, Vec<MetadataRecord>) {
     let dir = tempfile::tempdir().expect("a directory");
     let history = vec![topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])];
-    let mut it = open(dir.path());
-    it.publish(&history);
-    it.append().expect("appended");
-    it.replicas.log_dirs().shutdown(1);
+    let mut fixture = open(dir.path());
+    fixture.publish(&history);
+    fixture.append().expect("appended");
+    fixture.replicas.log_dirs().shutdown(1);
     (dir, history)
 }
 
 /// Starts a broker from a metadata snapshot and the log after it. Returns whether
 /// `balancer.delete.strays` applies to its stray.
 fn is_deletable(dir: &Path, snapshot: &[MetadataRecord], log: &[MetadataRecord]) -> bool {
-    let it = open(dir);
+    let fixture = open(dir);
     let mut state = MetadataDelta::new(Arc::default());
     snapshot
         .iter()
@@ -162,10 +168,11 @@ fn is_deletable(dir: &Path, snapshot: &[MetadataRecord], log: &[MetadataRecord])
     let mut delta = MetadataDelta::between(Arc::default(), state.apply(Provenance::default()));
     log.iter()
         .for_each(|record| delta.replay(record).expect("a valid record"));
-    it.replicas
+    fixture
+        .replicas
         .publish(&delta, &Arc::new(delta.apply(Provenance::default())));
-    assert_eq!(it.replicas.retained_quarantine(false).len(), 1);
-    it.replicas.retained_quarantine(true).is_empty()
+    assert_eq!(fixture.replicas.retained_quarantine(false).len(), 1);
+    fixture.replicas.retained_quarantine(true).is_empty()
 }
 
 #[test]
@@ -208,14 +215,14 @@ fn a_stray_is_deletable_only_if_all_later_elections_are_known_to_be_clean() {
 fn an_entry_expires_neither_by_a_clock_jump_nor_with_another_topic_of_its_name() {
     for (id, remaining) in [(TOPIC, 0), (Uuid::from_u128(1001), 1)] {
         let ((dir, _), clock) = (stopped_broker(), Arc::new(ManualClock::new(0)));
-        let mut it = open_with_clock(&[dir.path()], clock.clone());
+        let mut fixture = open_with_clock(&[dir.path()], clock.clone());
         let retention_ms = LogConfig::default().retention_ms;
         let removal = PartitionChangeRecord {
             topic_id: id,
             replicas: Some(vec![2]),
             ..change(2, &[2])
         };
-        it.publish(&[topic(id), partition(id, 2, &[2]), removal.into()]);
+        fixture.publish(&[topic(id), partition(id, 2, &[2]), removal.into()]);
 
         for (jump_ms, elapsed_ms, expected) in [
             (0, 0, 1),
@@ -224,8 +231,8 @@ fn an_entry_expires_neither_by_a_clock_jump_nor_with_another_topic_of_its_name()
         ] {
             clock.jump(jump_ms);
             clock.advance(elapsed_ms);
-            it.replicas.expire_quarantine();
-            assert_eq!(it.replicas.retained_quarantine(false).len(), expected);
+            fixture.replicas.expire_quarantine();
+            assert_eq!(fixture.replicas.retained_quarantine(false).len(), expected);
         }
     }
 }
