@@ -26,7 +26,6 @@ use ottla_wire::protocol::messages::describe_acls_response::{
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
-use super::topics::TOO_LARGE_MESSAGE;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 /// The maximum number of ACLs in a DeleteAcls response, counted once per matching filter.
@@ -39,50 +38,50 @@ impl Controller {
         request: &CreateAclsRequest,
     ) -> ControllerResult<CreateAclsResponse> {
         let has_networks = self.metadata_version().has_cidr_acls();
+
+        // Two ACLs are the same if all their fields but the id are.
         let existing = self.image.acls.entries.values();
         let mut known: HashSet<_> = existing
-            .map(|it| {
+            .map(|entry| {
                 (
-                    it.resource_type,
-                    &it.resource_name,
-                    it.pattern_type,
-                    &it.principal,
-                    &it.host,
-                    it.operation,
-                    it.permission_type,
+                    entry.resource_type,
+                    &entry.resource_name,
+                    entry.pattern_type,
+                    &entry.principal,
+                    &entry.host,
+                    entry.operation,
+                    entry.permission_type,
                 )
             })
             .collect();
 
         let mut records = Vec::new();
         let mut results = Vec::new();
-        for it in &request.creations {
-            if let Err(text) = validate(it, has_networks) {
-                results.push(creation_error_result(ApiError::new(
-                    ErrorCode::InvalidRequest,
-                    text,
-                )));
+        for creation in &request.creations {
+            if let Err(text) = validate(creation, has_networks) {
+                let error = ApiError::new(ErrorCode::InvalidRequest, text);
+                results.push(creation_error_result(error));
                 continue;
             }
 
-            let acl = (
-                it.resource_type,
-                &it.resource_name,
-                it.resource_pattern_type,
-                &it.principal,
-                &it.host,
-                it.operation,
-                it.permission_type,
-            );
-
-            if known.insert(acl) {
-                records.push(to_acl_record(Uuid::random(&mut self.random), it.clone()));
+            let is_new = known.insert((
+                creation.resource_type,
+                &creation.resource_name,
+                creation.resource_pattern_type,
+                &creation.principal,
+                &creation.host,
+                creation.operation,
+                creation.permission_type,
+            ));
+            if is_new {
+                let id = Uuid::random(&mut self.random);
+                records.push(to_acl_record(id, creation.clone()));
             }
 
             if records.len() > MAX_RECORDS_PER_OPERATION {
                 return ControllerResult::without_records(reject_create_acls(
                     request,
-                    ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE),
+                    ApiError::too_large(),
                 ));
             }
             results.push(AclCreationResult::default());
@@ -99,9 +98,9 @@ impl Controller {
 
     /// Handles DeleteAcls. If the filters match too many ACLs, none is deleted.
     pub fn delete_acls(&self, request: &DeleteAclsRequest) -> ControllerResult<DeleteAclsResponse> {
-        let mut doomed = BTreeSet::new();
+        let mut to_delete = BTreeSet::new();
         let mut filter_results = Vec::new();
-        let mut shown = 0;
+        let mut match_count = 0;
         for filter in &request.filters {
             if let Err(error) = validate_filter(filter) {
                 filter_results.push(filter_error_result(error));
@@ -109,10 +108,10 @@ impl Controller {
             }
 
             let found: Vec<&AccessControlEntry> = find_matching(&self.image.acls, filter).collect();
-            doomed.extend(found.iter().map(|entry| entry.id));
-            shown += found.len();
+            to_delete.extend(found.iter().map(|entry| entry.id));
+            match_count += found.len();
 
-            if doomed.len() > MAX_RECORDS_PER_OPERATION || shown > MAX_DELETE_MATCHES {
+            if to_delete.len() > MAX_RECORDS_PER_OPERATION || match_count > MAX_DELETE_MATCHES {
                 let text = format!(
                     "Cannot remove more than {MAX_RECORDS_PER_OPERATION} acls in a single delete \
                      operation."
@@ -131,7 +130,7 @@ impl Controller {
             });
         }
 
-        let records = doomed.into_iter().map(|id| {
+        let records = to_delete.into_iter().map(|id| {
             VersionedRecord::new(
                 RemoveAccessControlEntryRecord {
                     id,
@@ -174,43 +173,27 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
 
     let mut by_pattern: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
     for entry in find_matching(acls, &filter).cloned() {
-        let AccessControlEntry {
+        let pattern = (entry.resource_type, entry.resource_name, entry.pattern_type);
+        let acl = AclDescription {
+            principal: entry.principal,
+            host: entry.host,
+            operation: entry.operation,
+            permission_type: entry.permission_type,
+            ..Default::default()
+        };
+        by_pattern.entry(pattern).or_default().push(acl);
+    }
+
+    let resources = by_pattern.into_iter().map(|(pattern, acls)| {
+        let (resource_type, resource_name, pattern_type) = pattern;
+        DescribeAclsResource {
             resource_type,
             resource_name,
             pattern_type,
-            principal,
-            host,
-            operation,
-            permission_type,
-            ..
-        } = entry;
-
-        let acl = AclDescription {
-            principal,
-            host,
-            operation,
-            permission_type,
+            acls,
             ..Default::default()
-        };
-
-        by_pattern
-            .entry((resource_type, resource_name, pattern_type))
-            .or_default()
-            .push(acl);
-    }
-
-    let resources =
-        by_pattern
-            .into_iter()
-            .map(
-                |((resource_type, resource_name, pattern_type), acls)| DescribeAclsResource {
-                    resource_type,
-                    resource_name,
-                    pattern_type,
-                    acls,
-                    ..Default::default()
-                },
-            );
+        }
+    });
 
     DescribeAclsResponse {
         resources: resources.collect(),
@@ -237,6 +220,7 @@ fn validate(acl: &AclCreation, has_networks: bool) -> Result<(), String> {
     let pattern_type = PatternType::from_code(acl.resource_pattern_type);
     let operation = AclOperation::from_code(acl.operation);
     let permission_type = AclPermissionType::from_code(acl.permission_type);
+
     if resource_type == ResourceType::Cluster && acl.resource_name != Resource::CLUSTER.name {
         Err(format!(
             "The only valid name for the CLUSTER resource is {}",
@@ -281,6 +265,7 @@ fn validate_filter(filter: &DeleteAclsFilter) -> Result<(), ApiError> {
             "Unknown patternFilter.",
         ));
     }
+
     if AclOperation::from_code(filter.operation) == AclOperation::Unknown
         || AclPermissionType::from_code(filter.permission_type) == AclPermissionType::Unknown
     {
@@ -299,21 +284,19 @@ fn find_matching<'a>(
     acls.entries
         .values()
         .map(|entry| &**entry)
-        .filter(move |entry| {
-            [ResourceType::Any.code(), entry.resource_type].contains(&filter.resource_type_filter)
-                && [AclOperation::Any.code(), entry.operation].contains(&filter.operation)
-                && [AclPermissionType::Any.code(), entry.permission_type]
-                    .contains(&filter.permission_type)
-                && filter
-                    .principal_filter
-                    .as_ref()
-                    .is_none_or(|principal| *principal == entry.principal)
-                && filter
-                    .host_filter
-                    .as_ref()
-                    .is_none_or(|host| *host == entry.host)
-                && matches_pattern(filter, entry)
-        })
+        .filter(move |entry| matches_filter(filter, entry))
+}
+
+fn matches_filter(filter: &DeleteAclsFilter, entry: &AccessControlEntry) -> bool {
+    let text_matches =
+        |wanted: &Option<String>, found: &str| wanted.as_ref().is_none_or(|wanted| wanted == found);
+
+    [ResourceType::Any.code(), entry.resource_type].contains(&filter.resource_type_filter)
+        && [AclOperation::Any.code(), entry.operation].contains(&filter.operation)
+        && [AclPermissionType::Any.code(), entry.permission_type].contains(&filter.permission_type)
+        && text_matches(&filter.principal_filter, &entry.principal)
+        && text_matches(&filter.host_filter, &entry.host)
+        && matches_pattern(filter, entry)
 }
 
 fn matches_pattern(filter: &DeleteAclsFilter, entry: &AccessControlEntry) -> bool {
@@ -334,62 +317,31 @@ fn matches_pattern(filter: &DeleteAclsFilter, entry: &AccessControlEntry) -> boo
 }
 
 fn to_acl_record(id: Uuid, acl: AclCreation) -> VersionedRecord {
-    let AclCreation {
-        resource_type,
-        resource_name,
-        resource_pattern_type,
-        principal,
-        host,
-        operation,
-        permission_type,
-        ..
-    } = acl;
-
-    let pattern = AccessControlEntryRecord {
+    let record = AccessControlEntryRecord {
         id,
-        resource_type,
-        resource_name,
-        pattern_type: resource_pattern_type,
+        resource_type: acl.resource_type,
+        resource_name: acl.resource_name,
+        pattern_type: acl.resource_pattern_type,
+        principal: acl.principal,
+        host: acl.host,
+        operation: acl.operation,
+        permission_type: acl.permission_type,
         ..Default::default()
     };
-
-    VersionedRecord::new(
-        AccessControlEntryRecord {
-            principal,
-            host,
-            operation,
-            permission_type,
-            ..pattern
-        },
-        0,
-    )
+    VersionedRecord::new(record, 0)
 }
 
 fn to_deleted_acl(entry: AccessControlEntry) -> DeleteAclsMatchingAcl {
-    let AccessControlEntry {
-        resource_type,
-        resource_name,
-        pattern_type,
-        principal,
-        host,
-        operation,
-        permission_type,
-        ..
-    } = entry;
-
-    let success = DeleteAclsMatchingAcl {
-        error_message: None,
-        ..Default::default()
-    };
     DeleteAclsMatchingAcl {
-        resource_type,
-        resource_name,
-        pattern_type,
-        principal,
-        host,
-        operation,
-        permission_type,
-        ..success
+        error_message: None,
+        resource_type: entry.resource_type,
+        resource_name: entry.resource_name,
+        pattern_type: entry.pattern_type,
+        principal: entry.principal,
+        host: entry.host,
+        operation: entry.operation,
+        permission_type: entry.permission_type,
+        ..Default::default()
     }
 }
 

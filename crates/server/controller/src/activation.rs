@@ -15,14 +15,11 @@ impl Controller {
     pub fn activation_records(&self, bootstrap: &[VersionedRecord]) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
         if self.open_transaction().is_some() {
-            let reason = Some("Controller failover".to_owned());
-            records.push(VersionedRecord::new(
-                AbortTransactionRecord {
-                    reason,
-                    ..Default::default()
-                },
-                0,
-            ));
+            let abort = AbortTransactionRecord {
+                reason: Some("Controller failover".to_owned()),
+                ..Default::default()
+            };
+            records.push(VersionedRecord::new(abort, 0));
         }
 
         // Use the image from before any open metadata transaction.
@@ -34,7 +31,7 @@ impl Controller {
             return records;
         }
 
-        let level = |name: &str| {
+        let bootstrap_level = |name: &str| {
             let levels = bootstrap.iter().filter_map(|record| match &record.record {
                 MetadataRecord::FeatureLevel(record) if record.name == name => {
                     Some(record.feature_level)
@@ -44,21 +41,20 @@ impl Controller {
             levels.last().unwrap_or(0)
         };
 
-        let transactions =
-            MetadataVersion(level(features::METADATA_VERSION)).has_metadata_transactions();
-        if transactions {
-            let name = Some("Bootstrap records".to_owned());
-            records.push(VersionedRecord::new(
-                BeginTransactionRecord {
-                    name,
-                    ..Default::default()
-                },
-                0,
-            ));
+        let uses_transaction = MetadataVersion(bootstrap_level(features::METADATA_VERSION))
+            .has_metadata_transactions();
+        if uses_transaction {
+            let begin = BeginTransactionRecord {
+                name: Some("Bootstrap records".to_owned()),
+                ..Default::default()
+            };
+            records.push(VersionedRecord::new(begin, 0));
         }
 
         records.extend_from_slice(bootstrap);
-        if level(features::ELIGIBLE_LEADER_REPLICAS_VERSION) > 0 {
+
+        // Eligible leader replicas need one `min.insync.replicas` for the whole cluster.
+        if bootstrap_level(features::ELIGIBLE_LEADER_REPLICAS_VERSION) > 0 {
             let record = ConfigRecord {
                 resource_type: ConfigResourceType::Broker.code(),
                 resource_name: String::new(),
@@ -69,7 +65,7 @@ impl Controller {
             records.push(VersionedRecord::new(record, 0));
         }
 
-        if transactions {
+        if uses_transaction {
             records.push(VersionedRecord::new(EndTransactionRecord::default(), 0));
         }
 

@@ -20,10 +20,8 @@ impl Controller {
     ) -> ControllerResult<AlterPartitionResponse> {
         let broker_id = request.broker_id;
         if self
-            .image
-            .cluster
-            .broker(broker_id)
-            .is_none_or(|broker| broker.epoch != request.broker_epoch)
+            .broker_with_epoch(broker_id, request.broker_epoch)
+            .is_none()
         {
             let error_code = ErrorCode::StaleBrokerEpoch.code();
             return ControllerResult::without_records(AlterPartitionResponse {
@@ -83,15 +81,10 @@ impl Controller {
                 );
             })?;
 
-        let acceptable =
-            |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        let acceptable = |id: i32| self.can_lead(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
         let change = PartitionChange {
-            election: if self.allows_unclean_election(&topic.name) {
-                Election::Unclean
-            } else {
-                Election::Online
-            },
+            election: Election::for_topic(self.allows_unclean_election(&topic.name)),
             target_isr: isr,
             target_recovery_state: recovery_state,
             ..self.partition_change_builder(

@@ -42,6 +42,14 @@ impl ApiError {
         }
     }
 
+    /// Returns the error for a request that would need more records than one batch may contain.
+    pub(super) fn too_large() -> ApiError {
+        ApiError::new(
+            ErrorCode::PolicyViolation,
+            "Unable to perform excessively large batch operation.",
+        )
+    }
+
     /// Returns the value for success.
     pub fn none() -> ApiError {
         ApiError::bare(ErrorCode::None)

@@ -93,32 +93,38 @@ impl Controller {
 
         let mut records: Vec<VersionedRecord> = cancel
             .iter()
-            .filter_map(|one| self.cancel_balancer_move(one))
+            .filter_map(|planned| self.cancel_balancer_move(planned))
             .collect();
-        let mut outcome = BalancerOutcome::default();
-        let is_allowed = stored_settings(&self.image) == **settings;
 
-        for one in begin {
-            match is_allowed.then(|| self.start_balancer_move(one)).flatten() {
-                None => _ = outcome.outdated.insert(one.name.clone()),
+        let mut outcome = BalancerOutcome::default();
+        let has_same_settings = stored_settings(&self.image) == **settings;
+        for planned in begin {
+            let started = if has_same_settings {
+                self.start_balancer_move(planned)
+            } else {
+                None
+            };
+            match started {
                 Some(Ok(record)) => records.extend(record),
                 Some(Err(error)) => {
-                    _ = outcome
-                        .refused
-                        .insert(one.name.clone(), error.message.unwrap_or_default())
+                    let reason = error.message.unwrap_or_default();
+                    outcome.refused.insert(planned.name.clone(), reason);
+                }
+                None => {
+                    outcome.outdated.insert(planned.name.clone());
                 }
             }
         }
 
         // Ignore failed elections, which the balancer retries.
-        elect.iter().for_each(|name| {
-            drop(self.elect_leader(
+        for name in elect {
+            self.elect_leader(
                 &name.topic,
                 name.partition,
                 Election::Preferred,
                 &mut records,
-            ))
-        });
+            );
+        }
 
         ControllerResult {
             records,
@@ -133,26 +139,26 @@ impl Controller {
         Reassignment { name, from, to }: &Reassignment,
     ) -> Option<Result<Option<VersionedRecord>, ApiError>> {
         let topic = self.image.topics.topic(&name.topic)?;
-        let partition = topic
-            .partition(name.partition)
-            .filter(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader())?;
-
-        let is_open = |id: &i32| {
-            self.image
-                .cluster
-                .broker(*id)
-                .is_some_and(|broker| broker.is_active() && !is_cordoned(broker))
-        };
-        if !to
-            .iter()
-            .enumerate()
-            .all(|(at, id)| !to[..at].contains(id) && (from.contains(id) || is_open(id)))
-        {
+        let partition = topic.partition(name.partition)?;
+        if partition.replicas != *from || partition.is_reassigning() || !partition.has_leader() {
             return None;
         }
 
-        let acceptable =
-            |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        let accepts_replicas = |id: i32| {
+            self.image
+                .cluster
+                .broker(id)
+                .is_some_and(|broker| broker.is_active() && !is_cordoned(broker))
+        };
+        for (position, id) in to.iter().enumerate() {
+            let is_duplicate = to[..position].contains(id);
+            let is_new = !from.contains(id);
+            if is_duplicate || (is_new && !accepts_replicas(*id)) {
+                return None;
+            }
+        }
+
+        let acceptable = |id: i32| self.can_lead(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
         let change = self.partition_change_builder(
             topic,
@@ -168,16 +174,17 @@ impl Controller {
     /// Cancels a move, but keeps an in-sync new replica that replaces a lost replica. Kafka's
     /// cancellation drops all new replicas, which could block writes, and loses the preferred
     /// leader.
-    fn cancel_balancer_move(&self, one: &Reassignment) -> Option<VersionedRecord> {
-        let topic = self.image.topics.topic(&one.name.topic)?;
+    fn cancel_balancer_move(&self, planned: &Reassignment) -> Option<VersionedRecord> {
+        let topic = self.image.topics.topic(&planned.name.topic)?;
         let partition = topic
-            .partition(one.name.partition)
-            .filter(|it| it.is_reassigning())?;
-        let (mut replicas, target) = original_and_target_replicas(partition);
-        replicas.shared_sort_by_key(|id| one.from.iter().position(|other| other == id));
+            .partition(planned.name.partition)
+            .filter(|partition| partition.is_reassigning())?;
 
-        let acceptable =
-            |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
+        // Restore the original order, and with it the preferred leader.
+        let (mut replicas, target) = original_and_target_replicas(partition);
+        replicas.shared_sort_by_key(|id| planned.from.iter().position(|other| other == id));
+
+        let acceptable = |id: i32| self.can_lead(partition, id);
         for &new in partition
             .adding_replicas
             .iter()
@@ -186,11 +193,14 @@ impl Controller {
             let is_dispensable = |id: i32| {
                 !partition.isr.contains(&id) && (!target.contains(&id) || !acceptable(id))
             };
+            // Replace a replica that is down before one that is merely out of sync.
             let worst = replicas
                 .iter_mut()
                 .filter(|id| is_dispensable(**id))
                 .min_by_key(|id| (acceptable(**id), target.contains(id)));
-            worst.into_iter().for_each(|id| *id = new);
+            if let Some(worst) = worst {
+                *worst = new;
+            }
         }
 
         let isr: Vec<i32> = partition
@@ -199,28 +209,26 @@ impl Controller {
             .copied()
             .filter(|id| replicas.contains(id))
             .collect();
-        if target != one.to || !isr.iter().any(|id| acceptable(*id)) {
+        if target != planned.to || !isr.iter().any(|id| acceptable(*id)) {
             return None;
         }
 
         let default_directory = |id: i32| self.default_directory(id);
         let change = self.partition_change_builder(
             topic,
-            one.name.partition,
+            planned.name.partition,
             partition,
             &acceptable,
             &default_directory,
             self.min_isr(topic),
         );
 
-        let target_removing = Vec::new();
-        let target_adding = Vec::new();
         PartitionChange {
             election: Election::Online,
             target_isr: isr,
             target_replicas: replicas,
-            target_removing,
-            target_adding,
+            target_removing: Vec::new(),
+            target_adding: Vec::new(),
             ..change
         }
         .build()
@@ -231,49 +239,38 @@ impl Controller {
     fn throttle(&self, throttles: &Throttles) -> ControllerResult<BalancerOutcome> {
         let mut records = Vec::new();
         let mut outcome = BalancerOutcome::default();
-        for ((name, list), own) in throttles
-            .lists
-            .iter()
-            .filter(|((name, _), _)| self.image.topics.topic(name).is_some())
-        {
+        for ((name, list), own) in &throttles.lists {
+            if self.image.topics.topic(name).is_none() {
+                continue;
+            }
+
+            // Keep the entries that are not the balancer's.
             let topic = ConfigResource::topic(name);
             let present = self.image.configs.value(&topic, list).unwrap_or_default();
             let foreign = throttle_markers::entries(present)
                 .filter(|entry| !throttle_markers::has_marker(CONTROLLER_MARK, entry));
-            let value = foreign
-                .chain(own.iter().map(String::as_str))
-                .collect::<Vec<_>>()
-                .join(",");
+            let entries: Vec<&str> = foreign.chain(own.iter().map(String::as_str)).collect();
+            let value = entries.join(",");
 
-            if throttle_markers::is_wildcard(present) || value.len() > MAX_VALUE_LENGTH {
-                outcome.unthrottled.insert(
-                    name.clone(),
-                    format!(
-                        "its {list} is {}",
-                        if throttle_markers::is_wildcard(present) {
-                            "*"
-                        } else {
-                            "too long"
-                        }
-                    ),
-                );
+            if throttle_markers::is_wildcard(present) {
+                outcome
+                    .unthrottled
+                    .insert(name.clone(), format!("its {list} is *"));
+            } else if value.len() > MAX_VALUE_LENGTH {
+                outcome
+                    .unthrottled
+                    .insert(name.clone(), format!("its {list} is too long"));
             } else {
-                records.push(config_record(
-                    &topic,
-                    list,
-                    Some(value).filter(|value| !value.is_empty()),
-                ));
+                let value = (!value.is_empty()).then_some(value);
+                records.push(config_record(&topic, list, value));
             }
         }
 
+        // Never overwrite a rate that is not the balancer's.
         for ((id, name), rate) in &throttles.rates {
             let broker = ConfigResource::broker(*id);
-            if self
-                .image
-                .configs
-                .value(&broker, name)
-                .is_none_or(|present| throttle_markers::owner_marker(present) == CONTROLLER_MARK)
-            {
+            let present = self.image.configs.value(&broker, name);
+            if present.is_none_or(|rate| throttle_markers::owner_marker(rate) == CONTROLLER_MARK) {
                 records.push(config_record(&broker, name, rate.clone()));
             }
         }

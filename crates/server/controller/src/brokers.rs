@@ -14,12 +14,13 @@
 //! last step. Meanwhile the controller rejects an ISR that still includes the broker, which only
 //! delays that change.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_log::metadata::features;
-use ottla_log::metadata::image::{ConfigResource, PartitionRegistration, TopicImage, directory};
+use ottla_log::metadata::features::{self, MetadataVersion};
+use ottla_log::metadata::image::{
+    BrokerRegistration, ConfigResource, PartitionRegistration, TopicImage, directory,
+};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::plan::awaits_restore;
 use ottla_wire::common::uuid::Uuid;
@@ -50,6 +51,19 @@ pub(super) struct BrokerTransition {
     pub(super) unclean: Option<i32>,
 }
 
+impl BrokerTransition {
+    fn removing(id: i32) -> BrokerTransition {
+        BrokerTransition {
+            removed: Some(id),
+            ..BrokerTransition::default()
+        }
+    }
+
+    fn removes(self, id: i32) -> bool {
+        self.removed == Some(id) || self.unclean == Some(id)
+    }
+}
+
 /// Returns whether the broker is the partition's leader or in its ISR.
 #[doc(hidden)]
 pub fn serves(partition: &PartitionRegistration, id: i32) -> bool {
@@ -65,7 +79,12 @@ impl Controller {
         match self.try_register_broker(request) {
             Ok(outcome) => outcome,
             Err(error) => {
-                tracing::warn!(broker = request.broker_id, error = %error.code, reason = ?error.message, "registration refused");
+                tracing::warn!(
+                    broker = request.broker_id,
+                    error = %error.code,
+                    reason = ?error.message,
+                    "registration refused"
+                );
                 let error_code = error.code.code();
                 ControllerResult::without_records(BrokerRegistrationResponse {
                     error_code,
@@ -80,81 +99,15 @@ impl Controller {
         &mut self,
         request: &BrokerRegistrationRequest,
     ) -> Result<ControllerResult<BrokerRegistrationResponse>, ApiError> {
+        self.validate_registration(request)?;
+
         let id = request.broker_id;
-        if request.cluster_id != self.cluster_id {
-            let text = format!(
-                "Expected cluster ID {}, but got cluster ID {}",
-                self.cluster_id, request.cluster_id
-            );
-            return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
-        }
-
-        let existing = self.image.cluster.broker(id).cloned();
-        let same_incarnation = existing
-            .as_ref()
-            .is_some_and(|existing| existing.incarnation_id == request.incarnation_id);
-        if existing.is_some() && !same_incarnation && self.sessions.is_valid(id, self.now_ms) {
-            let text = "Another broker is registered with that broker id. If the broker was \
-                        recently restarted this should self-resolve once the heartbeat manager \
-                        expires the broker's session.";
-            return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text));
-        }
-
-        if request.is_migrating_zk_broker {
-            let text = "Controller does not support registering ZK brokers.";
-            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
-        }
-
-        // Differs: Kafka has no backup restore. ottla uses this error code only for this case.
-        if awaits_restore(&self.image, id, request.previous_broker_epoch) {
-            let text =
-                "The cluster was restored and this broker was not. Run 'ottla restore' on it.";
-            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
-        }
-
         let version = self.metadata_version();
-        if version.has_directories() {
-            self.validate_directories(id, &request.log_dirs)?;
-        }
-
-        self.validate_features(&request.features)?;
-
-        let mut record = RegisterBrokerRecord {
-            broker_id: id,
-            incarnation_id: request.incarnation_id,
-            rack: request.rack.clone(),
-            end_points: request
-                .listeners
-                .iter()
-                .map(|listener| register_broker_record::BrokerEndpoint {
-                    name: listener.name.clone(),
-                    host: listener.host.clone(),
-                    port: listener.port,
-                    security_protocol: listener.security_protocol,
-                    ..Default::default()
-                })
-                .collect(),
-            features: request
-                .features
-                .iter()
-                .map(|feature| register_broker_record::BrokerFeature {
-                    name: feature.name.clone(),
-                    min_supported_version: feature.min_supported_version,
-                    max_supported_version: feature.max_supported_version,
-                    ..Default::default()
-                })
-                .collect(),
-            log_dirs: if version.has_directories() {
-                request.log_dirs.clone()
-            } else {
-                Vec::new()
-            },
-            ..Default::default()
-        };
+        let mut record = registration_record(request, version);
 
         let mut records = Vec::new();
-        match existing {
-            Some(existing) if same_incarnation => {
+        match self.image.cluster.broker(id) {
+            Some(existing) if existing.incarnation_id == request.incarnation_id => {
                 record.fenced = existing.fenced;
                 record.in_controlled_shutdown = existing.in_controlled_shutdown;
                 record.broker_epoch = existing.epoch;
@@ -183,6 +136,45 @@ impl Controller {
                 ..Default::default()
             },
         })
+    }
+
+    fn validate_registration(&self, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
+        let id = request.broker_id;
+        if request.cluster_id != self.cluster_id {
+            let text = format!(
+                "Expected cluster ID {}, but got cluster ID {}",
+                self.cluster_id, request.cluster_id
+            );
+            return Err(ApiError::new(ErrorCode::InconsistentClusterId, text));
+        }
+
+        let existing = self.image.cluster.broker(id);
+        let is_other_process =
+            existing.is_some_and(|existing| existing.incarnation_id != request.incarnation_id);
+        if is_other_process && self.sessions.is_valid(id, self.now_ms) {
+            let text = "Another broker is registered with that broker id. If the broker was \
+                        recently restarted this should self-resolve once the heartbeat manager \
+                        expires the broker's session.";
+            return Err(ApiError::new(ErrorCode::DuplicateBrokerRegistration, text));
+        }
+
+        if request.is_migrating_zk_broker {
+            let text = "Controller does not support registering ZK brokers.";
+            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
+        }
+
+        // Differs: Kafka has no backup restore. ottla uses this error code only for this case.
+        if awaits_restore(&self.image, id, request.previous_broker_epoch) {
+            let text =
+                "The cluster was restored and this broker was not. Run 'ottla restore' on it.";
+            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
+        }
+
+        if self.metadata_version().has_directories() {
+            self.validate_directories(id, &request.log_dirs)?;
+        }
+
+        self.validate_features(&request.features)
     }
 
     fn validate_directories(&self, id: i32, directories: &[Uuid]) -> Result<(), ApiError> {
@@ -233,10 +225,10 @@ impl Controller {
         let features = &self.image.features;
         let offered: BTreeMap<&str, (i16, i16)> = offered
             .iter()
-            .map(|f| {
+            .map(|feature| {
                 (
-                    f.name.as_str(),
-                    (f.min_supported_version, f.max_supported_version),
+                    feature.name.as_str(),
+                    (feature.min_supported_version, feature.max_supported_version),
                 )
             })
             .collect_map();
@@ -254,13 +246,15 @@ impl Controller {
             .iter()
             .map(|(name, &level)| (name.as_str(), level));
         let metadata_version = (features::METADATA_VERSION, self.metadata_version().0);
-        let zero = offered
+        // The level of a feature that is not finalized is 0.
+        let not_finalized = offered
             .keys()
-            .filter(|name| !features.finalized.contains_key(**name))
+            .filter(|&&name| {
+                name != features::METADATA_VERSION && !features.finalized.contains_key(name)
+            })
             .map(|&name| (name, 0));
-        let zero = zero.filter(|(name, _)| *name != features::METADATA_VERSION);
 
-        for (name, level) in finalized.chain([metadata_version]).chain(zero) {
+        for (name, level) in finalized.chain([metadata_version]).chain(not_finalized) {
             let (min, max) = offered.get(name).copied().unwrap_or((0, 0));
             if level < min || level > max {
                 let text = format!(
@@ -290,10 +284,7 @@ impl Controller {
         };
 
         let mut records = Vec::new();
-        let removed = BrokerTransition {
-            removed: Some(id),
-            ..BrokerTransition::default()
-        };
+        let removed = BrokerTransition::removing(id);
         self.move_leaders(removed, &mut records, |partition| {
             partition.isr.contains(&id)
         });
@@ -310,12 +301,8 @@ impl Controller {
 
         // Differs: in Kafka, the next broker with this id inherits the cordon of a drained one.
         let resource = ConfigResource::broker(id);
-        if self
-            .image
-            .configs
-            .value(&resource, CORDONED_LOG_DIRS)
-            .is_some_and(|dirs| dirs.trim() == "*")
-        {
+        let cordoned = self.image.configs.value(&resource, CORDONED_LOG_DIRS);
+        if cordoned.is_some_and(|dirs| dirs.trim() == "*") {
             records.push(config_record(&resource, CORDONED_LOG_DIRS, None));
         }
 
@@ -381,39 +368,37 @@ impl Controller {
         &self,
         request: &UnregisterControllerRequest,
     ) -> ControllerResult<UnregisterControllerResponse> {
-        let controller_id = request.controller_id;
-        let (error_code, text) = if controller_id == self.node_id {
-            (
-                ErrorCode::InvalidRequest.code(),
-                "Controller cannot unregister itself while it is active.".to_owned(),
-            )
-        } else if !self.metadata_version().has_controller_unregistration() {
-            (
-                ErrorCode::UnsupportedVersion.code(),
-                "The current MetadataVersion is too old to support controller unregistration."
-                    .to_owned(),
-            )
-        } else if !self.image.cluster.controllers.contains_key(&controller_id) {
-            (
-                LaterErrorCode::ControllerIdNotRegistered.code(),
-                format!("Controller ID {controller_id} is not currently registered."),
-            )
-        } else {
-            let record = UnregisterControllerRecord {
-                controller_id,
+        let refuse = |error_code: i16, text: &str| {
+            ControllerResult::without_records(UnregisterControllerResponse {
+                error_code,
+                error_message: Some(text.to_owned()),
                 ..Default::default()
-            };
-            return ControllerResult {
-                records: vec![VersionedRecord::new(record, 0)],
-                response: UnregisterControllerResponse::default(),
-            };
+            })
         };
 
-        ControllerResult::without_records(UnregisterControllerResponse {
-            error_code,
-            error_message: Some(text),
+        let controller_id = request.controller_id;
+        if controller_id == self.node_id {
+            let text = "Controller cannot unregister itself while it is active.";
+            return refuse(ErrorCode::InvalidRequest.code(), text);
+        }
+        if !self.metadata_version().has_controller_unregistration() {
+            let text =
+                "The current MetadataVersion is too old to support controller unregistration.";
+            return refuse(ErrorCode::UnsupportedVersion.code(), text);
+        }
+        if !self.image.cluster.controllers.contains_key(&controller_id) {
+            let text = format!("Controller ID {controller_id} is not currently registered.");
+            return refuse(LaterErrorCode::ControllerIdNotRegistered.code(), &text);
+        }
+
+        let record = UnregisterControllerRecord {
+            controller_id,
             ..Default::default()
-        })
+        };
+        ControllerResult {
+            records: vec![VersionedRecord::new(record, 0)],
+            response: UnregisterControllerResponse::default(),
+        }
     }
 
     /// Handles BrokerHeartbeat.
@@ -422,13 +407,7 @@ impl Controller {
         request: &BrokerHeartbeatRequest,
     ) -> ControllerResult<BrokerHeartbeatResponse> {
         let id = request.broker_id;
-        let Some(broker) = self
-            .image
-            .cluster
-            .broker(id)
-            .filter(|broker| broker.epoch == request.broker_epoch)
-            .cloned()
-        else {
+        let Some(broker) = self.broker_with_epoch(id, request.broker_epoch).cloned() else {
             let error_code = ErrorCode::StaleBrokerEpoch.code();
             return ControllerResult::without_records(BrokerHeartbeatResponse {
                 error_code,
@@ -448,7 +427,7 @@ impl Controller {
 
         // Partitions may remain after earlier steps or a controller failover.
         let is_due = state != next
-            || (next == BrokerState::ControlledShutdown && self.exceeds_partition_count(id, 0));
+            || (next == BrokerState::ControlledShutdown && self.serves_more_than(id, 0));
         if is_due {
             match next {
                 BrokerState::Fenced | BrokerState::ShutdownNow => {
@@ -482,22 +461,7 @@ impl Controller {
             self.sessions.expire(id);
         }
 
-        if self.metadata_version().has_directories() {
-            self.handle_offline_directories(&broker, &request.offline_log_dirs, &mut records);
-        }
-
-        if self.metadata_version().has_cordoned_directories()
-            && let Some(cordoned) = &request.cordoned_log_dirs
-            && broker.cordoned_directories.as_ref() != Some(cordoned)
-        {
-            let record = BrokerRegistrationChangeRecord {
-                broker_id: id,
-                broker_epoch: broker.epoch,
-                cordoned_log_dirs: Some(cordoned.clone()),
-                ..Default::default()
-            };
-            records.push(VersionedRecord::new(record, 3));
-        }
+        self.handle_reported_directories(&broker, request, &mut records);
 
         let response = BrokerHeartbeatResponse {
             is_caught_up: caught_up,
@@ -508,35 +472,55 @@ impl Controller {
         ControllerResult { records, response }
     }
 
+    /// Adds the records for the log directories that a heartbeat reports as offline or cordoned.
+    fn handle_reported_directories(
+        &self,
+        broker: &BrokerRegistration,
+        request: &BrokerHeartbeatRequest,
+        records: &mut Vec<VersionedRecord>,
+    ) {
+        if self.metadata_version().has_directories() {
+            self.handle_offline_directories(broker, &request.offline_log_dirs, records);
+        }
+
+        if self.metadata_version().has_cordoned_directories()
+            && let Some(cordoned) = &request.cordoned_log_dirs
+            && broker.cordoned_directories.as_ref() != Some(cordoned)
+        {
+            let record = BrokerRegistrationChangeRecord {
+                broker_id: broker.id,
+                broker_epoch: broker.epoch,
+                cordoned_log_dirs: Some(cordoned.clone()),
+                ..Default::default()
+            };
+            records.push(VersionedRecord::new(record, 3));
+        }
+    }
+
     fn next_broker_state(
         &self,
         state: BrokerState,
         request: &BrokerHeartbeatRequest,
         caught_up: bool,
     ) -> BrokerState {
+        let id = request.broker_id;
         match state {
             BrokerState::Fenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Fenced if !request.want_fence && caught_up => BrokerState::Unfenced,
             BrokerState::Fenced => BrokerState::Fenced,
-            BrokerState::Unfenced if request.want_fence && request.want_shut_down => {
-                BrokerState::ShutdownNow
+            BrokerState::Unfenced if request.want_shut_down => {
+                let needs_handover = !request.want_fence
+                    && (self.leads_anything(id) || self.can_hand_over_gradually(id));
+                if needs_handover {
+                    BrokerState::ControlledShutdown
+                } else {
+                    BrokerState::ShutdownNow
+                }
             }
             BrokerState::Unfenced if request.want_fence => BrokerState::Fenced,
-            BrokerState::Unfenced
-                if request.want_shut_down && self.leads_anything(request.broker_id) =>
-            {
-                BrokerState::ControlledShutdown
-            }
-            BrokerState::Unfenced
-                if request.want_shut_down && self.can_hand_over_gradually(request.broker_id) =>
-            {
-                BrokerState::ControlledShutdown
-            }
-            BrokerState::Unfenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced => BrokerState::Unfenced,
             BrokerState::ControlledShutdown
-                if self.exceeds_partition_count(request.broker_id, 0)
-                    || !self.sessions.may_finish_shutdown(request.broker_id) =>
+                if self.serves_more_than(id, 0) || !self.sessions.may_finish_shutdown(id) =>
             {
                 BrokerState::ControlledShutdown
             }
@@ -553,7 +537,8 @@ impl Controller {
         })
     }
 
-    fn exceeds_partition_count(&self, id: i32, count: usize) -> bool {
+    /// Returns whether the broker [`serves`] more than `count` partitions.
+    fn serves_more_than(&self, id: i32, count: usize) -> bool {
         let partitions = self
             .image
             .topics
@@ -576,7 +561,7 @@ impl Controller {
         };
         others().next().is_some()
             && others().all(|broker| broker.is_active())
-            && self.exceeds_partition_count(id, PARTITIONS_PER_HANDOVER)
+            && self.serves_more_than(id, PARTITIONS_PER_HANDOVER)
     }
 
     /// Fences one broker whose session has expired, and returns its id.
@@ -602,16 +587,17 @@ impl Controller {
 
     /// Ends the session of a broker and fences it.
     pub fn end_session(&mut self, ended: EndedBroker) -> ControllerResult<ErrorCode> {
-        let is_meant = |epoch: i64| ended.broker_epoch.is_none_or(|ended| ended == epoch);
+        let is_ended_process = |epoch: i64| ended.broker_epoch.is_none_or(|ended| ended == epoch);
         let Some(broker) = self
             .image
             .cluster
             .broker(ended.broker_id)
-            .filter(|broker| is_meant(broker.epoch))
+            .filter(|broker| is_ended_process(broker.epoch))
             .cloned()
         else {
             return ControllerResult::without_records(ErrorCode::StaleBrokerEpoch);
         };
+
         self.sessions.expire(broker.id);
         let mut records = Vec::new();
         if !broker.fenced {
@@ -624,10 +610,7 @@ impl Controller {
     }
 
     fn handle_broker_fenced(&self, id: i32, epoch: i64, records: &mut Vec<VersionedRecord>) {
-        let removed = BrokerTransition {
-            removed: Some(id),
-            ..BrokerTransition::default()
-        };
+        let removed = BrokerTransition::removing(id);
         self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         let record = BrokerRegistrationChangeRecord {
             broker_id: id,
@@ -672,12 +655,8 @@ impl Controller {
         handover_pace: HandoverPace,
         records: &mut Vec<VersionedRecord>,
     ) {
-        if !self
-            .image
-            .cluster
-            .broker(id)
-            .is_some_and(|broker| broker.in_controlled_shutdown)
-        {
+        let broker = self.image.cluster.broker(id);
+        if !broker.is_some_and(|broker| broker.in_controlled_shutdown) {
             let record = BrokerRegistrationChangeRecord {
                 broker_id: id,
                 broker_epoch: epoch,
@@ -687,25 +666,27 @@ impl Controller {
             records.push(VersionedRecord::new(record, 1));
         }
 
-        let removed = BrokerTransition {
-            removed: Some(id),
-            ..BrokerTransition::default()
-        };
+        let removed = BrokerTransition::removing(id);
         if handover_pace == HandoverPace::All || !self.can_hand_over_gradually(id) {
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         } else if handover_pace == HandoverPace::Step {
             // Move leaderships first, because they cause the most downtime if the broker is killed.
             let leads = self.leads_anything(id);
-            let taken = Cell::new(0);
+            let mut moved = 0;
             self.move_leaders(removed, records, |partition| {
-                let is_next = taken.get() < PARTITIONS_PER_HANDOVER
-                    && if leads {
-                        partition.leader == id
-                    } else {
-                        serves(partition, id)
-                    };
-                taken.set(taken.get() + usize::from(is_next));
-                is_next
+                if moved >= PARTITIONS_PER_HANDOVER {
+                    return false;
+                }
+
+                let is_affected = if leads {
+                    partition.leader == id
+                } else {
+                    serves(partition, id)
+                };
+                if is_affected {
+                    moved += 1;
+                }
+                is_affected
             });
         }
     }
@@ -721,39 +702,33 @@ impl Controller {
             self.move_leaders(unclean, records, |partition| partition.isr.contains(&id));
             self.move_leaders(unclean, records, |partition| partition.elr.contains(&id));
         } else {
-            let removed = BrokerTransition {
-                removed: Some(id),
-                ..BrokerTransition::default()
-            };
+            let removed = BrokerTransition::removing(id);
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         }
     }
 
     fn handle_offline_directories(
         &self,
-        broker: &ottla_log::metadata::image::BrokerRegistration,
+        broker: &BrokerRegistration,
         offline: &[Uuid],
         records: &mut Vec<VersionedRecord>,
     ) {
-        let newly: Vec<Uuid> = broker
+        let newly_offline: Vec<Uuid> = broker
             .directories
             .iter()
             .copied()
             .filter(|id| offline.contains(id))
             .collect();
-        if newly.is_empty() {
+        if newly_offline.is_empty() {
             return;
         }
 
         let id = broker.id;
-        let removed = BrokerTransition {
-            removed: Some(id),
-            ..BrokerTransition::default()
-        };
+        let removed = BrokerTransition::removing(id);
         self.move_leaders(removed, records, |partition| {
             partition
                 .directory(id)
-                .is_some_and(|dir| newly.contains(&dir))
+                .is_some_and(|dir| newly_offline.contains(&dir))
         });
 
         let record = BrokerRegistrationChangeRecord {
@@ -770,63 +745,49 @@ impl Controller {
         records.push(VersionedRecord::new(record, 2));
     }
 
-    /// Adds the leader and ISR changes that `movement` causes in the `affected` partitions.
+    /// Adds the leader and ISR changes that `transition` causes in the `affected` partitions.
     pub(super) fn move_leaders(
         &self,
-        movement: BrokerTransition,
+        transition: BrokerTransition,
         records: &mut Vec<VersionedRecord>,
-        affected: impl Fn(&PartitionRegistration) -> bool,
+        mut affected: impl FnMut(&PartitionRegistration) -> bool,
     ) {
         for topic in self.image.topics.iter() {
             // Load each topic's configs lazily, at most once.
-            let mut rules = None;
-            for (&index, partition) in topic
-                .partitions
-                .iter()
-                .filter(|(_, partition)| affected(partition))
-            {
-                let (min_isr, unclean) = *rules.get_or_insert_with(|| {
-                    (
-                        self.min_isr(topic),
-                        self.allows_unclean_election(&topic.name),
-                    )
+            let mut configs = None;
+            for (&index, partition) in topic.partitions.iter() {
+                if !affected(partition) {
+                    continue;
+                }
+
+                let (min_isr, election) = *configs.get_or_insert_with(|| {
+                    let allows_unclean = self.allows_unclean_election(&topic.name);
+                    (self.min_isr(topic), Election::for_topic(allows_unclean))
                 });
                 let acceptable = |id: i32| {
-                    let alive = movement.removed != Some(id)
-                        && movement.unclean != Some(id)
-                        && (movement.added == Some(id) || self.image.cluster.is_active(id));
-                    alive && self.has_online_replica(partition, id)
+                    let is_active =
+                        transition.added == Some(id) || self.image.cluster.is_active(id);
+                    is_active && !transition.removes(id) && self.has_online_replica(partition, id)
                 };
                 let default_directory = |id: i32| self.default_directory(id);
-                let gone = [movement.removed, movement.unclean];
 
-                let change = PartitionChange {
-                    election: if unclean {
-                        Election::Unclean
-                    } else {
-                        Election::Online
-                    },
-                    target_isr: partition
-                        .isr
-                        .iter()
-                        .copied()
-                        .filter(|&id| !gone.contains(&Some(id)))
-                        .collect(),
-                    unclean_shutdown: movement.unclean.into_iter().collect(),
-                    ..self.partition_change_builder(
-                        topic,
-                        index,
-                        partition,
-                        &acceptable,
-                        &default_directory,
-                        min_isr,
-                    )
-                };
+                let mut change = self.partition_change_builder(
+                    topic,
+                    index,
+                    partition,
+                    &acceptable,
+                    &default_directory,
+                    min_isr,
+                );
+                change.election = election;
+                change.target_isr.retain(|&id| !transition.removes(id));
+                change.unclean_shutdown.extend(transition.unclean);
                 records.extend(change.build());
             }
         }
     }
 
+    /// Returns a change whose targets are the partition's current state.
     pub(super) fn partition_change_builder<'a>(
         &self,
         topic: &TopicImage,
@@ -856,6 +817,11 @@ impl Controller {
         }
     }
 
+    /// Returns whether a broker is active and its replica's directory is online.
+    pub(super) fn can_lead(&self, partition: &PartitionRegistration, id: i32) -> bool {
+        self.image.cluster.is_active(id) && self.has_online_replica(partition, id)
+    }
+
     pub(super) fn has_online_replica(&self, partition: &PartitionRegistration, id: i32) -> bool {
         let Some(directory) = partition.directory(id) else {
             return false;
@@ -866,6 +832,7 @@ impl Controller {
             .is_some_and(|broker| broker.has_online_directory(directory))
     }
 
+    /// Returns the topic's `min.insync.replicas`, but at most its replication factor.
     pub(super) fn min_isr(&self, topic: &Arc<TopicImage>) -> usize {
         let configured = self
             .topic_config(&topic.name, MIN_ISR)
@@ -880,5 +847,47 @@ impl Controller {
     pub(super) fn allows_unclean_election(&self, topic: &str) -> bool {
         self.topic_config(topic, UNCLEAN_ELECTION)
             .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+}
+
+/// Returns the record for a broker's registration, without its epoch and state.
+fn registration_record(
+    request: &BrokerRegistrationRequest,
+    version: MetadataVersion,
+) -> RegisterBrokerRecord {
+    let end_points =
+        request
+            .listeners
+            .iter()
+            .map(|listener| register_broker_record::BrokerEndpoint {
+                name: listener.name.clone(),
+                host: listener.host.clone(),
+                port: listener.port,
+                security_protocol: listener.security_protocol,
+                ..Default::default()
+            });
+    let features = request
+        .features
+        .iter()
+        .map(|feature| register_broker_record::BrokerFeature {
+            name: feature.name.clone(),
+            min_supported_version: feature.min_supported_version,
+            max_supported_version: feature.max_supported_version,
+            ..Default::default()
+        });
+    let log_dirs = if version.has_directories() {
+        request.log_dirs.clone()
+    } else {
+        Vec::new()
+    };
+
+    RegisterBrokerRecord {
+        broker_id: request.broker_id,
+        incarnation_id: request.incarnation_id,
+        rack: request.rack.clone(),
+        end_points: end_points.collect(),
+        features: features.collect(),
+        log_dirs,
+        ..Default::default()
     }
 }

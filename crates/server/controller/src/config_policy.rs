@@ -41,6 +41,14 @@ const CHECKED_CONFIGS: [&str; 7] = [
     REMOTE_STORAGE_ENABLE,
 ];
 
+/// The dynamic configs that decide a topic's effective configs on one broker, in order of priority.
+#[derive(Clone, Copy)]
+struct Layers<'a> {
+    topic: &'a Configs,
+    broker: &'a Configs,
+    cluster: &'a Configs,
+}
+
 /// A change of a config that a rule may forbid.
 enum RiskyChange {
     MinIsr(usize),
@@ -58,18 +66,16 @@ impl Controller {
         if !self.topic_policy.has_min_isr() {
             return Ok(());
         }
+
         let cluster = self.configs_of(&ConfigResource::broker_default());
-        self.distinct_broker_configs(accepted)
-            .into_iter()
-            .try_for_each(|broker| {
-                let min_isr = self
-                    .schema
-                    .effective_topic_value(MIN_ISR, configs, broker, cluster);
-                self.topic_policy.check_min_isr(
-                    topic,
-                    parse_replica_count(min_isr.as_deref().unwrap_or_default()),
-                )
-            })
+        for broker in self.distinct_broker_configs(accepted) {
+            let min_isr = self
+                .schema
+                .effective_topic_value(MIN_ISR, configs, broker, cluster);
+            let min_isr = parse_replica_count(min_isr.as_deref().unwrap_or_default());
+            self.topic_policy.check_min_isr(topic, min_isr)?;
+        }
+        Ok(())
     }
 
     /// Checks a change on top of the `accepted` ones, and adds it to them. Two changes can each be
@@ -83,19 +89,30 @@ impl Controller {
         if !self.topic_policy.has_rules_for_configs() {
             return Ok(());
         }
-        let mut after = self.configs_of(resource).clone();
-        for record in records {
-            let MetadataRecord::Config(record) = &record.record else {
-                continue;
-            };
-            match &record.value {
-                Some(value) => after.insert(record.name.clone(), value.clone()),
-                None => after.remove(&record.name),
-            };
-        }
+
+        let after = self.configs_after(resource, records);
         self.check_policy_of_change(resource, &after, accepted)?;
         accepted.configs.insert(resource.clone(), after);
         Ok(())
+    }
+
+    /// Returns a resource's configs with the config changes in `records` applied.
+    pub(super) fn configs_after(
+        &self,
+        resource: &ConfigResource,
+        records: &[VersionedRecord],
+    ) -> Configs {
+        let mut configs = self.configs_of(resource).clone();
+        for record in records {
+            let MetadataRecord::Config(change) = &record.record else {
+                continue;
+            };
+            match &change.value {
+                Some(value) => configs.insert(change.name.clone(), value.clone()),
+                None => configs.remove(&change.name),
+            };
+        }
+        configs
     }
 
     fn accepted_configs<'a>(
@@ -115,28 +132,40 @@ impl Controller {
         after: &Configs,
         accepted: &PendingConfigs,
     ) -> Result<(), ApiError> {
-        let none = &EMPTY_CONFIGS;
         let before = self.configs_of(resource);
         let cluster = self.accepted_configs(accepted, &ConfigResource::broker_default());
-        let brokers = || self.distinct_broker_configs(accepted).into_iter();
+        let defaults = |broker, cluster| Layers {
+            topic: &EMPTY_CONFIGS,
+            broker,
+            cluster,
+        };
+
         match resource.type_ {
-            ConfigResourceType::Topic => brokers()
-                .flat_map(|broker| self.risks([before, broker, cluster], [after, broker, cluster]))
-                .try_for_each(|(config, risk)| self.check_risk(&resource.name, &config, &risk)),
-            ConfigResourceType::Broker if resource.name.is_empty() => {
-                brokers().try_for_each(|broker| {
-                    self.check_defaults(
-                        accepted,
-                        self.risks([none, broker, before], [none, broker, after]),
-                    )
-                })
+            ConfigResourceType::Topic => {
+                for broker in self.distinct_broker_configs(accepted) {
+                    let with_topic = |topic| Layers {
+                        topic,
+                        broker,
+                        cluster,
+                    };
+                    for (config, risk) in self.risks(with_topic(before), with_topic(after)) {
+                        self.check_risk(&resource.name, &config, &risk)?;
+                    }
+                }
             }
-            ConfigResourceType::Broker if broker_id(resource).is_some() => self.check_defaults(
-                accepted,
-                self.risks([none, before, cluster], [none, after, cluster]),
-            ),
-            _ => Ok(()),
+            ConfigResourceType::Broker if resource.name.is_empty() => {
+                for broker in self.distinct_broker_configs(accepted) {
+                    let risks = self.risks(defaults(broker, before), defaults(broker, after));
+                    self.check_defaults(accepted, risks)?;
+                }
+            }
+            ConfigResourceType::Broker if broker_id(resource).is_some() => {
+                let risks = self.risks(defaults(before, cluster), defaults(after, cluster));
+                self.check_defaults(accepted, risks)?;
+            }
+            _ => {}
         }
+        Ok(())
     }
 
     /// Checks the brokers of a reassignment or of new partitions, which may have lower defaults.
@@ -152,14 +181,21 @@ impl Controller {
 
         let own = self.configs_of(&ConfigResource::topic(topic));
         let cluster = self.configs_of(&ConfigResource::broker_default());
+        let on_broker = |id: i32| Layers {
+            topic: own,
+            broker: self.configs_of(&ConfigResource::broker(id)),
+            cluster,
+        };
+
         for &id in wanted.iter().filter(|id| !current.contains(id)) {
-            let after = self.configs_of(&ConfigResource::broker(id));
-            for before in current
-                .iter()
-                .map(|&id| self.configs_of(&ConfigResource::broker(id)))
-                .filter(|before| *before != after)
-            {
-                for (config, risk) in self.risks([own, before, cluster], [own, after, cluster]) {
+            let after = on_broker(id);
+            for &current_id in current {
+                let before = on_broker(current_id);
+                if before.broker == after.broker {
+                    continue;
+                }
+
+                for (config, risk) in self.risks(before, after) {
                     self.check_risk(topic, &config, &risk).map_err(|refusal| {
                         refusal.with_advice(&reassignment_advice(id, &config))
                     })?;
@@ -181,31 +217,34 @@ impl Controller {
                 topic
                     .partitions
                     .values()
-                    .any(|it| it.replicas.contains(&id))
+                    .any(|partition| partition.replicas.contains(&id))
             })
         };
 
-        let counts = |it: &&ConfigResource| {
-            broker_id(it)
+        let may_host_replicas = |resource: &&ConfigResource| {
+            broker_id(resource)
                 .is_some_and(|id| self.image.cluster.broker(id).is_some() || has_replicas(id))
         };
         let stored = accepted.brokers.get_or_init(|| {
             self.image
                 .configs
                 .iter()
-                .map(|it| it.0)
-                .filter(counts)
+                .map(|(resource, _)| resource)
+                .filter(may_host_replicas)
                 .cloned()
                 .collect()
         });
 
         let mut distinct = BTreeSet::from([&EMPTY_CONFIGS]);
-        let changed = accepted.configs.keys().filter(|it| broker_id(it).is_some());
+        let changed = accepted
+            .configs
+            .keys()
+            .filter(|resource| broker_id(resource).is_some());
         distinct.extend(
             stored
                 .iter()
                 .chain(changed)
-                .map(|it| self.accepted_configs(accepted, it)),
+                .map(|resource| self.accepted_configs(accepted, resource)),
         );
         distinct
     }
@@ -218,10 +257,9 @@ impl Controller {
     ) -> Result<(), ApiError> {
         for (config, risk) in risks {
             for topic in self.image.topics.iter() {
-                if !self
-                    .accepted_configs(accepted, &ConfigResource::topic(&topic.name))
-                    .contains_key(&config)
-                {
+                let overrides =
+                    self.accepted_configs(accepted, &ConfigResource::topic(&topic.name));
+                if !overrides.contains_key(&config) {
                     self.check_risk(&topic.name, &config, &risk)?;
                 }
             }
@@ -230,11 +268,12 @@ impl Controller {
     }
 
     fn check_risk(&self, topic: &str, config: &str, risk: &RiskyChange) -> Result<(), ApiError> {
+        // Tiered storage's internal topics do not depend on record timestamps.
+        if [COMPACTION_LAG, TIMESTAMP_TYPE].contains(&config) && is_tiering_topic(topic) {
+            return Ok(());
+        }
+
         match risk {
-            // Tiered storage's internal topics do not depend on record timestamps.
-            _ if [COMPACTION_LAG, TIMESTAMP_TYPE].contains(&config) && is_tiering_topic(topic) => {
-                Ok(())
-            }
             RiskyChange::MinIsr(min_isr) => self.topic_policy.check_min_isr(topic, *min_isr),
             RiskyChange::Loss(consequence) => self
                 .topic_policy
@@ -243,27 +282,28 @@ impl Controller {
     }
 
     /// Compares the configs of a topic, a broker and the cluster before and after a change.
-    fn risks(&self, before: [&Configs; 3], after: [&Configs; 3]) -> Vec<(String, RiskyChange)> {
-        let judged = |[topic, broker, cluster]: [&Configs; 3]| {
+    fn risks(&self, before: Layers<'_>, after: Layers<'_>) -> Vec<(String, RiskyChange)> {
+        let checked_configs = |layers: Layers<'_>| {
             self.schema
-                .effective_topic_configs(topic, broker, cluster)
+                .effective_topic_configs(layers.topic, layers.broker, layers.cluster)
                 .into_iter()
                 .filter(|config| CHECKED_CONFIGS.contains(&config.name.as_str()))
         };
-        judged(before)
-            .zip(judged(after))
+        checked_configs(before)
+            .zip(checked_configs(after))
             .filter_map(|(before, after)| self.risk(&before, &after).map(|risk| (after.name, risk)))
             .collect()
     }
 
+    /// Returns how the change of one effective config could violate a rule, if it can.
     fn risk(&self, before: &EffectiveConfig, after: &EffectiveConfig) -> Option<RiskyChange> {
         if before.value == after.value && before.source == after.source {
             return None;
         }
 
         let name = after.name.as_str();
-        let [old, new] =
-            [before, after].map(|config| trim(config.value.as_deref().unwrap_or_default()));
+        let old = trim(before.value.as_deref().unwrap_or_default());
+        let new = trim(after.value.as_deref().unwrap_or_default());
         if name == REMOTE_STORAGE_ENABLE {
             let is_switched_off =
                 old.eq_ignore_ascii_case("true") && !new.eq_ignore_ascii_case("true");
@@ -281,28 +321,12 @@ impl Controller {
 
         // Assume the worst if the old value is an unresolved reference such as `${env:NAME}`.
         if name == MIN_ISR {
-            return (is_unknown(before)
-                || parse_replica_count(new) < old.parse().unwrap_or(usize::MAX))
-            .then(|| RiskyChange::MinIsr(parse_replica_count(new)));
+            let min_isr = parse_replica_count(new);
+            let may_be_lower = is_unknown(before) || min_isr < old.parse().unwrap_or(usize::MAX);
+            return may_be_lower.then_some(RiskyChange::MinIsr(min_isr));
         }
 
-        let is_added =
-            |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
-        let (keeps_all, keeps_less) = match name {
-            CLEANUP_POLICY => (new.is_empty(), new.split(',').map(trim).any(is_added)),
-            // With CreateTime, retention uses producer timestamps, which may be old. An unresolved
-            // or misspelt value could mean either type.
-            TIMESTAMP_TYPE => (
-                new == "LogAppendTime",
-                new != "LogAppendTime" && old != "CreateTime",
-            ),
-            _ => (
-                parse_retention(new) == Some(u64::MAX),
-                parse_retention(new).unwrap_or(0) < parse_retention(old).unwrap_or(u64::MAX),
-            ),
-        };
-
-        if is_unknown(after) || (is_unknown(before) && !keeps_all) {
+        if is_unknown(after) || (is_unknown(before) && !keeps_all_records(name, new)) {
             let prefix = if name == COMPACTION_LAG {
                 "log.cleaner"
             } else {
@@ -314,9 +338,36 @@ impl Controller {
             )));
         }
 
+        if !may_keep_fewer_records(name, old, new) {
+            return None;
+        }
         let old = if old.is_empty() { "an empty list" } else { old };
-        keeps_less
-            .then(|| RiskyChange::Loss(format!("its {name} cannot change from {old} to {new}")))
+        Some(RiskyChange::Loss(format!(
+            "its {name} cannot change from {old} to {new}"
+        )))
+    }
+}
+
+/// Returns whether no other value of a config keeps records longer than `value`.
+fn keeps_all_records(name: &str, value: &str) -> bool {
+    match name {
+        CLEANUP_POLICY => value.is_empty(),
+        TIMESTAMP_TYPE => value == "LogAppendTime",
+        _ => parse_retention(value) == Some(u64::MAX),
+    }
+}
+
+fn may_keep_fewer_records(name: &str, old: &str, new: &str) -> bool {
+    match name {
+        CLEANUP_POLICY => {
+            let is_added =
+                |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
+            new.split(',').map(trim).any(is_added)
+        }
+        // With CreateTime, retention uses producer timestamps, which may be old. An unresolved or
+        // misspelt value could mean either type.
+        TIMESTAMP_TYPE => new != "LogAppendTime" && old != "CreateTime",
+        _ => parse_retention(new).unwrap_or(0) < parse_retention(old).unwrap_or(u64::MAX),
     }
 }
 
@@ -345,10 +396,8 @@ fn parse_replica_count(min_isr: &str) -> usize {
 
 /// Parses a retention value, mapping negative (unlimited) to the maximum.
 fn parse_retention(retention: &str) -> Option<u64> {
-    retention.parse::<i64>().ok().map(|limit| {
-        u64::try_from(limit)
-            .ok()
-            .filter(|_| limit < i64::MAX)
-            .unwrap_or(u64::MAX)
-    })
+    match retention.parse::<i64>().ok()? {
+        ..0 | i64::MAX => Some(u64::MAX),
+        limit => Some(limit.cast_unsigned()),
+    }
 }

@@ -16,7 +16,7 @@ use ottla_wire::protocol::messages::*;
 use super::api_error::{ApiError, to_api_error};
 use super::config_names::{LOG_REMOTE_STORAGE_ENABLE, MIN_ISR};
 use super::config_policy::PendingConfigs;
-use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
+use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
 pub(super) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
@@ -75,13 +75,13 @@ impl Controller {
             )
         });
 
-        let (records, results) = self.alter(resources, |controller, resource, wanted| {
+        let (records, results) = self.alter(resources, |resource, wanted| {
             let configs = wanted
                 .configs
                 .iter()
                 .map(|config| (config.name.clone(), config.value.clone()))
                 .collect_map();
-            controller.replace_configs(resource, &configs)
+            self.replace_configs(resource, &configs)
         });
 
         let responses = results.into_iter().map(|result| {
@@ -98,14 +98,10 @@ impl Controller {
             responses: responses.collect(),
             ..Default::default()
         };
-        ControllerResult {
-            records: if request.validate_only {
-                Vec::new()
-            } else {
-                records
-            },
-            response,
+        if request.validate_only {
+            return ControllerResult::without_records(response);
         }
+        ControllerResult { records, response }
     }
 
     /// Handles IncrementalAlterConfigs.
@@ -121,7 +117,7 @@ impl Controller {
             )
         });
 
-        let (records, results) = self.alter(resources, |controller, resource, wanted| {
+        let (records, results) = self.alter(resources, |resource, wanted| {
             // If a request changes a config several times, the last change wins.
             let mut changes = BTreeMap::new();
             for config in &wanted.configs {
@@ -131,7 +127,7 @@ impl Controller {
                 };
                 changes.insert(config.name.as_str(), (operation, config.value.as_deref()));
             }
-            controller.change_configs(resource, &changes)
+            self.change_configs(resource, &changes)
         });
 
         let responses = results.into_iter().map(|result| {
@@ -148,74 +144,26 @@ impl Controller {
             responses: responses.collect(),
             ..Default::default()
         };
-        ControllerResult {
-            records: if request.validate_only {
-                Vec::new()
-            } else {
-                records
-            },
-            response,
+        if request.validate_only {
+            return ControllerResult::without_records(response);
         }
+        ControllerResult { records, response }
     }
 
     /// Rejects unknown types and duplicates, and changes each resource atomically.
     fn alter<'a, T: 'a>(
         &self,
         resources: impl Iterator<Item = (i8, &'a str, &'a T)>,
-        change: impl Fn(&Controller, &ConfigResource, &'a T) -> Result<Vec<VersionedRecord>, ApiError>,
+        change: impl Fn(&ConfigResource, &'a T) -> Result<Vec<VersionedRecord>, ApiError>,
     ) -> (Vec<VersionedRecord>, Vec<ResourceResult>) {
-        let mut results = Vec::new();
-        let mut wanted = Vec::<(ConfigResource, &T)>::new();
-        let mut duplicates = BTreeSet::new();
-        for (type_, name, resource) in resources {
-            let known = ConfigResourceType::from_code(type_)
-                .filter(|type_| *type_ != ConfigResourceType::BrokerLogger);
-            let Some(known) = known else {
-                let error = ApiError::new(
-                    ErrorCode::UnsupportedVersion,
-                    format!("Unknown resource type {type_}."),
-                );
-                results.push(ResourceResult {
-                    type_,
-                    name: name.to_owned(),
-                    error,
-                });
-                continue;
-            };
-
-            let key = ConfigResource {
-                type_: known,
-                name: name.to_owned(),
-            };
-            if duplicates.contains(&key) {
-                continue;
-            }
-
-            let before = wanted.len();
-            wanted.retain(|(other, _)| *other != key);
-
-            if wanted.len() < before {
-                let error = ApiError::new(ErrorCode::InvalidRequest, "Duplicate resource.");
-                results.push(ResourceResult {
-                    type_,
-                    name: name.to_owned(),
-                    error,
-                });
-                duplicates.insert(key);
-            } else {
-                wanted.push((key, resource));
-            }
-        }
+        let (valid, mut results) = reject_unknown_and_duplicates(resources);
 
         let mut records = Vec::new();
         let mut accepted = PendingConfigs::default();
-        for (resource, wanted) in wanted {
-            let changed = change(self, &resource, wanted).and_then(|changed| {
+        for (resource, wanted) in valid {
+            let changed = change(&resource, wanted).and_then(|changed| {
                 if records.len() + changed.len() > MAX_RECORDS_PER_OPERATION {
-                    return Err(ApiError::new(
-                        ErrorCode::PolicyViolation,
-                        topics::TOO_LARGE_MESSAGE,
-                    ));
+                    return Err(ApiError::too_large());
                 }
                 self.accept_by_policy(&resource, &changed, &mut accepted)?;
                 records.extend(changed);
@@ -229,8 +177,7 @@ impl Controller {
             });
         }
 
-        let clearing = self.clear_elr_records(&records);
-        records.extend(clearing);
+        records.extend(self.clear_elr_records(&records));
         (self.with_backups(records), results)
     }
 
@@ -242,13 +189,13 @@ impl Controller {
         if configs.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut records: Vec<VersionedRecord> = configs
             .iter()
             .map(|(name, value)| config_record(resource, name, Some(value.clone())))
             .collect();
         self.validate_changes(resource, &records, true)?;
-        let clearing = self.clear_elr_records(&records);
-        records.extend(clearing);
+        records.extend(self.clear_elr_records(&records));
         Ok(records)
     }
 
@@ -306,8 +253,10 @@ impl Controller {
         let mut records: Vec<VersionedRecord> = set
             .map(|(name, value)| config_record(resource, name, value.clone()))
             .collect();
+
         let unset = current.keys().filter(|name| !wanted.contains_key(*name));
         records.extend(unset.map(|name| config_record(resource, name, None)));
+
         self.keep_tiering_default(resource, &mut records);
         self.validate_changes(resource, &records, false)?;
         Ok(records)
@@ -329,44 +278,8 @@ impl Controller {
             let MetadataRecord::Config(record) = &record.record else {
                 continue;
             };
-            if record.name == MIN_ISR
-                && resource.type_ == ConfigResourceType::Broker
-                && self.elr_enabled()
-            {
-                let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
-                if !resource.name.is_empty() {
-                    return invalid(
-                        "Broker-level min.insync.replicas cannot be altered while ELR is enabled.",
-                    );
-                }
-                if record.value.is_none() {
-                    return invalid(
-                        "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
-                    );
-                }
-            }
-
-            if record.name == LOG_REMOTE_STORAGE_ENABLE
-                && resource.type_ == ConfigResourceType::Broker
-                && record.value.as_ref().is_some_and(|value| {
-                    is_provider_reference(value) && existing.get(&record.name) != Some(value)
-                })
-            {
-                let text = format!(
-                    "{} needs a plain value, because the controller does not resolve config \
-                     provider references.",
-                    record.name
-                );
-                return Err(ApiError::new(ErrorCode::InvalidConfig, text));
-            }
-
-            if record.name == CORDONED_LOG_DIRS
-                && resource.type_ == ConfigResourceType::Broker
-                && !self.metadata_version().has_cordoned_directories()
-            {
-                let text = "The cordoned.log.dirs configuration value cannot be set because it \
-                            requires metadata.version >= 4.3-IV0";
-                return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+            if resource.type_ == ConfigResourceType::Broker {
+                self.validate_broker_change(resource, record)?;
             }
 
             match &record.value {
@@ -403,6 +316,39 @@ impl Controller {
             Ok(())
         } else {
             self.validate_existence(resource)
+        }
+    }
+
+    /// Checks the broker configs that the controller itself depends on.
+    fn validate_broker_change(
+        &self,
+        resource: &ConfigResource,
+        change: &ConfigRecord,
+    ) -> Result<(), ApiError> {
+        let invalid = |text: &str| Err(ApiError::new(ErrorCode::InvalidConfig, text));
+        let is_new_reference = |value: &String| {
+            is_provider_reference(value)
+                && self.configs_of(resource).get(&change.name) != Some(value)
+        };
+
+        match change.name.as_str() {
+            MIN_ISR if self.elr_enabled() && !resource.name.is_empty() => {
+                invalid("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
+            }
+            MIN_ISR if self.elr_enabled() && change.value.is_none() => {
+                invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")
+            }
+            LOG_REMOTE_STORAGE_ENABLE if change.value.as_ref().is_some_and(is_new_reference) => {
+                invalid(&format!(
+                    "{LOG_REMOTE_STORAGE_ENABLE} needs a plain value, because the controller does \
+                     not resolve config provider references."
+                ))
+            }
+            CORDONED_LOG_DIRS if !self.metadata_version().has_cordoned_directories() => invalid(
+                "The cordoned.log.dirs configuration value cannot be set because it requires \
+                 metadata.version >= 4.3-IV0",
+            ),
+            _ => Ok(()),
         }
     }
 
@@ -459,23 +405,73 @@ impl Controller {
             MetadataRecord::Config(record) if record.name == MIN_ISR => Some(record),
             _ => None,
         });
-        let clearing = changes.map(|record| match record.resource_type {
-            type_ if type_ == ConfigResourceType::Topic.code() => record.resource_name.clone(),
-            _ => String::new(),
-        });
 
-        clearing
-            .map(|topic_name| {
-                VersionedRecord::new(
-                    ClearElrRecord {
-                        topic_name,
-                        ..Default::default()
-                    },
-                    0,
-                )
+        changes
+            .map(|change| {
+                // An empty name stands for all topics.
+                let is_topic = change.resource_type == ConfigResourceType::Topic.code();
+                let topic_name = if is_topic {
+                    change.resource_name.clone()
+                } else {
+                    String::new()
+                };
+                let record = ClearElrRecord {
+                    topic_name,
+                    ..Default::default()
+                };
+                VersionedRecord::new(record, 0)
             })
             .collect()
     }
+}
+
+/// Returns the resources that a request may change, and the results of the others. Each item has
+/// the code of its type, its name, and its changes.
+fn reject_unknown_and_duplicates<'a, T>(
+    resources: impl Iterator<Item = (i8, &'a str, T)>,
+) -> (Vec<(ConfigResource, T)>, Vec<ResourceResult>) {
+    let mut valid: Vec<(ConfigResource, T)> = Vec::new();
+    let mut rejected = Vec::new();
+    let mut duplicates = BTreeSet::new();
+    for (type_, name, changes) in resources {
+        let mut reject = |error| {
+            rejected.push(ResourceResult {
+                type_,
+                name: name.to_owned(),
+                error,
+            })
+        };
+
+        let known_type = ConfigResourceType::from_code(type_)
+            .filter(|type_| *type_ != ConfigResourceType::BrokerLogger);
+        let Some(known_type) = known_type else {
+            let text = format!("Unknown resource type {type_}.");
+            reject(ApiError::new(ErrorCode::UnsupportedVersion, text));
+            continue;
+        };
+
+        // A resource gets one result, however often it is repeated.
+        let resource = ConfigResource {
+            type_: known_type,
+            name: name.to_owned(),
+        };
+        if duplicates.contains(&resource) {
+            continue;
+        }
+
+        if let Some(earlier) = valid.iter().position(|(other, _)| *other == resource) {
+            valid.remove(earlier);
+            reject(ApiError::new(
+                ErrorCode::InvalidRequest,
+                "Duplicate resource.",
+            ));
+            duplicates.insert(resource);
+        } else {
+            valid.push((resource, changes));
+        }
+    }
+
+    (valid, rejected)
 }
 
 /// Returns whether a config change needs a record. Broker configs always do, to trigger keystore
@@ -514,7 +510,9 @@ fn apply_list_operation(list: &str, operation: AlterOperation, values: &str) -> 
         let position = items.iter().position(|item| *item == value);
         match (operation, position) {
             (AlterOperation::Append, None) => items.push(value),
-            (AlterOperation::Subtract, Some(position)) => drop(items.remove(position)),
+            (AlterOperation::Subtract, Some(position)) => {
+                items.remove(position);
+            }
             _ => {}
         }
     }

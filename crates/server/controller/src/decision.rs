@@ -37,24 +37,23 @@ impl Decision {
         operation: &Operation,
         records: &[VersionedRecord],
     ) -> Option<Decision> {
-        let change_kinds = ChangeSummary::from_records(
-            &controller.image,
-            records,
-            matches!(operation, Operation::AlterPartition(_)),
-        )?;
+        let is_from_leader = matches!(operation, Operation::AlterPartition(_));
+        let summary = ChangeSummary::from_records(&controller.image, records, is_from_leader)?;
+
         let is_stopping =
             matches!(operation, Operation::BrokerHeartbeat(request) if request.want_shut_down);
+        let is_offline_or_unclean =
+            summary.has(ChangeKind::Offline) || summary.has(ChangeKind::ElectedUnclean);
         // Leaderless partitions are expected when a single-broker cluster stops.
         let has_others = controller.image.cluster.brokers.len() > 1;
-        let is_warning = change_kinds.has(ChangeKind::FailedDirectory)
-            || (change_kinds.has(ChangeKind::Fenced) && !is_stopping)
-            || (has_others
-                && (change_kinds.has(ChangeKind::Offline)
-                    || change_kinds.has(ChangeKind::ElectedUnclean)));
+        let is_warning = summary.has(ChangeKind::FailedDirectory)
+            || (summary.has(ChangeKind::Fenced) && !is_stopping)
+            || (has_others && is_offline_or_unclean);
+
         Some(Decision {
-            text: change_kinds.text(),
-            cause: describe_cause(controller, operation, &change_kinds),
-            partitions: change_kinds.partitions,
+            text: summary.text(),
+            cause: describe_cause(controller, operation, &summary),
+            partitions: summary.partitions,
             is_warning,
         })
     }
@@ -64,12 +63,12 @@ impl Decision {
         controller: &Controller,
         records: &[VersionedRecord],
     ) -> Option<Decision> {
-        let change_kinds = ChangeSummary::from_records(&controller.image, records, false)?;
+        let summary = ChangeSummary::from_records(&controller.image, records, false)?;
         let cause = "bootstrapping the cluster from its formatted metadata".to_owned();
         Some(Decision {
-            text: change_kinds.text(),
+            text: summary.text(),
             cause,
-            partitions: change_kinds.partitions,
+            partitions: summary.partitions,
             is_warning: false,
         })
     }
@@ -119,7 +118,7 @@ impl Decision {
 fn describe_cause(
     controller: &Controller,
     operation: &Operation,
-    change_kinds: &ChangeSummary,
+    summary: &ChangeSummary,
 ) -> String {
     let cause = match operation {
         Operation::AlterPartition(request) => {
@@ -128,7 +127,7 @@ fn describe_cause(
                 request.broker_id
             );
         }
-        Operation::AssignReplicasToDirs(_) if change_kinds.has(ChangeKind::ElectedUnclean) => {
+        Operation::AssignReplicasToDirs(_) if summary.has(ChangeKind::ElectedUnclean) => {
             "no replica is known to be complete, and the brokers reported their logs"
         }
         Operation::AssignReplicasToDirs(request) => {
@@ -138,7 +137,7 @@ fn describe_cause(
             );
         }
         Operation::Balance(_) => "the balancer (balancer.mode)",
-        Operation::BrokerHeartbeat(request) => describe_heartbeat_cause(request, change_kinds),
+        Operation::BrokerHeartbeat(request) => describe_heartbeat_cause(request, summary),
         Operation::BrokerRegistration(request) => describe_registration_cause(controller, request),
         Operation::ControllerRegistration(_) => "the controller has started or taken over",
         Operation::EndSession(ended)
@@ -168,15 +167,15 @@ fn describe_cause(
 
 fn describe_heartbeat_cause(
     request: &BrokerHeartbeatRequest,
-    change_kinds: &ChangeSummary,
+    summary: &ChangeSummary,
 ) -> &'static str {
     if request.want_shut_down {
         "the broker is stopping"
-    } else if change_kinds.has(ChangeKind::Fenced) {
+    } else if summary.has(ChangeKind::Fenced) {
         "the broker asked to be fenced"
-    } else if change_kinds.has(ChangeKind::Unfenced) {
+    } else if summary.has(ChangeKind::Unfenced) {
         "the broker sends heartbeats and has read the metadata"
-    } else if change_kinds.has(ChangeKind::Cordoned) || change_kinds.has(ChangeKind::Uncordoned) {
+    } else if summary.has(ChangeKind::Cordoned) || summary.has(ChangeKind::Uncordoned) {
         "the broker reported its cordoned.log.dirs"
     } else {
         "the broker reported a failed log directory"

@@ -29,72 +29,33 @@ impl Controller {
         let election = match request.election_type {
             0 => Election::Preferred,
             1 => Election::Unclean,
-            unknown => {
-                let error = ApiError::new(
-                    ErrorCode::InvalidRequest,
-                    format!("Unknown election type {unknown}"),
-                );
-                let topics = request.topic_partitions.iter().flatten();
-
-                let results = topics.map(|topic| ReplicaElectionResult {
-                    topic: topic.topic.clone(),
-                    partition_result: topic
-                        .partitions
-                        .iter()
-                        .map(|&index| partition_result(index, error.clone()))
-                        .collect(),
-                    ..Default::default()
-                });
-
-                let error_code = error.code.code();
-                let replica_election_results = results.collect();
-                return ControllerResult::without_records(ElectLeadersResponse {
-                    error_code,
-                    replica_election_results,
-                    ..Default::default()
-                });
-            }
+            _ => return ControllerResult::without_records(reject_election_type(request)),
         };
 
         let mut records = Vec::new();
-        let mut results = Vec::new();
-        match &request.topic_partitions {
-            Some(topics) => {
-                for topic in topics {
-                    let partitions = topic.partitions.iter();
-                    let partition_result = partitions
-                        .map(|&index| {
-                            partition_result(
-                                index,
-                                self.elect_leader(&topic.topic, index, election, &mut records),
-                            )
-                        })
-                        .collect();
+        let mut elect = |topic: &str, index: i32| {
+            let error = self.elect_leader(topic, index, election, &mut records);
+            partition_result(index, error)
+        };
 
-                    results.push(ReplicaElectionResult {
-                        topic: topic.topic.clone(),
-                        partition_result,
-                        ..Default::default()
-                    });
-                }
+        let mut results = Vec::new();
+        if let Some(topics) = &request.topic_partitions {
+            for topic in topics {
+                let partitions = topic
+                    .partitions
+                    .iter()
+                    .map(|&index| elect(&topic.topic, index));
+                results.push(topic_result(&topic.topic, partitions));
             }
+        } else {
             // When electing for all partitions, omit those that need no election.
-            None => {
-                for topic in self.image.topics.iter() {
-                    let mut partition_result_list = Vec::new();
-                    for &index in topic.partitions.keys() {
-                        let error = self.elect_leader(&topic.name, index, election, &mut records);
-                        if error.code != ErrorCode::ElectionNotNeeded {
-                            partition_result_list.push(partition_result(index, error));
-                        }
-                    }
-                    let partition_result = partition_result_list;
-                    results.push(ReplicaElectionResult {
-                        topic: topic.name.clone(),
-                        partition_result,
-                        ..Default::default()
-                    });
-                }
+            for topic in self.image.topics.iter() {
+                let partitions = topic
+                    .partitions
+                    .keys()
+                    .map(|&index| elect(&topic.name, index))
+                    .filter(|result| result.error_code != ErrorCode::ElectionNotNeeded.code());
+                results.push(topic_result(&topic.name, partitions));
             }
         }
 
@@ -126,15 +87,16 @@ impl Controller {
                 format!("No such partition as {name}-{index}"),
             );
         };
-        let satisfied = match election {
+
+        let has_wanted_leader = match election {
             Election::Preferred => partition.leader == partition.preferred_replica(),
             _ => partition.has_leader(),
         };
-        if satisfied {
+        if has_wanted_leader {
             return ApiError::generic(ErrorCode::ElectionNotNeeded);
         }
         if records.len() >= MAX_RECORDS_PER_OPERATION {
-            return ApiError::new(ErrorCode::PolicyViolation, super::topics::TOO_LARGE_MESSAGE);
+            return ApiError::too_large();
         }
 
         let winner = if election == Election::Unclean {
@@ -142,19 +104,15 @@ impl Controller {
         } else {
             None
         };
-        match (
-            self.election_record(topic, index, partition, election, winner),
-            election,
-        ) {
-            (Some(record), _) => {
-                records.push(record);
-                ApiError::none()
-            }
-            (None, Election::Preferred) => {
-                ApiError::generic(ErrorCode::PreferredLeaderNotAvailable)
-            }
-            (None, _) => ApiError::generic(ErrorCode::EligibleLeadersNotAvailable),
-        }
+        let Some(record) = self.election_record(topic, index, partition, election, winner) else {
+            return ApiError::generic(match election {
+                Election::Preferred => ErrorCode::PreferredLeaderNotAvailable,
+                _ => ErrorCode::EligibleLeadersNotAvailable,
+            });
+        };
+
+        records.push(record);
+        ApiError::none()
     }
 
     /// Returns the record of an election. If `winner` is set, no other replica can be elected.
@@ -169,7 +127,7 @@ impl Controller {
         let recreated = winner.and_then(|winner| Some((winner.id, winner.new_directory?)));
         let acceptable = |id: i32| match winner {
             Some(winner) => id == winner.id,
-            None => self.image.cluster.is_active(id) && self.has_online_replica(partition, id),
+            None => self.can_lead(partition, id),
         };
         let default_directory = |id: i32| self.default_directory(id);
 
@@ -236,6 +194,7 @@ impl Controller {
                 records.extend(self.automatic_unclean_election(topic, index, partition));
             }
         }
+
         ControllerResult {
             records,
             response: false,
@@ -268,28 +227,43 @@ impl Controller {
                 };
             }
 
-            let acceptable = |id: i32| {
-                self.image.cluster.is_active(id) && self.has_online_replica(partition, id)
-            };
-            let default_directory = |id: i32| self.default_directory(id);
-            let change = PartitionChange {
-                election: Election::Preferred,
-                ..self.partition_change_builder(
-                    topic,
-                    index,
-                    partition,
-                    &acceptable,
-                    &default_directory,
-                    self.min_isr(topic),
-                )
-            };
-            records.extend(change.build());
+            let record = self.election_record(topic, index, partition, Election::Preferred, None);
+            records.extend(record);
         }
 
         ControllerResult {
             records,
             response: false,
         }
+    }
+}
+
+fn reject_election_type(request: &ElectLeadersRequest) -> ElectLeadersResponse {
+    let text = format!("Unknown election type {}", request.election_type);
+    let error = ApiError::new(ErrorCode::InvalidRequest, text);
+    let results = request.topic_partitions.iter().flatten().map(|topic| {
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|&index| partition_result(index, error.clone()));
+        topic_result(&topic.topic, partitions)
+    });
+
+    ElectLeadersResponse {
+        error_code: error.code.code(),
+        replica_election_results: results.collect(),
+        ..Default::default()
+    }
+}
+
+fn topic_result(
+    topic: &str,
+    partitions: impl Iterator<Item = PartitionResult>,
+) -> ReplicaElectionResult {
+    ReplicaElectionResult {
+        topic: topic.to_owned(),
+        partition_result: partitions.collect(),
+        ..Default::default()
     }
 }
 

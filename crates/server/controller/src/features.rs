@@ -39,46 +39,37 @@ impl Controller {
         &mut self,
         request: &UpdateFeaturesRequest,
     ) -> ControllerResult<UpdateFeaturesResponse> {
-        match self.try_update_features(request) {
-            Ok(records) => {
-                let results = request.feature_updates.iter();
-                let results =
-                    results.map(|update| update_features_response::UpdatableFeatureResult {
-                        feature: update.feature.clone(),
-                        // Java prints the name of an error that has no message.
-                        error_message: Some("NONE".to_owned()),
-                        ..Default::default()
-                    });
-
-                let response = UpdateFeaturesResponse {
-                    results: results.collect(),
-                    error_message: None,
-                    ..Default::default()
-                };
-
-                ControllerResult {
-                    records: if request.validate_only {
-                        Vec::new()
-                    } else {
-                        records
-                    },
-                    response,
-                }
-            }
+        let records = match self.try_update_features(request) {
+            Ok(_) if request.validate_only => Vec::new(),
+            Ok(records) => records,
             Err(error) => {
                 let reason = error.message.unwrap_or_default();
                 let text = format!(
                     "The update failed for all features since the following feature had an error: \
                      {reason}"
                 );
-                let error_code = error.code.code();
-                ControllerResult::without_records(UpdateFeaturesResponse {
-                    error_code,
+                return ControllerResult::without_records(UpdateFeaturesResponse {
+                    error_code: error.code.code(),
                     error_message: Some(text),
                     ..Default::default()
-                })
+                });
             }
-        }
+        };
+
+        let results = request.feature_updates.iter().map(|update| {
+            update_features_response::UpdatableFeatureResult {
+                feature: update.feature.clone(),
+                // Java prints the name of an error that has no message.
+                error_message: Some("NONE".to_owned()),
+                ..Default::default()
+            }
+        });
+        let response = UpdateFeaturesResponse {
+            results: results.collect(),
+            error_message: None,
+            ..Default::default()
+        };
+        ControllerResult { records, response }
     }
 
     /// Records whether the Raft layer can upgrade kraft.version now. Returns whether the caller
@@ -103,25 +94,19 @@ impl Controller {
         request: &UpdateFeaturesRequest,
     ) -> Result<Vec<VersionedRecord>, ApiError> {
         // If a request changes a feature several times, the last change wins.
-        let updates: BTreeMap<&str, (i16, i8)> = request
+        let updates: BTreeMap<&str, _> = request
             .feature_updates
             .iter()
-            .map(|update| {
-                (
-                    update.feature.as_str(),
-                    (update.max_version_level, update.upgrade_type),
-                )
-            })
+            .map(|update| (update.feature.as_str(), update))
             .collect_map();
+        let proposed_level = |name: &str| updates.get(name).map(|update| update.max_version_level);
+        let proposed_metadata_version = proposed_level(features::METADATA_VERSION)
+            .map_or(self.metadata_version(), MetadataVersion);
 
-        let proposed_metadata_version = updates
-            .get(features::METADATA_VERSION)
-            .map_or(self.metadata_version(), |&(level, _)| {
-                MetadataVersion(level)
-            });
         let mut records = Vec::new();
-
-        for (&name, &(level, upgrade_type)) in &updates {
+        for (&name, update) in &updates {
+            let level = update.max_version_level;
+            let upgrade_type = update.upgrade_type;
             self.validate_update(name, level, upgrade_type)?;
             match name {
                 features::METADATA_VERSION => {
@@ -140,31 +125,33 @@ impl Controller {
             records.push(VersionedRecord::new(record, 0));
         }
 
-        if updates
-            .get(features::ELIGIBLE_LEADER_REPLICAS_VERSION)
-            .is_some_and(|&(level, _)| level > 0)
+        if proposed_level(features::ELIGIBLE_LEADER_REPLICAS_VERSION).is_some_and(|level| level > 0)
         {
-            let mut safe = self.elr_safety_records();
-            let mut accepted = PendingConfigs::default();
-            for record in &safe {
-                let MetadataRecord::Config(config) = &record.record else {
-                    continue;
-                };
-                let resource = ConfigResource {
-                    type_: ConfigResourceType::Broker,
-                    name: config.resource_name.clone(),
-                };
-                self.accept_by_policy(&resource, std::slice::from_ref(record), &mut accepted)
-                    .map_err(|refusal| {
-                        refusal.with_advice("Set min.insync.replicas for all brokers first.")
-                    })?;
-            }
-
-            safe.append(&mut records);
-            return Ok(safe);
+            let mut with_configs = self.elr_safety_records();
+            self.check_policy_of_elr_configs(&with_configs)?;
+            with_configs.append(&mut records);
+            return Ok(with_configs);
         }
 
         Ok(records)
+    }
+
+    fn check_policy_of_elr_configs(&self, records: &[VersionedRecord]) -> Result<(), ApiError> {
+        let mut accepted = PendingConfigs::default();
+        for record in records {
+            let MetadataRecord::Config(config) = &record.record else {
+                continue;
+            };
+            let resource = ConfigResource {
+                type_: ConfigResourceType::Broker,
+                name: config.resource_name.clone(),
+            };
+            self.accept_by_policy(&resource, std::slice::from_ref(record), &mut accepted)
+                .map_err(|refusal| {
+                    refusal.with_advice("Set min.insync.replicas for all brokers first.")
+                })?;
+        }
+        Ok(())
     }
 
     fn validate_update(&self, name: &str, level: i16, upgrade_type: i8) -> Result<(), ApiError> {
@@ -185,9 +172,8 @@ impl Controller {
             return refuse(&reason);
         }
 
-        if let Some(id) = self
-            .unverified_voter(name, level)
-            .filter(|_| level > current)
+        if level > current
+            && let Some(id) = self.unverified_voter(name, level)
         {
             return refuse(&format_args!(
                 "controller {id} has not registered, and may not support this feature"
@@ -216,57 +202,55 @@ impl Controller {
 
     /// Returns an error message if any node does not support this feature level.
     fn reason_not_supported(&self, name: &str, level: i16) -> Option<String> {
-        let reason = |what: String, (min, max): (i16, i16)| match (min..=max).contains(&level) {
-            true => None,
-            false if max == 0 => Some(format!("{what} does not support this feature.")),
-            false if min == max => Some(format!("{what} only supports versions {min}")),
-            false => Some(format!("{what} only supports versions {min}-{max}")),
+        let check = |node: &str, id: i32, range: Option<(i16, i16)>| {
+            let (min, max) = range.unwrap_or((0, 0));
+            if (min..=max).contains(&level) {
+                None
+            } else if max == 0 {
+                Some(format!("{node} {id} does not support this feature."))
+            } else if min == max {
+                Some(format!("{node} {id} only supports versions {min}"))
+            } else {
+                Some(format!("{node} {id} only supports versions {min}-{max}"))
+            }
         };
-        let local = features::supported(name).map_or((0, 0), |range| (range.min, range.max));
-        if let Some(reason) = reason(format!("Local controller {}", self.node_id), local) {
+
+        let local = features::supported(name).map(|range| (range.min, range.max));
+        if let Some(reason) = check("Local controller", self.node_id, local) {
             return Some(reason);
         }
 
-        let of = |supported: &BTreeMap<String, (i16, i16)>| {
-            supported.get(name).copied().unwrap_or((0, 0))
-        };
-        let brokers = self.image.cluster.brokers.values();
-        if let Some(reason) = brokers.into_iter().find_map(|broker| {
-            reason(
-                format!("Broker {}", broker.id),
-                of(&broker.supported_features),
-            )
-        }) {
-            return Some(reason);
+        for broker in self.image.cluster.brokers.values() {
+            let range = broker.supported_features.get(name).copied();
+            if let Some(reason) = check("Broker", broker.id, range) {
+                return Some(reason);
+            }
         }
 
-        let controllers = self
-            .image
-            .cluster
-            .controllers
-            .values()
-            .filter(|controller| controller.id != self.node_id);
-        controllers.into_iter().find_map(|other| {
-            reason(
-                format!("Controller {}", other.id),
-                of(&other.supported_features),
-            )
-        })
+        let controllers = self.image.cluster.controllers.values();
+        controllers
+            .filter(|controller| controller.id != self.node_id)
+            .find_map(|controller| {
+                let range = controller.supported_features.get(name).copied();
+                check("Controller", controller.id, range)
+            })
     }
 
     /// Returns a voter whose supported levels are unknown. Differs: Kafka always requires them.
     /// Here a new cluster's levels are exempt, because every ottla release supports them.
     fn unverified_voter(&self, name: &str, level: i16) -> Option<i32> {
-        let is_later = features::NEW_CLUSTER
+        let exceeds_initial_level = features::NEW_CLUSTER
             .iter()
-            .any(|&(known, usual)| known == name && level > usual);
+            .any(|&(known, initial)| known == name && level > initial);
         let cluster = &self.image.cluster;
         let unknown = self
             .other_voters
             .iter()
             .copied()
             .find(|id| !cluster.controllers.contains_key(id) && cluster.broker(*id).is_none());
-        unknown.filter(|_| is_later && self.metadata_version().has_controller_registration())
+        unknown.filter(|_| {
+            exceeds_initial_level && self.metadata_version().has_controller_registration()
+        })
     }
 
     fn validate_metadata_version(&self, level: i16, upgrade_type: i8) -> Result<(), ApiError> {
@@ -275,6 +259,7 @@ impl Controller {
         if new >= current || !current.changed_metadata_since(new) {
             return Ok(());
         }
+
         let reason = match upgrade_type {
             UNSAFE_DOWNGRADE => "Unsafe metadata downgrade is not supported in this version.",
             _ => {

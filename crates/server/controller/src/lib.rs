@@ -57,7 +57,7 @@ use std::sync::Arc;
 
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::features::{LATEST_METADATA_VERSION, MetadataVersion};
-use ottla_log::metadata::image::{ConfigResource, MetadataImage};
+use ottla_log::metadata::image::{BrokerRegistration, ConfigResource, MetadataImage};
 use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 use ottla_log::metadata::replay::ReplayError;
 use ottla_log::metadata::schema::ConfigSchema;
@@ -87,10 +87,10 @@ impl<R> ControllerResult<R> {
     }
 
     /// Maps the response and keeps the records.
-    pub fn map<S>(self, form: impl FnOnce(R) -> S) -> ControllerResult<S> {
+    pub fn map<S>(self, convert: impl FnOnce(R) -> S) -> ControllerResult<S> {
         ControllerResult {
             records: self.records,
-            response: form(self.response),
+            response: convert(self.response),
         }
     }
 }
@@ -110,9 +110,13 @@ fn apply_quota(
     quota: &mut dyn FnMut(usize) -> bool,
     partitions: usize,
 ) -> Result<(), api_error::ApiError> {
-    quota(partitions)
-        .then_some(())
-        .ok_or_else(|| api_error::ApiError::generic(ErrorCode::ThrottlingQuotaExceeded))
+    if quota(partitions) {
+        Ok(())
+    } else {
+        Err(api_error::ApiError::generic(
+            ErrorCode::ThrottlingQuotaExceeded,
+        ))
+    }
 }
 
 /// The fixed parameters of a controller.
@@ -232,8 +236,8 @@ impl Controller {
             .keys()
             .map(|&id| (id, next_offset - 1))
             .collect_map();
-        self.sessions.clear();
 
+        self.sessions.clear();
         for broker in image.cluster.brokers.values() {
             self.sessions.register(
                 broker.id,
@@ -253,12 +257,15 @@ impl Controller {
 
     /// Records that the previous controller left an open transaction that the image lacks.
     pub fn resume_transaction(&mut self) {
-        let image = Arc::clone(&self.image);
-        let registration_offsets = self.registration_offsets.clone();
+        self.begin_transaction(self.next_offset);
+    }
+
+    /// Saves the state to restore if the transaction aborts.
+    fn begin_transaction(&mut self, start_offset: i64) {
         self.transaction = Some(OpenTransaction {
-            start_offset: self.next_offset,
-            image,
-            registration_offsets,
+            start_offset,
+            image: Arc::clone(&self.image),
+            registration_offsets: self.registration_offsets.clone(),
         });
     }
 
@@ -311,14 +318,9 @@ impl Controller {
             match record {
                 MetadataRecord::BeginTransaction(_) => {
                     self.install_delta(&delta);
-                    let image = Arc::clone(&self.image);
-                    let registration_offsets = self.registration_offsets.clone();
-                    let open = OpenTransaction {
-                        start_offset: offset,
-                        image,
-                        registration_offsets,
-                    };
-                    if self.transaction.replace(open).is_some() {
+                    let was_open = self.transaction.is_some();
+                    self.begin_transaction(offset);
+                    if was_open {
                         return Err(ReplayError::Transaction("BeginTransactionRecord"));
                     }
                     delta = MetadataDelta::new(Arc::clone(&self.image));
@@ -354,7 +356,14 @@ impl Controller {
         Ok(())
     }
 
+    /// Makes the result of `delta` the image, and updates the state that is derived from it.
     fn install_delta(&mut self, delta: &MetadataDelta) {
+        self.update_collisions(delta);
+        self.update_sessions(delta);
+        self.image = Arc::new(delta.apply(delta.image().provenance));
+    }
+
+    fn update_collisions(&mut self, delta: &MetadataDelta) {
         for topic in delta.deleted_topics() {
             let normalized = topic_name::without_dots(&topic.name);
             if let Some(names) = self.collisions.get_mut(&normalized) {
@@ -364,13 +373,18 @@ impl Controller {
                 }
             }
         }
+
         for (topic, changes) in delta.changed_topics() {
             if changes.created {
                 self.index_topic_name(&topic.name);
             }
         }
+    }
+
+    fn update_sessions(&mut self, delta: &MetadataDelta) {
         for &id in delta.changed_brokers() {
-            match delta.next().cluster.broker(id) {
+            let after = delta.next().cluster.broker(id);
+            match after {
                 Some(broker) => self.sessions.register(
                     id,
                     broker.fenced,
@@ -380,8 +394,9 @@ impl Controller {
                 None => self.sessions.remove(id),
             }
 
+            // A new registration is fenced too, but its broker is starting and will report.
             let before = self.image.cluster.broker(id);
-            let is_down = delta.next().cluster.broker(id).is_some_and(|broker| {
+            let is_down = after.is_some_and(|broker| {
                 broker.fenced && before.is_some_and(|before| before.epoch == broker.epoch)
             });
             if is_down {
@@ -390,7 +405,6 @@ impl Controller {
                 self.expect_reports(id);
             }
         }
-        self.image = Arc::new(delta.apply(delta.image().provenance));
     }
 
     fn index_topic_name(&mut self, name: &str) {
@@ -413,6 +427,14 @@ impl Controller {
         self.image.features.elr_enabled()
     }
 
+    /// Returns a broker's registration, unless `epoch` is not its current broker epoch.
+    fn broker_with_epoch(&self, id: i32, epoch: i64) -> Option<&Arc<BrokerRegistration>> {
+        self.image
+            .cluster
+            .broker(id)
+            .filter(|broker| broker.epoch == epoch)
+    }
+
     fn configs_of(&self, resource: &ConfigResource) -> &BTreeMap<String, String> {
         static NONE: BTreeMap<String, String> = BTreeMap::new();
         self.image
@@ -425,12 +447,10 @@ impl Controller {
     fn topic_config(&self, topic: &str, name: &str) -> Option<String> {
         let topic = self.configs_of(&ConfigResource::topic(topic));
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));
-        let value = self.schema.effective_topic_value(
-            name,
-            topic,
-            broker,
-            self.configs_of(&ConfigResource::broker_default()),
-        )?;
+        let cluster = self.configs_of(&ConfigResource::broker_default());
+        let value = self
+            .schema
+            .effective_topic_value(name, topic, broker, cluster)?;
         Some(ottla_wire::internal::java::trim(&value).to_owned())
     }
 }

@@ -93,8 +93,10 @@ operations! {
     AlterClientQuotas(AlterClientQuotasOperation) -> AlterClientQuotasResponse,
     AlterConfigs(AlterConfigsRequest) -> AlterConfigsResponse,
     AlterPartition(AlterPartitionRequest) -> AlterPartitionResponse,
-    AlterPartitionReassignments(AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse,
-    AlterUserScramCredentials(AlterUserScramCredentialsRequest) -> AlterUserScramCredentialsResponse,
+    AlterPartitionReassignments(AlterPartitionReassignmentsRequest)
+        -> AlterPartitionReassignmentsResponse,
+    AlterUserScramCredentials(AlterUserScramCredentialsRequest)
+        -> AlterUserScramCredentialsResponse,
     AssignReplicasToDirs(AssignReplicasToDirsRequest) -> AssignReplicasToDirsResponse,
     #[doc(hidden)]
     Balance(BalancerStep) -> BalancerOutcome,
@@ -102,17 +104,20 @@ operations! {
     BrokerRegistration(BrokerRegistrationRequest) -> BrokerRegistrationResponse,
     ControllerRegistration(ControllerRegistrationRequest) -> ControllerRegistrationResponse,
     CreateAcls(CreateAclsRequest) -> CreateAclsResponse,
-    CreateDelegationToken(TokenOperation<CreateDelegationTokenRequest>) -> CreateDelegationTokenResponse,
+    CreateDelegationToken(TokenOperation<CreateDelegationTokenRequest>)
+        -> CreateDelegationTokenResponse,
     CreatePartitions(CreatePartitionsRequest) -> CreatePartitionsResponse,
     CreateTopics(CreateTopicsRequest) -> CreateTopicsResponse,
     DeleteAcls(DeleteAclsRequest) -> DeleteAclsResponse,
     DeleteTopics(DeleteTopicsRequest) -> DeleteTopicsResponse,
     ElectLeaders(ElectLeadersRequest) -> ElectLeadersResponse,
     EndSession(EndedBroker) -> ErrorCode,
-    ExpireDelegationToken(TokenOperation<ExpireDelegationTokenRequest>) -> ExpireDelegationTokenResponse,
+    ExpireDelegationToken(TokenOperation<ExpireDelegationTokenRequest>)
+        -> ExpireDelegationTokenResponse,
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse,
     Periodic(PeriodicTask) -> bool,
-    RenewDelegationToken(TokenOperation<RenewDelegationTokenRequest>) -> RenewDelegationTokenResponse,
+    RenewDelegationToken(TokenOperation<RenewDelegationTokenRequest>)
+        -> RenewDelegationTokenResponse,
     SweepTokens(TokenSweep) -> usize,
     UnregisterBroker(UnregisterBrokerRequest) -> UnregisterBrokerResponse,
     UnregisterController(UnregisterControllerRequest) -> UnregisterControllerResponse,

@@ -27,6 +27,17 @@ pub enum Election {
     Unclean,
 }
 
+impl Election {
+    /// Returns the election for a topic with this value of `unclean.leader.election.enable`.
+    pub(super) fn for_topic(allows_unclean: bool) -> Election {
+        if allows_unclean {
+            Election::Unclean
+        } else {
+            Election::Online
+        }
+    }
+}
+
 /// A builder for one partition's change record.
 pub struct PartitionChange<'a> {
     pub partition: &'a PartitionRegistration,
@@ -55,11 +66,13 @@ pub struct PartitionChange<'a> {
 impl PartitionChange<'_> {
     /// Returns the record for the change, or `None` if nothing changes.
     pub fn build(mut self) -> Option<VersionedRecord> {
-        let mut record = PartitionChangeRecord {
+        let unchanged = PartitionChangeRecord {
             topic_id: self.topic_id,
             partition_id: self.partition_id,
-            ..PartitionChangeRecord::default()
+            ..Default::default()
         };
+        let mut record = unchanged.clone();
+
         self.complete_reassignment();
         let mut target_elr = self.target_elr();
         self.elect(&mut record, &mut target_elr);
@@ -72,6 +85,7 @@ impl PartitionChange<'_> {
         if target_elr != self.partition.elr {
             record.eligible_leader_replicas = Some(target_elr);
         }
+
         // Without ELR, the last in-sync replica stays in the ISR even if it is dead.
         if record.isr.is_none()
             && (!self.target_isr.is_empty() || self.elr_enabled)
@@ -79,19 +93,16 @@ impl PartitionChange<'_> {
         {
             record.isr = Some(self.target_isr.clone());
         }
+
         self.bump_leader_epoch_for_isr_shrink(&mut record);
         self.update_last_known_leader(&mut record);
         self.change_assignment(&mut record);
         if self.target_recovery_state != self.partition.leader_recovery_state {
             record.leader_recovery_state = self.target_recovery_state.code();
         }
-        let unchanged = PartitionChangeRecord {
-            topic_id: self.topic_id,
-            partition_id: self.partition_id,
-            ..Default::default()
-        };
-        (record != unchanged)
-            .then(|| VersionedRecord::new(record, self.metadata_version.partition_record_version()))
+
+        let version = self.metadata_version.partition_record_version();
+        (record != unchanged).then(|| VersionedRecord::new(record, version))
     }
 
     /// Completes a reassignment if all new replicas are in sync. If the partition will have fewer
@@ -100,6 +111,7 @@ impl PartitionChange<'_> {
         if self.target_removing.is_empty() && self.target_adding.is_empty() {
             return;
         }
+
         let stays = |id: &&i32| !self.target_removing.contains(id);
         let isr: Vec<i32> = self.target_isr.iter().filter(stays).copied().collect();
         let replicas: Vec<i32> = self.target_replicas.iter().filter(stays).copied().collect();
@@ -112,6 +124,7 @@ impl PartitionChange<'_> {
         {
             return;
         }
+
         self.target_isr = isr;
         self.target_replicas = replicas;
         self.target_removing = Vec::new();
@@ -130,6 +143,7 @@ impl PartitionChange<'_> {
         if self.target_isr.len() >= self.min_isr {
             return Vec::new();
         }
+
         let candidates: BTreeSet<i32> = self
             .partition
             .elr
@@ -189,6 +203,7 @@ impl PartitionChange<'_> {
         if self.target_replicas.len() > 1 && self.election != Election::Unclean {
             return None;
         }
+
         match self.partition.last_known_elr.as_slice() {
             &[only]
                 if self.target_replicas.contains(&only) && (self.is_acceptable_leader)(only) =>
@@ -204,10 +219,12 @@ impl PartitionChange<'_> {
         if leader == self.partition.leader {
             return;
         }
+
         if target_elr.contains(&leader) {
             self.target_isr = vec![leader];
             target_elr.retain(|&id| id != leader);
         }
+
         record.leader = leader;
         if unclean {
             // Records may be lost, so no other replica is in sync with the new leader.
@@ -218,6 +235,7 @@ impl PartitionChange<'_> {
         }
     }
 
+    /// Bumps the leader epoch if a replica is removed. Naming the leader in the record does that.
     fn bump_leader_epoch_for_reassignment(&self, record: &mut PartitionChangeRecord) {
         let removed = self
             .partition
@@ -236,15 +254,14 @@ impl PartitionChange<'_> {
         {
             return;
         }
-        if record
-            .isr
-            .as_ref()
-            .is_some_and(|isr| self.partition.isr.iter().any(|id| !isr.contains(id)))
+        if let Some(isr) = &record.isr
+            && self.partition.isr.iter().any(|id| !isr.contains(id))
         {
             record.leader = self.partition.leader;
         }
     }
 
+    /// Remembers the last leader of a partition that goes offline, until it has a leader again.
     fn update_last_known_leader(&self, record: &mut PartitionChangeRecord) {
         if !self.elr_enabled {
             return;

@@ -21,8 +21,8 @@ impl Controller {
                 ..Default::default()
             })
         };
-        let broker = self.image.cluster.broker(request.broker_id);
-        if broker.is_none_or(|broker| broker.epoch != request.broker_epoch) {
+        let broker = self.broker_with_epoch(request.broker_id, request.broker_epoch);
+        if broker.is_none() {
             return refuse(ErrorCode::StaleBrokerEpoch);
         }
 

@@ -12,7 +12,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
-use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
+use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 /// The quota entity types.
 pub const USER: &str = "user";
@@ -60,7 +60,7 @@ impl Controller {
         let mut records = Vec::new();
 
         // Results are in order of first mention. For a duplicate entity, the last one wins.
-        let mut answers: Vec<(ClientQuotaEntity, ApiError)> = Vec::new();
+        let mut results: Vec<(ClientQuotaEntity, ApiError)> = Vec::new();
         for entry in &request.entries {
             let entity: ClientQuotaEntity = entry
                 .entity
@@ -69,25 +69,20 @@ impl Controller {
                 .collect_map();
 
             let mut changes = BTreeMap::new();
-            let mut repeated = false;
             for op in &entry.ops {
-                match changes.contains_key(op.key.as_str()) {
-                    true => repeated = true,
-                    false => {
-                        changes.insert(op.key.as_str(), (!op.remove).then_some(op.value));
-                    }
-                }
+                changes.insert(op.key.as_str(), (!op.remove).then_some(op.value));
             }
+            let repeats_key = changes.len() < entry.ops.len();
 
-            let known = answers.iter_mut().find(|(answered, _)| *answered == entity);
-            if known.is_some() || repeated {
+            let known = results.iter_mut().find(|(other, _)| *other == entity);
+            if known.is_some() || repeats_key {
                 let error = invalid_request(format!(
                     "Ignoring duplicate entity {}",
                     format_entity(&entity)
                 ));
                 match known {
-                    Some((_, answer)) => *answer = error,
-                    None => answers.push((entity, error)),
+                    Some((_, earlier)) => *earlier = error,
+                    None => results.push((entity, error)),
                 }
                 continue;
             }
@@ -99,40 +94,23 @@ impl Controller {
                 }
                 Err(error) => error,
             };
-            answers.push((entity, error));
+            results.push((entity, error));
         }
 
         if records.len() > MAX_RECORDS_PER_OPERATION {
             records.clear();
-            let refused = ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE);
-            answers
-                .iter_mut()
-                .for_each(|(_, error)| *error = refused.clone());
+            for (_, error) in &mut results {
+                *error = ApiError::too_large();
+            }
         }
 
         if request.validate_only {
             records.clear();
         }
 
-        let entries =
-            answers
-                .into_iter()
-                .map(|(entity, error)| alter_client_quotas_response::EntryData {
-                    error_code: error.code.code(),
-                    error_message: error.message,
-                    entity: entity
-                        .into_iter()
-                        .map(|(entity_type, entity_name)| {
-                            alter_client_quotas_response::EntityData {
-                                entity_type,
-                                entity_name,
-                                ..Default::default()
-                            }
-                        })
-                        .collect(),
-                    ..Default::default()
-                });
-
+        let entries = results
+            .into_iter()
+            .map(|(entity, error)| entry_result(entity, error));
         ControllerResult {
             records,
             response: AlterClientQuotasResponse {
@@ -153,42 +131,57 @@ impl Controller {
         let is_address = entity.contains_key(IP);
         let current = self.image.client_quotas.entities.get(entity);
 
-        let record = |key: &str, value: f64, remove: bool| {
-            let entity =
-                entity.iter().map(
-                    |(entity_type, entity_name)| client_quota_record::EntityData {
-                        entity_type: entity_type.clone(),
-                        entity_name: entity_name.clone(),
-                        ..Default::default()
-                    },
-                );
-
-            let record = ClientQuotaRecord {
-                entity: entity.collect(),
-                key: key.to_owned(),
-                value,
-                remove,
-                ..Default::default()
-            };
-            VersionedRecord::new(record, 0)
-        };
-
         let mut records = Vec::new();
         for (&key, &value) in changes {
-            let set = current.and_then(|quotas| quotas.get(key)).copied();
-            match value {
-                None if set.is_some() => records.push(record(key, 0.0, true)),
-                None => {}
-                Some(value) => {
-                    validate_value(key, value, is_address)?;
-                    if set != Some(value) {
-                        records.push(record(key, value, false));
-                    }
-                }
+            if let Some(value) = value {
+                validate_value(key, value, is_address)?;
+            }
+
+            let current_value = current.and_then(|quotas| quotas.get(key)).copied();
+            if value != current_value {
+                records.push(quota_record(entity, key, value));
             }
         }
 
         Ok(records)
+    }
+}
+
+/// Returns the record that sets a quota, or removes it if `value` is `None`.
+fn quota_record(entity: &ClientQuotaEntity, key: &str, value: Option<f64>) -> VersionedRecord {
+    let parts = entity.iter().map(
+        |(entity_type, entity_name)| client_quota_record::EntityData {
+            entity_type: entity_type.clone(),
+            entity_name: entity_name.clone(),
+            ..Default::default()
+        },
+    );
+    let record = ClientQuotaRecord {
+        entity: parts.collect(),
+        key: key.to_owned(),
+        value: value.unwrap_or(0.0),
+        remove: value.is_none(),
+        ..Default::default()
+    };
+    VersionedRecord::new(record, 0)
+}
+
+fn entry_result(
+    entity: ClientQuotaEntity,
+    error: ApiError,
+) -> alter_client_quotas_response::EntryData {
+    let parts = entity.into_iter().map(|(entity_type, entity_name)| {
+        alter_client_quotas_response::EntityData {
+            entity_type,
+            entity_name,
+            ..Default::default()
+        }
+    });
+    alter_client_quotas_response::EntryData {
+        error_code: error.code.code(),
+        error_message: error.message,
+        entity: parts.collect(),
+        ..Default::default()
     }
 }
 

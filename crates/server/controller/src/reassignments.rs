@@ -21,7 +21,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::api_error::{ApiError, to_api_error};
 use super::partition_change::{Election, PartitionChange};
-use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
+use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
 impl Controller {
     /// Handles AlterPartitionReassignments, which starts or cancels reassignments.
@@ -31,23 +31,22 @@ impl Controller {
     ) -> ControllerResult<AlterPartitionReassignmentsResponse> {
         let mut records = Vec::new();
         let conflicts = conflicting_partitions(request);
+        let mut apply = |topic: &str, wanted: &ReassignablePartition| {
+            let record = self.reassign(topic, wanted, request.allow_replication_factor_change)?;
+            if conflicts.contains(&(topic, wanted.partition_index)) {
+                let text = "The request has conflicting replica assignments for this partition.";
+                return Err(ApiError::new(ErrorCode::InvalidRequest, text));
+            }
+            if records.len() >= MAX_RECORDS_PER_OPERATION {
+                return Err(ApiError::too_large());
+            }
+            records.extend(record);
+            Ok(())
+        };
+
         let responses = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|partition| {
-                let changed = self.reassign(&topic.name, partition, request.allow_replication_factor_change).and_then(|record| {
-                    if conflicts.contains(&(topic.name.as_str(), partition.partition_index)) {
-                        return Err(ApiError::new(
-                            ErrorCode::InvalidRequest,
-                            "The request has conflicting replica assignments for this partition.",
-                        ));
-                    }
-                    if records.len() >= MAX_RECORDS_PER_OPERATION {
-                        return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE));
-                    }
-                    records.extend(record);
-                    Ok(())
-                });
-
-                let error = to_api_error(changed);
+                let error = to_api_error(apply(&topic.name, partition));
                 ReassignablePartitionResponse {
                     partition_index: partition.partition_index,
                     error_code: error.code.code(),
@@ -55,8 +54,11 @@ impl Controller {
                     ..Default::default()
                 }
             });
-
-            ReassignableTopicResponse { name: topic.name.clone(), partitions: partitions.collect(), ..Default::default() }
+            ReassignableTopicResponse {
+                name: topic.name.clone(),
+                partitions: partitions.collect(),
+                ..Default::default()
+            }
         });
 
         let response = AlterPartitionReassignmentsResponse {
@@ -84,10 +86,9 @@ impl Controller {
         let partition = topic
             .partition(index)
             .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-        let acceptable =
-            |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
-        let default_directory = |id: i32| self.default_directory(id);
 
+        let acceptable = |id: i32| self.can_lead(partition, id);
+        let default_directory = |id: i32| self.default_directory(id);
         let change = self.partition_change_builder(
             topic,
             index,
@@ -114,10 +115,7 @@ impl Controller {
     ) -> Result<Option<VersionedRecord>, ApiError> {
         let partition = change.partition;
         if !partition.is_reassigning() {
-            return Err(ApiError {
-                code: ErrorCode::NoReassignmentInProgress,
-                message: None,
-            });
+            return Err(ApiError::bare(ErrorCode::NoReassignmentInProgress));
         }
 
         let stays = |id: &i32| !partition.adding_replicas.contains(id);
@@ -137,11 +135,7 @@ impl Controller {
         }
 
         let change = PartitionChange {
-            election: if unclean {
-                Election::Unclean
-            } else {
-                Election::Online
-            },
+            election: Election::for_topic(unclean),
             target_isr: isr,
             target_replicas: replicas,
             target_removing: Vec::new(),
@@ -151,6 +145,7 @@ impl Controller {
         Ok(change.build())
     }
 
+    /// Starts a reassignment to `replicas`, which replaces any that is in progress.
     pub(super) fn change_replicas(
         &self,
         topic: &str,
@@ -159,42 +154,35 @@ impl Controller {
         change: PartitionChange<'_>,
     ) -> Result<Option<VersionedRecord>, ApiError> {
         let partition = change.partition;
-        let current = partition
+        let current_factor = partition
             .replicas
             .iter()
             .filter(|id| !partition.removing_replicas.contains(id))
             .count();
-
-        if !allow_replication_factor_change && current != replicas.len() {
+        if !allow_replication_factor_change && current_factor != replicas.len() {
             let text = format!(
-                "The replication factor is changed from {current} to {}",
+                "The replication factor is changed from {current_factor} to {}",
                 replicas.len()
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
         }
 
-        if replicas.len() < current {
+        if replicas.len() < current_factor {
             self.topic_policy.check_replicas(topic, replicas.len())?;
         }
 
         self.check_policy_of_brokers(topic, &partition.replicas, replicas)?;
-        let sorted = |mut ids: Vec<i32>| {
-            ids.sort_unstable();
-            ids
-        };
 
-        let removing = sorted(
-            partition
-                .replicas
-                .iter()
-                .copied()
-                .filter(|id| !replicas.contains(id))
-                .collect(),
-        );
+        let mut removing = partition.replicas.clone();
+        removing.retain(|id| !replicas.contains(id));
+        removing.sort_unstable();
 
-        let is_new =
-            |id: &i32| !partition.replicas.contains(id) || partition.adding_replicas.contains(id);
-        let adding = sorted(replicas.iter().copied().filter(is_new).collect());
+        let mut adding = replicas.to_vec();
+        adding.retain(|id| {
+            !partition.replicas.contains(id) || partition.adding_replicas.contains(id)
+        });
+        adding.sort_unstable();
+
         let all = replicas.iter().chain(&removing).copied().collect();
 
         // Differs: if this change adds or removes nothing, Kafka keeps the list of an earlier
@@ -217,10 +205,8 @@ fn conflicting_partitions(request: &AlterPartitionReassignmentsRequest) -> BTree
     for topic in &request.topics {
         for partition in &topic.partitions {
             let name = (topic.name.as_str(), partition.partition_index);
-            if targets
-                .insert(name, &partition.replicas)
-                .is_some_and(|other| *other != partition.replicas)
-            {
+            let earlier = targets.insert(name, &partition.replicas);
+            if earlier.is_some_and(|other| *other != partition.replicas) {
                 conflicts.insert(name);
             }
         }
@@ -233,41 +219,17 @@ pub fn list_partition_reassignments(
     image: &MetadataImage,
     request: &ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
-    let ongoing = |topic: &TopicImage, indexes: &mut dyn Iterator<Item = i32>| {
-        let partitions = indexes.filter_map(|index| {
-            let partition = topic
-                .partition(index)
-                .filter(|partition| partition.is_reassigning())?;
-            Some(OngoingPartitionReassignment {
-                partition_index: index,
-                replicas: partition.replicas.clone(),
-                adding_replicas: partition.adding_replicas.clone(),
-                removing_replicas: partition.removing_replicas.clone(),
-                ..Default::default()
-            })
-        });
-
-        let partitions: Vec<_> = partitions.collect();
-        (!partitions.is_empty()).then(|| OngoingTopicReassignment {
-            name: topic.name.clone(),
-            partitions,
-            ..Default::default()
-        })
-    };
-
     let topics = match &request.topics {
         None => image
             .topics
             .iter()
-            .filter_map(|topic| ongoing(topic, &mut topic.partitions.keys().copied()))
+            .filter_map(|topic| ongoing_reassignments(topic, topic.partitions.keys().copied()))
             .collect(),
         Some(topics) => topics
             .iter()
             .filter_map(|wanted| {
-                ongoing(
-                    image.topics.topic(&wanted.name)?,
-                    &mut wanted.partition_indexes.iter().copied(),
-                )
+                let topic = image.topics.topic(&wanted.name)?;
+                ongoing_reassignments(topic, wanted.partition_indexes.iter().copied())
             })
             .collect(),
     };
@@ -277,4 +239,30 @@ pub fn list_partition_reassignments(
         error_message: None,
         ..Default::default()
     }
+}
+
+/// Returns the reassignments in progress among a topic's partitions `indexes`, if there are any.
+fn ongoing_reassignments(
+    topic: &TopicImage,
+    indexes: impl Iterator<Item = i32>,
+) -> Option<OngoingTopicReassignment> {
+    let partitions = indexes.filter_map(|index| {
+        let partition = topic
+            .partition(index)
+            .filter(|partition| partition.is_reassigning())?;
+        Some(OngoingPartitionReassignment {
+            partition_index: index,
+            replicas: partition.replicas.clone(),
+            adding_replicas: partition.adding_replicas.clone(),
+            removing_replicas: partition.removing_replicas.clone(),
+            ..Default::default()
+        })
+    });
+
+    let partitions: Vec<_> = partitions.collect();
+    (!partitions.is_empty()).then(|| OngoingTopicReassignment {
+        name: topic.name.clone(),
+        partitions,
+        ..Default::default()
+    })
 }

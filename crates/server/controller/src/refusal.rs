@@ -154,8 +154,8 @@ impl Refuse for AlterUserScramCredentialsRequest {
         let users = self
             .deletions
             .iter()
-            .map(|it| &it.name)
-            .chain(self.upsertions.iter().map(|it| &it.name));
+            .map(|deletion| &deletion.name)
+            .chain(self.upsertions.iter().map(|upsertion| &upsertion.name));
         let users: std::collections::BTreeSet<&String> = users.collect_set();
         let results = users.into_iter().map(|user| {
             alter_user_scram_credentials_response::AlterUserScramCredentialsResult {
@@ -231,7 +231,7 @@ impl Refuse for AlterPartitionReassignmentsRequest {
             partitions: topic
                 .partitions
                 .iter()
-                .map(|it| partition(it.partition_index))
+                .map(|asked| partition(asked.partition_index))
                 .collect(),
             ..Default::default()
         });
@@ -251,7 +251,11 @@ macro_rules! refuse_at_the_top {
         $(
             impl Refuse for $request {
                 fn refuse(&self, code: ErrorCode) -> $response {
-                    $response { error_code: code.code(), $($text: text(code),)? ..Default::default() }
+                    $response {
+                        error_code: code.code(),
+                        $($text: text(code),)?
+                        ..Default::default()
+                    }
                 }
             }
         )*

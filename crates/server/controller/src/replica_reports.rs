@@ -65,6 +65,7 @@ impl LogEnd {
             .as_slice()
             .iter()
             .find(|field| field.tag == LOG_END_TAG)?;
+
         let mut reader = Reader::new(field.data.clone());
         let mut end = LogEnd {
             current_leader_epoch: reader.i32().ok()?,
@@ -178,10 +179,12 @@ impl Controller {
             .topics
             .topic_by_id(topic_id)
             .and_then(|topic| topic.partition(reported.partition_index));
-        let Some(partition) = partition.filter(|it| !it.has_leader() && it.replicas.len() > 1)
+        let Some(partition) =
+            partition.filter(|partition| !partition.has_leader() && partition.replicas.len() > 1)
         else {
             return false;
         };
+
         self.replica_reports.remove(&key);
         let Some(old_directory) = partition
             .directory(broker.id)
@@ -308,12 +311,14 @@ impl Controller {
         if !partition.isr.is_empty() || !partition.elr.is_empty() {
             return None;
         }
+
         let is_last_leader = |candidate: &Candidate<'_>| partition.last_known_elr == [candidate.id];
         let Some(last_leader) = candidates.iter().copied().find(is_last_leader) else {
             // A change of `min.insync.replicas` has cleared it, so any replica may be the best.
             let have_all_reported = candidates.iter().all(|replica| replica.log_end.is_some());
             return most_complete(candidates).filter(|_| have_all_reported);
         };
+
         if !last_leader.is_online || self.awaits_reports(candidates) {
             return None;
         }
@@ -339,9 +344,12 @@ impl Controller {
             let deadline_ms = self.report_deadlines.get(&replica.id);
             deadline_ms.is_some_and(|deadline_ms| self.now_ms < *deadline_ms)
         };
-        let is_missing = |replica: &Candidate<'_>| match replica.is_online {
-            true => replica.log_end.is_none(),
-            false => is_starting(replica),
+        let is_missing = |replica: &Candidate<'_>| {
+            if replica.is_online {
+                replica.log_end.is_none()
+            } else {
+                is_starting(replica)
+            }
         };
         candidates.iter().any(is_starting) && candidates.iter().any(is_missing)
     }
@@ -352,6 +360,7 @@ pub(super) fn are_eligible_replicas_recreated(
     partition: &PartitionRegistration,
     candidates: &[Candidate<'_>],
 ) -> bool {
+    // An election chooses from the first of these sets that is not empty.
     let eligible = [&partition.isr, &partition.elr, &partition.last_known_elr]
         .into_iter()
         .find(|ids| !ids.is_empty());
@@ -366,11 +375,17 @@ pub(super) fn are_eligible_replicas_recreated(
 
 /// Returns the replica with the most complete log, if it is known and online.
 pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
-    let with_records = || candidates.iter().filter(|it| it.may_have_records());
-    let is_known = with_records().count() == 1 || with_records().all(|it| it.log_end.is_some());
+    let with_records = || {
+        candidates
+            .iter()
+            .filter(|replica| replica.may_have_records())
+    };
+    let is_known =
+        with_records().count() == 1 || with_records().all(|replica| replica.log_end.is_some());
+    // Of equal replicas the first one wins, which `max_by_key` would not give.
     let best = candidates
         .iter()
-        .min_by_key(|it| Reverse((it.completeness(), it.is_online)))?;
+        .min_by_key(|replica| Reverse((replica.completeness(), replica.is_online)))?;
     (is_known && best.is_online).then_some(*best)
 }
 
@@ -379,12 +394,15 @@ pub(super) fn most_complete<'a>(candidates: &[Candidate<'a>]) -> Option<Candidat
 /// A replica on Apache Kafka reports no log and may be the best. With such a one, the first that is
 /// not empty wins, as in Kafka, unless a replica is recreated.
 pub(super) fn unclean_leader<'a>(candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
-    let online = candidates.iter().copied().filter(|it| it.is_online);
+    let online = candidates
+        .iter()
+        .copied()
+        .filter(|replica| replica.is_online);
     let have_all_reported = online.clone().all(|replica| replica.log_end.is_some());
 
     if have_all_reported || candidates.iter().any(Candidate::is_recreated) {
-        online.min_by_key(|it| Reverse(it.completeness()))
+        online.min_by_key(|replica| Reverse(replica.completeness()))
     } else {
-        online.min_by_key(|it| !it.may_have_records())
+        online.min_by_key(|replica| !replica.may_have_records())
     }
 }

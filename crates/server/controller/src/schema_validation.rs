@@ -61,6 +61,7 @@ impl ValidationRules {
     }
 }
 
+/// Parses the rule for keys or for values, given the names of its three configs.
 fn parse_rule(
     [switch, strategy, mode]: [&str; 3],
     configs: &BTreeMap<String, String>,
@@ -73,6 +74,7 @@ fn parse_rule(
         )
     };
 
+    // An invalid mode is an error only if validation is enabled.
     let is_full = match text(mode) {
         None | Some("id") => Ok(false),
         Some("full") => Ok(true),
@@ -88,9 +90,10 @@ fn parse_rule(
         None | Some("false") => return Ok(None),
         Some(_) => return Err(invalid(switch, "Expected value to be either true or false")),
     }
-    let strategy = match text(strategy)
-        .map(|class| class.trim_start_matches("io.confluent.kafka.serializers.subject."))
-    {
+
+    let class = text(strategy)
+        .map(|class| class.trim_start_matches("io.confluent.kafka.serializers.subject."));
+    let strategy = match class {
         None | Some("TopicNameStrategy") => Strategy::TopicName,
         Some("RecordNameStrategy") => Strategy::RecordName,
         Some("TopicRecordNameStrategy") => Strategy::TopicRecordName,
@@ -100,6 +103,7 @@ fn parse_rule(
             return Err(invalid(strategy, known));
         }
     };
+
     Ok(Some(Rule {
         strategy,
         is_full: is_full?,
@@ -128,11 +132,12 @@ impl Controller {
         let refuse = |text: String| ApiError::new(ErrorCode::InvalidConfig, text);
         let new = ValidationRules::of(configs).map_err(refuse)?;
         let old = ValidationRules::of(existing).unwrap_or_default();
-        let begins = (new.key.is_some() && old.key.is_none())
+        let enables_validation = (new.key.is_some() && old.key.is_none())
             || (new.value.is_some() && old.value.is_none());
-        if !begins {
+        if !enables_validation {
             return Ok(());
         }
+
         if is_exempt(topic) {
             return Err(refuse(format!(
                 "The records of the internal topic {topic} have no schemas to validate."
@@ -155,7 +160,9 @@ impl Controller {
         {
             return Some(format!("Broker {}", broker.id));
         }
-        let is_able = |id: i32| {
+
+        // A voter that is also a broker was checked above.
+        let can_validate = |id: i32| {
             cluster.broker(id).is_some()
                 || cluster
                     .controllers
@@ -164,7 +171,7 @@ impl Controller {
         };
         self.other_voters
             .iter()
-            .find(|&&id| !is_able(id))
+            .find(|&&id| !can_validate(id))
             .map(|id| format!("Controller {id}"))
     }
 }

@@ -41,6 +41,7 @@ impl Controller {
         &mut self,
         request: &AlterUserScramCredentialsRequest,
     ) -> ControllerResult<AlterUserScramCredentialsResponse> {
+        // The results list the users in order of first mention.
         let mut users: Vec<&str> = Vec::new();
         let mut changes: BTreeMap<&str, Vec<CredentialChange<'_>>> = BTreeMap::new();
         let deletions = request
@@ -61,10 +62,13 @@ impl Controller {
 
         let mut records = Vec::new();
         let results = users.into_iter().map(|user| {
-            let outcome = self
-                .change_credentials(user, &changes[user], request)
-                .map(|changed| records.extend(changed));
-            let error = outcome.err().unwrap_or_else(ApiError::none);
+            let error = match self.change_credentials(user, &changes[user], request) {
+                Ok(changed) => {
+                    records.extend(changed);
+                    ApiError::none()
+                }
+                Err(error) => error,
+            };
             AlterUserScramCredentialsResult {
                 user: user.to_owned(),
                 error_code: error.code.code(),
@@ -113,13 +117,10 @@ impl Controller {
         }
 
         if let Some(store) = &self.user_store {
-            removed.extend(self.user_store_records(
-                store,
-                user,
-                &mechanisms,
-                !added.is_empty(),
-                request,
-            )?);
+            let sets_password = !added.is_empty();
+            let further =
+                self.user_store_records(store, user, &mechanisms, sets_password, request)?;
+            removed.extend(further);
         }
 
         Ok([removed, added].concat())
@@ -146,6 +147,7 @@ impl Controller {
             ));
         };
 
+        let credentials = &self.image.scram.credentials;
         match change {
             CredentialChange::Upsert(upsertion)
                 if upsertion.iterations < known.min_iterations() =>
@@ -156,11 +158,7 @@ impl Controller {
                 unacceptable("Too many iterations")
             }
             CredentialChange::Delete(_)
-                if !self
-                    .image
-                    .scram
-                    .credentials
-                    .contains_key(&(mechanism, name.clone())) =>
+                if !credentials.contains_key(&(mechanism, name.clone())) =>
             {
                 Err(ApiError::new(
                     ErrorCode::ResourceNotFound,

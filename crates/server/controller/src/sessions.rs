@@ -75,11 +75,14 @@ impl Sessions {
             last_contact_ms: None,
             handover_ms: None,
         });
+
         session.fenced = fenced;
         if !fenced && session.last_contact_ms.is_none() {
             session.last_contact_ms = Some(now_ms);
         }
+
         if shutting_down && session.controlled_shutdown_offset < 0 {
+            // The offset is unknown, and 0 only marks the broker as shutting down.
             session.controlled_shutdown_offset = 0;
         }
         if !shutting_down {

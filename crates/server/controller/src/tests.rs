@@ -1607,26 +1607,38 @@ fn an_isr_is_refused_as_kafka_refuses_it() {
         assert_eq!(wanted.submit(&mut cluster), (code, Vec::new()));
         assert_eq!(cluster.partition("a", 0).isr, [1, 2]);
     };
-    refused(&|it| it.leader_epoch += 1, ErrorCode::NotController);
-    refused(&|it| it.partition_epoch += 1, ErrorCode::NotController);
-    refused(&|it| it.leader_epoch -= 1, ErrorCode::FencedLeaderEpoch);
-    refused(&|it| it.broker_id = 2, ErrorCode::InvalidRequest);
+    refused(&|change| change.leader_epoch += 1, ErrorCode::NotController);
     refused(
-        &|it| it.partition_epoch -= 1,
+        &|change| change.partition_epoch += 1,
+        ErrorCode::NotController,
+    );
+    refused(
+        &|change| change.leader_epoch -= 1,
+        ErrorCode::FencedLeaderEpoch,
+    );
+    refused(&|change| change.broker_id = 2, ErrorCode::InvalidRequest);
+    refused(
+        &|change| change.partition_epoch -= 1,
         ErrorCode::InvalidUpdateVersion,
     );
 
-    refused(&|it| it.isr.push((4, -1)), ErrorCode::InvalidRequest);
-    refused(&|it| it.isr.push((1, -1)), ErrorCode::InvalidRequest);
     refused(
-        &|it| it.isr.retain(|&(id, _)| id != 1),
+        &|change| change.isr.push((4, -1)),
         ErrorCode::InvalidRequest,
     );
     refused(
-        &|it| it.leader_recovery_state = 1,
+        &|change| change.isr.push((1, -1)),
         ErrorCode::InvalidRequest,
     );
-    refused(&|it| it.isr[2].1 -= 1, ErrorCode::IneligibleReplica);
+    refused(
+        &|change| change.isr.retain(|&(id, _)| id != 1),
+        ErrorCode::InvalidRequest,
+    );
+    refused(
+        &|change| change.leader_recovery_state = 1,
+        ErrorCode::InvalidRequest,
+    );
+    refused(&|change| change.isr[2].1 -= 1, ErrorCode::IneligibleReplica);
 }
 
 #[test]

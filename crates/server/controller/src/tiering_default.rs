@@ -14,40 +14,43 @@ impl Controller {
     pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut BTreeMap<String, String>) {
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));
         let cluster = self.configs_of(&ConfigResource::broker_default());
-        if self.topic_policy.tiers_new_topics([broker, cluster])
-            && !topic.starts_with("__")
-            && !configs.contains_key(REMOTE_STORAGE_ENABLE)
+        if !self.topic_policy.tiers_new_topics(broker, cluster)
+            || topic.starts_with("__")
+            || configs.contains_key(REMOTE_STORAGE_ENABLE)
         {
-            let policy = self
-                .schema
-                .effective_topic_value(CLEANUP_POLICY, configs, broker, cluster)
-                .unwrap_or_default();
-            if !policy.contains("compact") {
-                configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
+            return;
+        }
 
-                // Tiering is implicit here, so a retention below the default local retention must
-                // stay valid.
-                for (whole, local) in [
-                    ("retention.ms", "local.retention.ms"),
-                    ("retention.bytes", "local.retention.bytes"),
-                ] {
-                    let limit = |name: &str| {
-                        self.schema
-                            .effective_topic_value(name, configs, broker, cluster)?
-                            .trim()
-                            .parse::<i64>()
-                            .ok()
-                    };
+        let policy = self
+            .schema
+            .effective_topic_value(CLEANUP_POLICY, configs, broker, cluster)
+            .unwrap_or_default();
+        if policy.contains("compact") {
+            return;
+        }
+        configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
 
-                    if limit(whole)
-                        .zip(limit(local))
-                        .is_some_and(|(whole, local)| whole >= 0 && (local == -1 || local > whole))
-                    {
-                        configs
-                            .entry(local.to_owned())
-                            .or_insert_with(|| "-2".to_owned());
-                    }
-                }
+        // Tiering is implicit here, so a retention below the default local retention must stay
+        // valid.
+        for (total_name, local_name) in [
+            ("retention.ms", "local.retention.ms"),
+            ("retention.bytes", "local.retention.bytes"),
+        ] {
+            let limit = |name: &str| {
+                let value = self
+                    .schema
+                    .effective_topic_value(name, configs, broker, cluster)?;
+                value.trim().parse::<i64>().ok()
+            };
+            let (Some(total), Some(local)) = (limit(total_name), limit(local_name)) else {
+                continue;
+            };
+
+            // -1 is unlimited, and a local retention of -2 equals the total one.
+            if total >= 0 && (local == -1 || local > total) {
+                configs
+                    .entry(local_name.to_owned())
+                    .or_insert_with(|| "-2".to_owned());
             }
         }
     }
@@ -67,24 +70,18 @@ impl Controller {
             return;
         }
 
-        let mut configs = current.clone();
-        for record in records.iter() {
-            let MetadataRecord::Config(change) = &record.record else {
-                continue;
-            };
-            match &change.value {
-                Some(value) => configs.insert(change.name.clone(), value.clone()),
-                None => configs.remove(&change.name),
-            };
-        }
-
+        let mut configs = self.configs_after(resource, records);
         self.maybe_tier_new_topic(&resource.name, &mut configs);
+
         let is_kept = |name: &str| {
             configs
                 .get(name)
                 .zip(current.get(name))
                 .is_some_and(|(new, old)| new.eq_ignore_ascii_case(old.trim()))
         };
-        records.retain(|it| !matches!(&it.record, MetadataRecord::Config(change) if change.value.is_none() && is_kept(&change.name)));
+        records.retain(|record| match &record.record {
+            MetadataRecord::Config(change) if change.value.is_none() => !is_kept(&change.name),
+            _ => true,
+        });
     }
 }

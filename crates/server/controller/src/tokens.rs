@@ -58,11 +58,12 @@ pub struct TokenSweep {
 impl<Q: Refuse> TokenOperation<Q> {
     /// Returns now plus `requested_ms`, capped at `longest_ms`. Zero or less requests the maximum.
     fn period_end_ms(&self, requested_ms: i64, longest_ms: i64) -> i64 {
-        self.now_ms.saturating_add(if requested_ms > 0 {
+        let period_ms = if requested_ms > 0 {
             requested_ms.min(longest_ms)
         } else {
             longest_ms
-        })
+        };
+        self.now_ms.saturating_add(period_ms)
     }
 
     fn check_renewer(&self, token: &DelegationToken) -> Result<(), ErrorCode> {
@@ -82,6 +83,7 @@ impl<Q: Refuse> TokenOperation<Q> {
         }
     }
 
+    /// Returns the record and response of `decision`, or the request's error response if it fails.
     fn decide(
         &self,
         decision: impl FnOnce() -> Result<(VersionedRecord, Q::Response), ErrorCode>,
@@ -148,18 +150,15 @@ impl Controller {
             let token = self.find_token(self.token_key(operation)?, &operation.request.hmac)?;
             operation.check_unexpired(token)?;
             operation.check_renewer(token)?;
-            let (record, expiry_timestamp_ms) = update_expiry(
-                token,
-                operation
-                    .period_end_ms(operation.request.renew_period_ms, operation.renew_period_ms),
-            );
-            Ok((
-                record,
-                RenewDelegationTokenResponse {
-                    expiry_timestamp_ms,
-                    ..Default::default()
-                },
-            ))
+
+            let wanted_ms = operation
+                .period_end_ms(operation.request.renew_period_ms, operation.renew_period_ms);
+            let (record, expiry_timestamp_ms) = update_expiry(token, wanted_ms);
+            let response = RenewDelegationTokenResponse {
+                expiry_timestamp_ms,
+                ..Default::default()
+            };
+            Ok((record, response))
         })
     }
 
@@ -171,6 +170,7 @@ impl Controller {
         operation.decide(|| {
             let token = self.find_token(self.token_key(operation)?, &operation.request.hmac)?;
             operation.check_renewer(token)?;
+
             let (record, expiry_timestamp_ms) = match operation.request.expiry_time_period_ms {
                 ..0 => (removal_record(token), operation.now_ms),
                 period_ms => {
@@ -178,13 +178,11 @@ impl Controller {
                     update_expiry(token, operation.now_ms.saturating_add(period_ms))
                 }
             };
-            Ok((
-                record,
-                ExpireDelegationTokenResponse {
-                    expiry_timestamp_ms,
-                    ..Default::default()
-                },
-            ))
+            let response = ExpireDelegationTokenResponse {
+                expiry_timestamp_ms,
+                ..Default::default()
+            };
+            Ok((record, response))
         })
     }
 
@@ -258,21 +256,17 @@ fn has_expired(token: &DelegationToken, now_ms: i64) -> bool {
 /// Returns the update record and the new expiry time, capped at the token's maximum lifetime.
 fn update_expiry(token: &DelegationToken, wanted_ms: i64) -> (VersionedRecord, i64) {
     let expiration_timestamp_ms = wanted_ms.min(token.max_timestamp_ms);
-    (
-        token_record(&DelegationToken {
-            expiration_timestamp_ms,
-            ..token.clone()
-        }),
+    let updated = DelegationToken {
         expiration_timestamp_ms,
-    )
+        ..token.clone()
+    };
+    (token_record(&updated), expiration_timestamp_ms)
 }
 
 fn removal_record(token: &DelegationToken) -> VersionedRecord {
-    VersionedRecord::new(
-        RemoveDelegationTokenRecord {
-            token_id: token.token_id.clone(),
-            ..Default::default()
-        },
-        0,
-    )
+    let record = RemoveDelegationTokenRecord {
+        token_id: token.token_id.clone(),
+        ..Default::default()
+    };
+    VersionedRecord::new(record, 0)
 }

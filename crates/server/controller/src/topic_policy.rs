@@ -127,17 +127,16 @@ impl TopicPolicy {
             return;
         };
 
-        for alternative in
-            split_alternatives(rule.line.split_once('=').map_or("", |(_, text)| text))
-        {
+        let text = rule.line.split_once('=').map_or("", |(_, text)| text);
+        for alternative in split_alternatives(text) {
             let Ok(pattern) = Pattern::whole(alternative) else {
                 continue;
             };
-            if !image
+            let has_match = image
                 .topics
                 .iter()
-                .any(|topic| pattern.is_match(topic.name.as_str()).unwrap_or(true))
-            {
+                .any(|topic| pattern.is_match(topic.name.as_str()).unwrap_or(true));
+            if !has_match {
                 warn!(
                     "'{alternative}' in {PROTECTED_TOPICS_CONFIG} protects no topic; it is a \
                      regular expression that must match the whole name"
@@ -154,11 +153,15 @@ impl TopicPolicy {
         self.min_isr.is_some() || self.protected.is_some() || self.can_tier
     }
 
-    /// Resolves `log.remote.storage.enable` with the per-broker and cluster-wide `dynamic` configs.
-    pub(super) fn tiers_new_topics(&self, dynamic: [&BTreeMap<String, String>; 2]) -> bool {
-        let set = dynamic
-            .iter()
-            .find_map(|configs| configs.get(LOG_REMOTE_STORAGE_ENABLE));
+    /// Resolves `log.remote.storage.enable` with the per-broker and cluster-wide dynamic configs.
+    pub(super) fn tiers_new_topics(
+        &self,
+        broker: &BTreeMap<String, String>,
+        cluster: &BTreeMap<String, String>,
+    ) -> bool {
+        let set = broker
+            .get(LOG_REMOTE_STORAGE_ENABLE)
+            .or_else(|| cluster.get(LOG_REMOTE_STORAGE_ENABLE));
         if set.is_some() {
             is_true(set)
         } else {
@@ -216,11 +219,11 @@ impl TopicPolicy {
 
     /// A leader caps `min.insync.replicas` at the number of replicas, so that rule applies too.
     pub(super) fn check_replicas(&self, topic: &str, replicas: usize) -> Result<(), ApiError> {
-        match [&self.min_isr, &self.min_replicas]
+        let strictest = [&self.min_isr, &self.min_replicas]
             .into_iter()
             .flatten()
-            .max_by_key(|rule| rule.value)
-        {
+            .max_by_key(|rule| rule.value);
+        match strictest {
             Some(rule) if replicas < rule.value && !self.is_exempt(topic) => rule.refuse(
                 topic,
                 &format!("needs a higher replication factor than {replicas}"),
@@ -266,6 +269,7 @@ pub fn warnings_for_file(text: &str) -> Vec<String> {
             ));
         }
 
+        // Look for a class such as `\d` among the backslashes that are not doubled.
         let is_class = |escaped: &str| escaped.starts_with(['d', 'D', 'w', 'W', 'S', 'p', 'Q']);
         if values().any(|value| value.replace(r"\\", "").split('\\').skip(1).any(is_class)) {
             warnings.push(format!(
@@ -280,10 +284,15 @@ pub fn warnings_for_file(text: &str) -> Vec<String> {
 /// Splits a pattern at each `|` outside brackets. A case-insensitive pattern is not split, because
 /// its flag also applies to the later alternatives.
 fn split_alternatives(text: &str) -> impl Iterator<Item = &str> {
-    let mut depth = i32::from(text.contains("(?i)"));
+    let is_case_insensitive = text.contains("(?i)");
+    // Starting inside a bracket keeps the pattern whole.
+    let mut depth = if is_case_insensitive { 1 } else { 0 };
     text.split(move |character: char| {
-        depth +=
-            i32::from(matches!(character, '(' | '[')) - i32::from(matches!(character, ')' | ']'));
+        match character {
+            '(' | '[' => depth += 1,
+            ')' | ']' => depth -= 1,
+            _ => {}
+        }
         character == '|' && depth == 0
     })
 }
@@ -324,6 +333,7 @@ fn parse_pattern(text: &str) -> Result<Pattern, String> {
             _ => {}
         }
     }
+
     if text.split(['|', ')', '$']).any(ends_in_wildcard) {
         return Err("* repeats only the character before it; write .* for any text".to_owned());
     }

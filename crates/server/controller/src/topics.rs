@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::metadata::image::{
-    ConfigResource, LeaderRecoveryState, PartitionRegistration, directory,
+    ConfigResource, LeaderRecoveryState, PartitionRegistration, TopicImage, directory,
 };
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::topic::CommitRestoreRequest;
@@ -32,13 +32,11 @@ use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, apply_quota
 /// The maximum number of partitions that one CreateTopics request may create.
 const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
 
-/// The error text for a request that would need more records than one batch may contain.
-pub(super) const TOO_LARGE_MESSAGE: &str = "Unable to perform excessively large batch operation.";
-
 /// Caches the previous topic's response configs, which are usually the same within a request.
 #[derive(Default)]
 struct ResponseConfigCache {
-    is_of: Option<BTreeMap<String, String>>,
+    /// The topic's own configs, from which `configs` were computed.
+    overrides: Option<BTreeMap<String, String>>,
     configs: Vec<CreatableTopicConfigs>,
 }
 
@@ -49,14 +47,7 @@ impl Controller {
         request: &CreateTopicsRequest,
         quota: &mut dyn FnMut(usize) -> bool,
     ) -> ControllerResult<CreateTopicsResponse> {
-        let mut seen = BTreeSet::new();
-        let mut duplicates = BTreeSet::new();
-        for topic in &request.topics {
-            if !seen.insert(topic.name.as_str()) {
-                duplicates.insert(topic.name.as_str());
-            }
-        }
-
+        let duplicates = find_duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
         let wanted: Vec<&CreatableTopic> = request
             .topics
             .iter()
@@ -67,61 +58,26 @@ impl Controller {
             .collect();
 
         let mut records = Vec::new();
-        let too_many = self.planned_partitions(&wanted) > MAX_PARTITIONS_PER_REQUEST;
-        let mut topics: Vec<CreatableTopicResult> = Vec::with_capacity(request.topics.len());
-        let mut shown = ResponseConfigCache::default();
-        let accepted = PendingConfigs::default();
-
-        // Differs: Kafka compares a name only with existing topics, so one request can create two
-        // topics whose names collide.
-        let mut created_names: BTreeMap<String, &str> = BTreeMap::new();
-        for topic in wanted {
-            let normalized = topic_name::without_dots(&topic.name);
-            let created = match created_names.get(&normalized) {
-                _ if too_many => Err(ApiError::new(
-                    ErrorCode::PolicyViolation,
-                    "Excessively large number of partitions per request.",
-                )),
-                Some(colliding) => Err(name_collision_error(&topic.name, colliding)),
-                None => self
-                    .check_case_collision(&topic.name, &created_names)
-                    .and_then(|()| {
-                        self.create_topic(topic, quota, &mut records, &mut shown, &accepted)
-                    }),
-            };
-
-            if created.is_ok() {
-                created_names.insert(normalized, &topic.name);
-            }
-            topics.push(created.unwrap_or_else(|error| failed(&topic.name, error)));
-        }
-
+        let mut topics = self.create_distinct_topics(&wanted, quota, &mut records);
         if records.len() > MAX_RECORDS_PER_OPERATION {
             records.clear();
-            let refused = ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE);
-            topics
-                .iter_mut()
-                .for_each(|topic| *topic = failed(&topic.name, refused.clone()));
+            for topic in &mut topics {
+                *topic = failed(&topic.name, ApiError::too_large());
+            }
         }
 
-        for name in duplicates {
-            topics.push(failed(
-                name,
-                ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."),
-            ));
+        for name in &duplicates {
+            let error = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
+            topics.push(failed(name, error));
         }
 
-        if seen.contains(topic_name::CLUSTER_METADATA)
-            && !topics
-                .iter()
-                .any(|topic| topic.name == topic_name::CLUSTER_METADATA)
+        let internal = topic_name::CLUSTER_METADATA;
+        if request.topics.iter().any(|topic| topic.name == internal)
+            && !duplicates.contains(internal)
         {
-            let text = format!(
-                "Creation of internal topic {} is prohibited.",
-                topic_name::CLUSTER_METADATA
-            );
+            let text = format!("Creation of internal topic {internal} is prohibited.");
             topics.push(failed(
-                topic_name::CLUSTER_METADATA,
+                internal,
                 ApiError::new(ErrorCode::InvalidRequest, text),
             ));
         }
@@ -139,6 +95,47 @@ impl Controller {
         }
     }
 
+    /// Adds the records of topics with distinct names, and returns a result for each.
+    fn create_distinct_topics(
+        &mut self,
+        topics: &[&CreatableTopic],
+        quota: &mut dyn FnMut(usize) -> bool,
+        records: &mut Vec<VersionedRecord>,
+    ) -> Vec<CreatableTopicResult> {
+        if self.planned_partitions(topics) > MAX_PARTITIONS_PER_REQUEST {
+            let text = "Excessively large number of partitions per request.";
+            let error = ApiError::new(ErrorCode::PolicyViolation, text);
+            return topics
+                .iter()
+                .map(|topic| failed(&topic.name, error.clone()))
+                .collect();
+        }
+
+        let mut results = Vec::with_capacity(topics.len());
+        let mut cache = ResponseConfigCache::default();
+        let accepted = PendingConfigs::default();
+
+        // Differs: Kafka compares a name only with existing topics, so one request can create two
+        // topics whose names collide.
+        let mut created_names: BTreeMap<String, &str> = BTreeMap::new();
+        for topic in topics {
+            let normalized = topic_name::without_dots(&topic.name);
+            let created = match created_names.get(&normalized) {
+                Some(colliding) => Err(name_collision_error(&topic.name, colliding)),
+                None => self
+                    .check_case_collision(&topic.name, &created_names)
+                    .and_then(|()| self.create_topic(topic, quota, records, &mut cache, &accepted)),
+            };
+
+            if created.is_ok() {
+                created_names.insert(normalized, &topic.name);
+            }
+            results.push(created.unwrap_or_else(|error| failed(&topic.name, error)));
+        }
+
+        results
+    }
+
     /// Rejects names that differ only in case. Differs: Kafka lets such topics share a directory.
     fn check_case_collision(
         &self,
@@ -148,6 +145,7 @@ impl Controller {
         if !self.ignores_case || self.image.topics.topic(name).is_some() {
             return Ok(());
         }
+
         let existing = self.image.topics.iter().map(|topic| &*topic.name);
         let mut others = existing
             .chain(created_names.values().copied())
@@ -155,6 +153,7 @@ impl Controller {
         let Some(other) = others.find(|other| other.eq_ignore_ascii_case(name)) else {
             return Ok(());
         };
+
         let text = format!(
             "Topic '{name}' would share its files with '{other}', because the file system ignores \
              case; choose another name."
@@ -198,76 +197,38 @@ impl Controller {
         topic: &CreatableTopic,
         quota: &mut dyn FnMut(usize) -> bool,
         records: &mut Vec<VersionedRecord>,
-        shown: &mut ResponseConfigCache,
+        cache: &mut ResponseConfigCache,
         accepted: &PendingConfigs,
     ) -> Result<CreatableTopicResult, ApiError> {
-        if self.image.topics.topic(&topic.name).is_some() {
-            let text = format!("Topic '{}' already exists.", topic.name);
-            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
-        }
+        self.validate_new_name(&topic.name)?;
 
-        if topic_name::has_collision_characters(&topic.name)
-            && let Some(colliding) = self
-                .collisions
-                .get(&topic_name::without_dots(&topic.name))
-                .and_then(BTreeSet::first)
-        {
-            return Err(name_collision_error(&topic.name, colliding));
-        }
-
-        topic_name::validate(&topic.name)
-            .map_err(|reason| ApiError::new(ErrorCode::InvalidTopicException, reason))?;
-
-        let mut configs = BTreeMap::new();
-
-        let without_value: Vec<&str> = topic
-            .configs
-            .iter()
-            .filter(|config| config.value.is_none())
-            .map(|config| config.name.as_str())
-            .collect();
-        if !without_value.is_empty() {
-            let text = format!(
-                "Null value not supported for topic configs: {}",
-                without_value.join(",")
-            );
-            return Err(ApiError::new(ErrorCode::InvalidConfig, text));
-        }
-
-        for config in &topic.configs {
-            configs.insert(
-                config.name.clone(),
-                config.value.clone().unwrap_or_default(),
-            );
-        }
-
+        let mut configs = requested_configs(topic)?;
         self.maybe_tier_new_topic(&topic.name, &mut configs);
         let restore = configs.remove(CommitRestoreRequest::CONFIG);
         let resource = ConfigResource::topic(&topic.name);
         let config_records = self.new_topic_config_records(&resource, &configs)?;
+
         let mut partitions = self.new_partitions(topic)?;
-        let old_id = restore
+        let restored_id = restore
             .map(|commit| self.resume_deleted_partitions(&commit, &mut partitions))
             .transpose()?;
+
         self.topic_policy.check_name(&topic.name)?;
         self.topic_policy
             .check_partitions(&topic.name, partitions.len())?;
-        self.topic_policy.check_replicas(
-            &topic.name,
-            partitions
-                .first()
-                .map_or(0, |partition| partition.replicas.len()),
-        )?;
-
+        let replicas = partitions
+            .first()
+            .map_or(0, |partition| partition.replicas.len());
+        self.topic_policy.check_replicas(&topic.name, replicas)?;
         self.check_policy_of_new_configs(&topic.name, &configs, accepted)?;
         apply_quota(quota, partitions.len())?;
 
-        let topic_id = old_id.unwrap_or_else(|| Uuid::random(&mut self.random));
+        let topic_id = restored_id.unwrap_or_else(|| Uuid::random(&mut self.random));
 
-        if shown.is_of.as_ref() != Some(&configs) {
-            *shown = ResponseConfigCache {
+        if cache.overrides.as_ref() != Some(&configs) {
+            *cache = ResponseConfigCache {
                 configs: self.response_configs(&configs),
-                is_of: Some(configs),
+                overrides: Some(configs),
             };
         }
 
@@ -280,25 +241,41 @@ impl Controller {
             replication_factor: partitions
                 .first()
                 .map_or(-1, |partition| partition.replicas.len() as i16),
-            configs: Some(shown.configs.clone()),
+            configs: Some(cache.configs.clone()),
             ..Default::default()
         };
 
-        records.push(VersionedRecord::new(
-            TopicRecord {
-                name: topic.name.clone(),
-                topic_id,
-                ..Default::default()
-            },
-            0,
-        ));
-
+        let record = TopicRecord {
+            name: topic.name.clone(),
+            topic_id,
+            ..Default::default()
+        };
+        records.push(VersionedRecord::new(record, 0));
         records.extend(config_records);
         for (index, partition) in partitions.iter().enumerate() {
             records.push(self.partition_record(topic_id, index as i32, partition));
         }
 
         Ok(result)
+    }
+
+    fn validate_new_name(&self, name: &str) -> Result<(), ApiError> {
+        if self.image.topics.topic(name).is_some() {
+            let text = format!("Topic '{name}' already exists.");
+            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
+        }
+
+        if topic_name::has_collision_characters(name)
+            && let Some(colliding) = self
+                .collisions
+                .get(&topic_name::without_dots(name))
+                .and_then(BTreeSet::first)
+        {
+            return Err(name_collision_error(name, colliding));
+        }
+
+        topic_name::validate(name)
+            .map_err(|reason| ApiError::new(ErrorCode::InvalidTopicException, reason))
     }
 
     /// Returns a new topic's partitions, with manual or automatic replica assignment.
@@ -327,15 +304,16 @@ impl Controller {
             -1 => self.schema.default_replication_factor(),
             factor => factor,
         };
+
         let refuse = |reason: String| {
             let text = format!("Unable to replicate the partition {factor} time(s): {reason}");
             ApiError::new(ErrorCode::InvalidReplicationFactor, text)
         };
         let placements = self.place(count.max(0) as usize, factor).map_err(refuse)?;
-        let placed = placements
+        let placed: Option<Vec<_>> = placements
             .into_iter()
-            .map(|replicas| self.new_partition(replicas));
-        let placed: Option<Vec<PartitionRegistration>> = placed.collect();
+            .map(|replicas| self.new_partition(replicas))
+            .collect();
         placed.ok_or_else(|| {
             refuse("All brokers are currently fenced or in controlled shutdown.".to_owned())
         })
@@ -374,10 +352,10 @@ impl Controller {
             );
         }
 
-        if (0..)
+        let has_gap = (0..)
             .zip(partitions.keys())
-            .any(|(expected, &index)| expected != index)
-        {
+            .any(|(expected, &index)| expected != index);
+        if has_gap {
             let text = "partitions should be a consecutive 0-based integer sequence";
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
         }
@@ -427,12 +405,8 @@ impl Controller {
 
     /// Returns a new replica's directory, which is known only if the broker has just one.
     pub(super) fn default_directory(&self, broker_id: i32) -> Uuid {
-        match self
-            .image
-            .cluster
-            .broker(broker_id)
-            .map(|broker| broker.directories.as_slice())
-        {
+        let broker = self.image.cluster.broker(broker_id);
+        match broker.map(|broker| broker.directories.as_slice()) {
             Some([only]) => *only,
             Some([]) => directory::MIGRATING,
             _ => directory::UNASSIGNED,
@@ -517,13 +491,7 @@ impl Controller {
         request: &CreatePartitionsRequest,
         quota: &mut dyn FnMut(usize) -> bool,
     ) -> ControllerResult<CreatePartitionsResponse> {
-        let mut seen = BTreeSet::new();
-        let mut duplicates = BTreeSet::new();
-        for topic in &request.topics {
-            if !seen.insert(topic.name.as_str()) {
-                duplicates.insert(topic.name.as_str());
-            }
-        }
+        let duplicates = find_duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
 
         let result = |name: &str, error: ApiError| CreatePartitionsTopicResult {
             name: name.to_owned(),
@@ -548,10 +516,9 @@ impl Controller {
             .iter()
             .filter(|topic| !duplicates.contains(topic.name.as_str()))
         {
-            let added = self.add_partitions(topic, quota);
-            let error = match added {
+            let error = match self.add_partitions(topic, quota) {
                 Ok(added) if records.len() + added.len() > MAX_RECORDS_PER_OPERATION => {
-                    ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)
+                    ApiError::too_large()
                 }
                 Ok(added) => {
                     records.extend(added);
@@ -588,6 +555,64 @@ impl Controller {
             .cloned()
             .ok_or_else(unknown)?;
         let current = topic.partition_count() as i32;
+        let additional = self.validate_new_count(wanted, current)?;
+        apply_quota(quota, additional)?;
+
+        let Some((_, first)) = topic.partitions.first_key_value() else {
+            return Err(ApiError::bare(ErrorCode::UnknownServerError));
+        };
+
+        // Differs: Kafka also counts the replicas that a reassignment is removing.
+        let replication_factor = first
+            .replicas
+            .iter()
+            .filter(|id| !first.removing_replicas.contains(id))
+            .count();
+
+        let mut records = Vec::with_capacity(additional);
+        let mut new_brokers = BTreeSet::<i32>::new();
+        if let Some(assignments) = &wanted.assignments {
+            for (assignment, index) in assignments.iter().zip(current..) {
+                self.validate_assignment(&assignment.broker_ids, Some(replication_factor))?;
+                let partition = self.assigned_partition(index, &assignment.broker_ids)?;
+                new_brokers.extend(&partition.replicas);
+                records.push(self.partition_record(topic.id, index, &partition));
+            }
+        } else {
+            let refuse = |text: String| ApiError::new(ErrorCode::InvalidReplicationFactor, text);
+            let placements = self
+                .place(additional, replication_factor as i16)
+                .map_err(refuse)?;
+            for (replicas, index) in placements.into_iter().zip(current..) {
+                let Some(partition) = self.new_partition(replicas) else {
+                    return Err(refuse(format!(
+                        "Unable to replicate the partition {replication_factor} time(s): All \
+                         brokers are currently fenced or in controlled shutdown."
+                    )));
+                };
+                new_brokers.extend(&partition.replicas);
+                records.push(self.partition_record(topic.id, index, &partition));
+            }
+        }
+
+        let mut current_brokers = BTreeSet::<i32>::new();
+        for partition in topic.partitions.values() {
+            current_brokers.extend(&partition.replicas);
+        }
+        self.check_policy_of_brokers(
+            &wanted.name,
+            &Vec::from_iter(current_brokers),
+            &Vec::from_iter(new_brokers),
+        )?;
+        Ok(records)
+    }
+
+    /// Checks that a topic may grow from `current` partitions, and returns how many it gains.
+    fn validate_new_count(
+        &self,
+        wanted: &CreatePartitionsTopic,
+        current: i32,
+    ) -> Result<usize, ApiError> {
         if wanted.count == current {
             let text = format!("Topic already has {current} partition(s).");
             return Err(ApiError::new(ErrorCode::InvalidPartitions, text));
@@ -619,58 +644,10 @@ impl Controller {
         self.topic_policy
             .check_partitions(&wanted.name, wanted.count as usize)?;
         if additional > MAX_RECORDS_PER_OPERATION {
-            return Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE));
+            return Err(ApiError::too_large());
         }
 
-        apply_quota(quota, additional)?;
-        let Some((_, first)) = topic.partitions.first_key_value() else {
-            return Err(ApiError::bare(ErrorCode::UnknownServerError));
-        };
-
-        // Differs: Kafka also counts the replicas that a reassignment is removing.
-        let replication_factor = first
-            .replicas
-            .iter()
-            .filter(|id| !first.removing_replicas.contains(id))
-            .count();
-        let mut records = Vec::with_capacity(additional);
-        let mut brokers = BTreeSet::<i32>::new();
-
-        if let Some(assignments) = &wanted.assignments {
-            for (assignment, index) in assignments.iter().zip(current..) {
-                self.validate_assignment(&assignment.broker_ids, Some(replication_factor))?;
-                let partition = self.assigned_partition(index, &assignment.broker_ids)?;
-                brokers.extend(&partition.replicas);
-                records.push(self.partition_record(topic.id, index, &partition));
-            }
-        } else {
-            let refuse = |text: String| ApiError::new(ErrorCode::InvalidReplicationFactor, text);
-            let placements = self
-                .place(additional, replication_factor as i16)
-                .map_err(refuse)?;
-            for (replicas, index) in placements.into_iter().zip(current..) {
-                let Some(partition) = self.new_partition(replicas) else {
-                    return Err(refuse(format!(
-                        "Unable to replicate the partition {replication_factor} time(s): All \
-                         brokers are currently fenced or in controlled shutdown."
-                    )));
-                };
-                brokers.extend(&partition.replicas);
-                records.push(self.partition_record(topic.id, index, &partition));
-            }
-        }
-
-        let mut present = BTreeSet::<i32>::new();
-        topic
-            .partitions
-            .values()
-            .for_each(|partition| present.extend(&partition.replicas));
-        self.check_policy_of_brokers(
-            &wanted.name,
-            &Vec::from_iter(present),
-            &Vec::from_iter(brokers),
-        )?;
-        Ok(records)
+        Ok(additional)
     }
 
     /// Handles DeleteTopics, by name or id. Source: `ReplicationControlManager.deleteTopics`.
@@ -683,103 +660,31 @@ impl Controller {
         request: &DeleteTopicsRequest,
         quota: &mut dyn FnMut(usize) -> bool,
     ) -> ControllerResult<DeleteTopicsResponse> {
-        let mut responses: Vec<DeletableTopicResult> = Vec::new();
-        let mut respond = |name: Option<&str>, id: Uuid, error: ApiError| {
-            responses.push(DeletableTopicResult {
-                name: name.map(str::to_owned),
-                topic_id: id,
-                error_code: error.code.code(),
-                error_message: error.message,
-                ..Default::default()
-            });
-        };
+        let mut responses = Vec::new();
+        let topics = self.find_topics_to_delete(request, &mut responses);
 
-        let invalid = |text: &str| ApiError::new(ErrorCode::InvalidRequest, text);
-        let mut names: Vec<&str> = request.topic_names.iter().map(String::as_str).collect();
-        let mut ids: Vec<Uuid> = Vec::new();
-        for topic in &request.topics {
-            match &topic.name {
-                None if topic.topic_id.is_zero() => respond(
-                    None,
-                    Uuid::ZERO,
-                    invalid("Neither topic name nor id were specified."),
-                ),
-                None => ids.push(topic.topic_id),
-                Some(name) if topic.topic_id.is_zero() => names.push(name),
-                Some(name) => respond(
-                    Some(name),
-                    topic.topic_id,
-                    invalid("You may not specify both topic name and topic id."),
-                ),
-            }
-        }
-
-        let (names, duplicate_names) = split_duplicates(&names);
-        let (ids, duplicate_ids) = split_duplicates(&ids);
-        duplicate_names
-            .iter()
-            .for_each(|name| respond(Some(name), Uuid::ZERO, invalid("Duplicate topic name.")));
-        duplicate_ids
-            .iter()
-            .for_each(|&id| respond(None, id, invalid("Duplicate topic id.")));
-
-        let mut doomed: Vec<(String, Uuid)> = Vec::new();
-        for id in ids {
-            match self.image.topics.topic_by_id(id) {
-                Some(topic) => doomed.push((topic.name.clone(), id)),
-                None => respond(None, id, ApiError::generic(ErrorCode::UnknownTopicId)),
-            }
-        }
-
-        for name in names {
-            let Some(topic) = self.image.topics.topic(name) else {
-                respond(
-                    Some(name),
-                    Uuid::ZERO,
-                    ApiError::generic(ErrorCode::UnknownTopicOrPartition),
-                );
-                continue;
-            };
-
-            let before = doomed.len();
-            doomed.retain(|(_, id)| *id != topic.id);
-
-            if doomed.len() < before || duplicate_ids.contains(&topic.id) {
-                respond(
-                    Some(name),
-                    topic.id,
-                    invalid("The provided topic name maps to an ID that was already supplied."),
-                );
+        let mut records = Vec::with_capacity(topics.len());
+        for topic in topics {
+            let allowed = if records.len() >= MAX_RECORDS_PER_OPERATION {
+                Err(ApiError::too_large())
             } else {
-                doomed.push((topic.name.clone(), topic.id));
-            }
-        }
-
-        let mut records = Vec::with_capacity(doomed.len());
-        for (name, id) in &doomed {
-            let partitions = self
-                .image
-                .topics
-                .topic_by_id(*id)
-                .map_or(0, |topic| topic.partition_count());
-            let allowed = match records.len() < MAX_RECORDS_PER_OPERATION {
-                true => self
-                    .topic_policy
-                    .check_destructive_change(name, "it cannot be deleted")
-                    .and_then(|()| apply_quota(quota, partitions)),
-                false => Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)),
+                self.topic_policy
+                    .check_destructive_change(&topic.name, "it cannot be deleted")
+                    .and_then(|()| apply_quota(quota, topic.partition_count()))
             };
 
             if allowed.is_ok() {
-                records.push(VersionedRecord::new(
-                    RemoveTopicRecord {
-                        topic_id: *id,
-                        ..Default::default()
-                    },
-                    0,
-                ));
+                let record = RemoveTopicRecord {
+                    topic_id: topic.id,
+                    ..Default::default()
+                };
+                records.push(VersionedRecord::new(record, 0));
             }
-            respond(Some(name), *id, to_api_error(allowed));
+            responses.push(deletion_result(
+                Some(&topic.name),
+                topic.id,
+                to_api_error(allowed),
+            ));
         }
 
         ControllerResult {
@@ -790,6 +695,102 @@ impl Controller {
             },
         }
     }
+
+    /// Returns the topics that a request names exactly once. Adds its other entries to `rejected`.
+    fn find_topics_to_delete(
+        &self,
+        request: &DeleteTopicsRequest,
+        rejected: &mut Vec<DeletableTopicResult>,
+    ) -> Vec<&TopicImage> {
+        let mut reject = |name: Option<&str>, id: Uuid, error: ApiError| {
+            rejected.push(deletion_result(name, id, error));
+        };
+        let invalid = |text: &str| ApiError::new(ErrorCode::InvalidRequest, text);
+
+        let mut names: Vec<&str> = request.topic_names.iter().map(String::as_str).collect();
+        let mut ids: Vec<Uuid> = Vec::new();
+        for topic in &request.topics {
+            match &topic.name {
+                None if topic.topic_id.is_zero() => reject(
+                    None,
+                    Uuid::ZERO,
+                    invalid("Neither topic name nor id were specified."),
+                ),
+                None => ids.push(topic.topic_id),
+                Some(name) if topic.topic_id.is_zero() => names.push(name),
+                Some(name) => reject(
+                    Some(name),
+                    topic.topic_id,
+                    invalid("You may not specify both topic name and topic id."),
+                ),
+            }
+        }
+
+        let (names, duplicate_names) = split_duplicates(&names);
+        let (ids, duplicate_ids) = split_duplicates(&ids);
+        for name in duplicate_names {
+            reject(Some(name), Uuid::ZERO, invalid("Duplicate topic name."));
+        }
+        for &id in &duplicate_ids {
+            reject(None, id, invalid("Duplicate topic id."));
+        }
+
+        let mut found: Vec<&TopicImage> = Vec::new();
+        for id in ids {
+            match self.image.topics.topic_by_id(id) {
+                Some(topic) => found.push(topic),
+                None => reject(None, id, ApiError::generic(ErrorCode::UnknownTopicId)),
+            }
+        }
+
+        for name in names {
+            let Some(topic) = self.image.topics.topic(name) else {
+                let error = ApiError::generic(ErrorCode::UnknownTopicOrPartition);
+                reject(Some(name), Uuid::ZERO, error);
+                continue;
+            };
+
+            // A topic that is given both by name and by id is not deleted.
+            let same_id = found.iter().position(|other| other.id == topic.id);
+            if let Some(position) = same_id {
+                found.remove(position);
+            }
+
+            if same_id.is_some() || duplicate_ids.contains(&topic.id) {
+                let text = "The provided topic name maps to an ID that was already supplied.";
+                reject(Some(name), topic.id, invalid(text));
+            } else {
+                found.push(topic);
+            }
+        }
+
+        found
+    }
+}
+
+/// Returns a new topic's configs. Fails if one has no value.
+fn requested_configs(topic: &CreatableTopic) -> Result<BTreeMap<String, String>, ApiError> {
+    let without_value: Vec<&str> = topic
+        .configs
+        .iter()
+        .filter(|config| config.value.is_none())
+        .map(|config| config.name.as_str())
+        .collect();
+    if !without_value.is_empty() {
+        let text = format!(
+            "Null value not supported for topic configs: {}",
+            without_value.join(",")
+        );
+        return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+    }
+
+    let configs = topic.configs.iter().map(|config| {
+        (
+            config.name.clone(),
+            config.value.clone().unwrap_or_default(),
+        )
+    });
+    Ok(configs.collect_map())
 }
 
 /// Returns the error for names that differ only in '.' and '_', which collide in metrics.
@@ -811,17 +812,22 @@ pub fn failed(name: &str, error: ApiError) -> CreatableTopicResult {
     }
 }
 
+fn deletion_result(name: Option<&str>, topic_id: Uuid, error: ApiError) -> DeletableTopicResult {
+    DeletableTopicResult {
+        name: name.map(str::to_owned),
+        topic_id,
+        error_code: error.code.code(),
+        error_message: error.message,
+        ..Default::default()
+    }
+}
+
 /// Returns the items that occur once, in their order, and those that occur several times.
 fn split_duplicates<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
     let repeated = find_duplicates(items.iter().copied());
-    (
-        items
-            .iter()
-            .copied()
-            .filter(|item| !repeated.contains(item))
-            .collect(),
-        repeated,
-    )
+    let mut unique = items.to_vec();
+    unique.retain(|item| !repeated.contains(item));
+    (unique, repeated)
 }
 
 /// Returns the items that occur more than once. The controller rejects duplicate topics.

@@ -37,7 +37,8 @@ impl Controller {
         let mut revoked = Vec::new();
         for (user, id) in &store.revocations {
             if let Some(marker) = self.new_marker(&store.fingerprint(user, id.expose())) {
-                records.extend(self.credential_removals(user).into_iter().chain([marker]));
+                records.extend(self.credential_removals(user));
+                records.push(marker);
                 revoked.push(user);
             }
         }
@@ -47,13 +48,11 @@ impl Controller {
             let is_current = store.passwords.get(user).is_some_and(|password| {
                 store.fingerprint(user, password.expose()) == credential.salt
             });
-            if self.has_password(&marker) && !is_current && !revoked.contains(&user) {
+            let is_imported = self.has_password(&marker);
+            if is_imported && !is_current && !revoked.contains(&user) {
                 // Without the marker, the password works again if the old directory is put back.
-                records.extend(
-                    self.credential_removals(user)
-                        .into_iter()
-                        .chain(self.credential_removals(&marker)),
-                );
+                records.extend(self.credential_removals(user));
+                records.extend(self.credential_removals(&marker));
             }
         }
 
@@ -105,17 +104,20 @@ impl Controller {
             return refused("This name is reserved for the nodes; choose another".to_owned());
         }
 
-        let remains = |name: &str| {
+        let keeps_password = |name: &str| {
             self.mechanisms_of(name).any(|mechanism| {
-                let mut deletions = request.deletions.iter();
-                deletions.all(|it| it.name != name || it.mechanism != mechanism)
-                    && !(name == user && self.is_imported(name, mechanism))
+                let is_deleted = request
+                    .deletions
+                    .iter()
+                    .any(|deletion| deletion.name == name && deletion.mechanism == mechanism);
+                let is_superseded = name == user && self.is_imported(name, mechanism);
+                !is_deleted && !is_superseded
             })
         };
-        let is_removal = !sets_password && !remains(user);
+        let is_removal = !sets_password && !keeps_password(user);
         if is_removal
             && store.administrators.iter().any(|name| name == user)
-            && !store.administrators.iter().any(|name| remains(name))
+            && !store.administrators.iter().any(|name| keeps_password(name))
         {
             return refused(format!(
                 "{user} is the last super user with a password; change the password instead"
@@ -181,26 +183,15 @@ impl Controller {
     }
 }
 
-fn credential_record(
-    name: String,
-    ScramUser {
-        salt,
-        stored_key,
-        server_key,
-        iterations,
-    }: ScramUser,
-) -> VersionedRecord {
-    let mechanism = UserStore::MECHANISM.code();
-    VersionedRecord::new(
-        UserScramCredentialRecord {
-            name,
-            mechanism,
-            salt,
-            stored_key,
-            server_key,
-            iterations,
-            ..Default::default()
-        },
-        0,
-    )
+fn credential_record(name: String, credential: ScramUser) -> VersionedRecord {
+    let record = UserScramCredentialRecord {
+        name,
+        mechanism: UserStore::MECHANISM.code(),
+        salt: credential.salt,
+        stored_key: credential.stored_key,
+        server_key: credential.server_key,
+        iterations: credential.iterations,
+        ..Default::default()
+    };
+    VersionedRecord::new(record, 0)
 }

@@ -115,12 +115,11 @@ pub fn topic_configs<'a>(
         .configs
         .resource(&ConfigResource::topic(topic))
         .map_or_else(Cow::default, |own| Cow::Borrowed(&**own));
-    for entry in image
-        .topics
-        .topic(topic)
-        .into_iter()
-        .flat_map(|topic| topic_backup_entries(image, topic.id))
-    {
+    let Some(topic) = image.topics.topic(topic) else {
+        return configs;
+    };
+
+    for entry in topic_backup_entries(image, topic.id) {
         if !configs.contains_key(entry.name) {
             configs
                 .to_mut()
@@ -157,20 +156,18 @@ impl Controller {
                     if config.resource_type == ConfigResourceType::Topic.code()
                         && validation_configs::contains(&config.name) =>
                 {
-                    let topic_id = self
-                        .image
-                        .topics
-                        .topic(&config.resource_name)
-                        .map(|topic| topic.id)
-                        .or(created);
-                    let is_due = |id: &Uuid| {
-                        config.value.is_some()
-                            || topic_backup_entries(&self.image, *id)
-                                .any(|entry| entry.name == config.name)
+                    let existing = self.image.topics.topic(&config.resource_name);
+                    let Some(topic_id) = existing.map(|topic| topic.id).or(created) else {
+                        continue;
                     };
-                    backups.extend(topic_id.filter(is_due).map(|topic_id| {
-                        backup_record(topic_id, &config.name, config.value.clone())
-                    }));
+
+                    // A deletion needs a record only if there is a backup to remove.
+                    let is_needed = config.value.is_some()
+                        || topic_backup_entries(&self.image, topic_id)
+                            .any(|entry| entry.name == config.name);
+                    if is_needed {
+                        backups.push(backup_record(topic_id, &config.name, config.value.clone()));
+                    }
                 }
                 MetadataRecord::RemoveTopic(topic) => {
                     backups.extend(

@@ -7,7 +7,7 @@ use std::fmt::Arguments;
 
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{
-    ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration,
+    AccessControlEntry, ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration,
 };
 use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
 use ottla_wire::common::scram::Mechanism;
@@ -15,7 +15,8 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::user_store::is_marker;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use ottla_wire::protocol::messages::{
-    BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, PartitionChangeRecord,
+    AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
+    FeatureLevelRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };
 
 use crate::config_names::BALANCER_CONFIGS;
@@ -78,6 +79,26 @@ change_kinds! {
     ExpandedIsr "expanded the ISR of",
 }
 
+impl ChangeKind {
+    fn concerns_partitions(self) -> bool {
+        self >= ChangeKind::BeganMove
+    }
+}
+
+/// The partitions that a decision adds to one topic.
+#[derive(Clone, Copy, Default)]
+struct NewPartitions {
+    count: usize,
+    replication_factor: usize,
+}
+
+/// The codes of the SCRAM mechanisms that a decision changes for one user.
+#[derive(Default)]
+struct ChangedMechanisms {
+    set: Vec<i8>,
+    removed: Vec<i8>,
+}
+
 #[derive(Default)]
 struct ChangeTally {
     count: usize,
@@ -99,70 +120,76 @@ impl ChangeSummary {
         records: &[VersionedRecord],
         is_from_leader: bool,
     ) -> Option<ChangeSummary> {
-        let mut change_kinds = ChangeSummary::default();
-
-        // The number of new partitions of each topic, and their replication factor.
-        let mut added: BTreeMap<Uuid, (usize, usize)> = BTreeMap::new();
-
-        // The mechanisms that are set for each user, and those that are removed.
-        let mut users: BTreeMap<&str, (Vec<i8>, Vec<i8>)> = BTreeMap::new();
+        let mut summary = ChangeSummary::default();
+        let mut added: BTreeMap<Uuid, NewPartitions> = BTreeMap::new();
+        let mut users: BTreeMap<&str, ChangedMechanisms> = BTreeMap::new();
         for record in records {
             match &record.record {
                 MetadataRecord::UserScramCredential(user) => {
-                    users.entry(&user.name).or_default().0.push(user.mechanism)
+                    let mechanisms = users.entry(&user.name).or_default();
+                    mechanisms.set.push(user.mechanism);
                 }
                 MetadataRecord::RemoveUserScramCredential(user) => {
-                    users.entry(&user.name).or_default().1.push(user.mechanism)
+                    let mechanisms = users.entry(&user.name).or_default();
+                    mechanisms.removed.push(user.mechanism);
                 }
                 MetadataRecord::Partition(partition) => {
-                    added
-                        .entry(partition.topic_id)
-                        .or_insert((0, partition.replicas.len()))
-                        .0 += 1
+                    let new = added.entry(partition.topic_id).or_insert(NewPartitions {
+                        count: 0,
+                        replication_factor: partition.replicas.len(),
+                    });
+                    new.count += 1;
                 }
                 MetadataRecord::PartitionChange(change) => {
-                    change_kinds.change_partition(image, change, is_from_leader)
+                    summary.change_partition(image, change, is_from_leader)
                 }
-                other => change_kinds.take(image, other),
+                other => summary.add_record(image, other),
             }
         }
 
-        for (user, (set, removed)) in users.iter().filter(|(user, _)| !is_marker(user)) {
-            if set.is_empty() {
-                change_kinds.change_password(ChangeKind::RemovedPassword, user, removed);
+        for (user, mechanisms) in users.iter().filter(|(user, _)| !is_marker(user)) {
+            if mechanisms.set.is_empty() {
+                summary.change_password(ChangeKind::RemovedPassword, user, &mechanisms.removed);
             } else {
-                change_kinds.change_password(ChangeKind::SetPassword, user, set);
+                summary.change_password(ChangeKind::SetPassword, user, &mechanisms.set);
             }
         }
 
+        summary.add_new_partitions(image, records, &added);
+        (!summary.tallies.is_empty()).then_some(summary)
+    }
+
+    /// Counts the topics that `records` create, and the existing ones that get more partitions.
+    fn add_new_partitions(
+        &mut self,
+        image: &MetadataImage,
+        records: &[VersionedRecord],
+        added: &BTreeMap<Uuid, NewPartitions>,
+    ) {
         for record in records {
             if let MetadataRecord::Topic(topic) = &record.record {
-                let (count, replicas) = added.get(&topic.topic_id).copied().unwrap_or_default();
+                let new = added.get(&topic.topic_id).copied().unwrap_or_default();
                 let name = &topic.name;
-                let count = format_partition_count(count);
-                change_kinds.add(
+                let count = format_partition_count(new.count);
+                let replicas = new.replication_factor;
+                self.add(
                     ChangeKind::CreatedTopic,
                     format_args!("{name} with {count} and replication factor {replicas}"),
                 );
             }
         }
 
-        for (&id, &(count, _)) in &added {
-            change_kinds.partitions += count;
+        for (&id, new) in added {
+            self.partitions += new.count;
             if let Some(topic) = image.topics.topic_by_id(id) {
                 let before = topic.partition_count();
-                change_kinds.add(
+                let after = before + new.count;
+                self.add(
                     ChangeKind::GrewTopic,
-                    format_args!(
-                        "{} from {before} to {} partitions",
-                        topic.name,
-                        before + count
-                    ),
+                    format_args!("{} from {before} to {after} partitions", topic.name),
                 );
             }
         }
-
-        (!change_kinds.tallies.is_empty()).then_some(change_kinds)
     }
 
     pub(super) fn has(&self, change_kind: ChangeKind) -> bool {
@@ -177,7 +204,7 @@ impl ChangeSummary {
             if *count > examples.len() {
                 named = format!("{named} and {} more", count - examples.len());
             }
-            clauses.push(if change_kind >= ChangeKind::BeganMove {
+            clauses.push(if change_kind.concerns_partitions() {
                 format!("{words} {} ({named})", format_partition_count(*count))
             } else {
                 format!("{words} {named}")
@@ -190,7 +217,7 @@ impl ChangeSummary {
     fn add(&mut self, change_kind: ChangeKind, example: Arguments<'_>) {
         let tally = self.tallies.entry(change_kind).or_default();
         tally.count += 1;
-        let limit = if change_kind >= ChangeKind::BeganMove {
+        let limit = if change_kind.concerns_partitions() {
             MAX_LISTED_PARTITIONS
         } else {
             MAX_LISTED_ITEMS
@@ -205,59 +232,21 @@ impl ChangeSummary {
         }
     }
 
-    fn take(&mut self, image: &MetadataImage, record: &MetadataRecord) {
+    /// Counts a record that stands for one change by itself.
+    fn add_record(&mut self, image: &MetadataImage, record: &MetadataRecord) {
         match record {
             MetadataRecord::RegisterController(controller) => self.add(
                 ChangeKind::RegisteredController,
                 format_args!("{}", controller.controller_id),
             ),
-            MetadataRecord::RegisterBroker(broker) => {
-                let addresses: Vec<String> = broker
-                    .end_points
-                    .iter()
-                    .map(|it| format!("{}://{}:{}", it.name, it.host, it.port))
-                    .collect();
-
-                self.add(
-                    ChangeKind::Registered,
-                    format_args!(
-                        "{} with epoch {} at [{}]",
-                        broker.broker_id,
-                        broker.broker_epoch,
-                        addresses.join(", ")
-                    ),
-                );
-            }
+            MetadataRecord::RegisterBroker(broker) => self.register_broker(broker),
             MetadataRecord::BrokerRegistrationChange(change) => self.change_broker(image, change),
             MetadataRecord::UnregisterBroker(broker) => self.add(
                 ChangeKind::Unregistered,
                 format_args!("{}", broker.broker_id),
             ),
-            MetadataRecord::RemoveTopic(removed) => {
-                let Some(topic) = image.topics.topic_by_id(removed.topic_id) else {
-                    return;
-                };
-                self.partitions += topic.partition_count();
-                self.add(
-                    ChangeKind::DeletedTopic,
-                    format_args!(
-                        "{} with {}",
-                        topic.name,
-                        format_partition_count(topic.partition_count())
-                    ),
-                );
-            }
-            MetadataRecord::FeatureLevel(feature) => {
-                let name = &feature.name;
-                let before = image.features.level(&feature.name);
-                let after = feature.feature_level;
-                if before != after {
-                    self.add(
-                        ChangeKind::ChangedFeature,
-                        format_args!("{name} from {before} to {after}"),
-                    );
-                }
-            }
+            MetadataRecord::RemoveTopic(removed) => self.delete_topic(image, removed.topic_id),
+            MetadataRecord::FeatureLevel(feature) => self.change_feature(image, feature),
             MetadataRecord::Config(change) if validation_backup::is_backup_record(change) => {}
             MetadataRecord::Config(change) => self.change_config(change),
             MetadataRecord::ClearElr(cleared) if cleared.topic_name.is_empty() => {
@@ -268,34 +257,11 @@ impl ChangeSummary {
                 format_args!("topic {}", cleared.topic_name),
             ),
             MetadataRecord::ClientQuota(change) => self.change_quota(change),
-            MetadataRecord::AccessControlEntry(acl) => {
-                let codes = [
-                    acl.permission_type,
-                    acl.operation,
-                    acl.resource_type,
-                    acl.pattern_type,
-                ];
-                self.change_acl(
-                    ChangeKind::CreatedAcl,
-                    codes,
-                    [&acl.principal, &acl.host, &acl.resource_name],
-                );
-            }
+            MetadataRecord::AccessControlEntry(record) => self.create_acl(record),
             MetadataRecord::RemoveAccessControlEntry(removed) => {
-                let Some(acl) = image.acls.entries.get(&removed.id) else {
-                    return;
-                };
-                let codes = [
-                    acl.permission_type,
-                    acl.operation,
-                    acl.resource_type,
-                    acl.pattern_type,
-                ];
-                self.change_acl(
-                    ChangeKind::DeletedAcl,
-                    codes,
-                    [&acl.principal, &acl.host, &acl.resource_name],
-                );
+                if let Some(entry) = image.acls.entries.get(&removed.id) {
+                    self.change_acl(ChangeKind::DeletedAcl, entry);
+                }
             }
             MetadataRecord::DelegationToken(token) => {
                 let is_known = image.delegation_tokens.tokens.contains_key(&token.token_id);
@@ -337,12 +303,54 @@ impl ChangeSummary {
         }
     }
 
+    fn register_broker(&mut self, broker: &RegisterBrokerRecord) {
+        let addresses: Vec<String> = broker
+            .end_points
+            .iter()
+            .map(|endpoint| format!("{}://{}:{}", endpoint.name, endpoint.host, endpoint.port))
+            .collect();
+        self.add(
+            ChangeKind::Registered,
+            format_args!(
+                "{} with epoch {} at [{}]",
+                broker.broker_id,
+                broker.broker_epoch,
+                addresses.join(", ")
+            ),
+        );
+    }
+
+    fn delete_topic(&mut self, image: &MetadataImage, topic_id: Uuid) {
+        let Some(topic) = image.topics.topic_by_id(topic_id) else {
+            return;
+        };
+        self.partitions += topic.partition_count();
+        let count = format_partition_count(topic.partition_count());
+        self.add(
+            ChangeKind::DeletedTopic,
+            format_args!("{} with {count}", topic.name),
+        );
+    }
+
+    fn change_feature(&mut self, image: &MetadataImage, feature: &FeatureLevelRecord) {
+        let name = &feature.name;
+        let before = image.features.level(name);
+        let after = feature.feature_level;
+        if before != after {
+            self.add(
+                ChangeKind::ChangedFeature,
+                format_args!("{name} from {before} to {after}"),
+            );
+        }
+    }
+
     fn change_broker(&mut self, image: &MetadataImage, change: &BrokerRegistrationChangeRecord) {
         let id = change.broker_id;
         let Some(broker) = image.cluster.broker(id) else {
             return;
         };
 
+        // The record has 1 to fence the broker, -1 to unfence it, and 0 for no change.
         match (change.fenced, broker.fenced) {
             (1, false) => self.add(ChangeKind::Fenced, format_args!("{id}")),
             (-1, true) => self.add(ChangeKind::Unfenced, format_args!("{id}")),
@@ -397,16 +405,17 @@ impl ChangeSummary {
             Some(ConfigResourceType::ClientMetrics) => {
                 ("client metrics ", config::client_metrics().get(name))
             }
-            _ => (
-                if resource.is_empty() {
+            _ => {
+                let kind = if resource.is_empty() {
                     "all brokers"
                 } else {
                     "broker "
-                },
-                config::broker()
+                };
+                let definition = config::broker()
                     .get(name)
-                    .or_else(|| config::dynamic_broker().get(name)),
-            ),
+                    .or_else(|| config::dynamic_broker().get(name));
+                (kind, definition)
+            }
         };
 
         let Some(value) = &change.value else {
@@ -416,9 +425,13 @@ impl ChangeSummary {
             );
         };
 
-        let is_open = definition.is_some_and(|definition| !definition.is_sensitive())
+        let may_be_shown = definition.is_some_and(|definition| !definition.is_sensitive())
             || BALANCER_CONFIGS.contains(&name);
-        let value = if is_open { value.as_str() } else { "[hidden]" };
+        let value = if may_be_shown {
+            value.as_str()
+        } else {
+            "[hidden]"
+        };
 
         // The value comes last, because a long one is truncated.
         self.add(
@@ -447,17 +460,28 @@ impl ChangeSummary {
         }
     }
 
-    fn change_acl(
-        &mut self,
-        change_kind: ChangeKind,
-        [permission, operation, type_, pattern]: [i8; 4],
-        texts: [&String; 3],
-    ) {
-        let [principal, host, name] = texts.map(|text| text.escape_debug());
-        let permission = AclPermissionType::from_code(permission);
-        let operation = AclOperation::from_code(operation);
-        let type_ = ResourceType::from_code(type_);
-        let pattern = PatternType::from_code(pattern);
+    fn create_acl(&mut self, record: &AccessControlEntryRecord) {
+        let entry = AccessControlEntry {
+            id: record.id,
+            resource_type: record.resource_type,
+            resource_name: record.resource_name.clone(),
+            pattern_type: record.pattern_type,
+            principal: record.principal.clone(),
+            host: record.host.clone(),
+            operation: record.operation,
+            permission_type: record.permission_type,
+        };
+        self.change_acl(ChangeKind::CreatedAcl, &entry);
+    }
+
+    fn change_acl(&mut self, change_kind: ChangeKind, acl: &AccessControlEntry) {
+        let permission = AclPermissionType::from_code(acl.permission_type);
+        let principal = acl.principal.escape_debug();
+        let host = acl.host.escape_debug();
+        let operation = AclOperation::from_code(acl.operation);
+        let type_ = ResourceType::from_code(acl.resource_type);
+        let pattern = PatternType::from_code(acl.pattern_type);
+        let name = acl.resource_name.escape_debug();
         self.add(
             change_kind,
             format_args!(
@@ -504,12 +528,13 @@ impl ChangeSummary {
         } else if leader >= 0 && leader != before.leader {
             let is_clean =
                 is_from_leader || before.isr.contains(&leader) || before.elr.contains(&leader);
+            let change_kind = if is_clean {
+                ChangeKind::Elected
+            } else {
+                ChangeKind::ElectedUnclean
+            };
             self.add(
-                if is_clean {
-                    ChangeKind::Elected
-                } else {
-                    ChangeKind::ElectedUnclean
-                },
+                change_kind,
                 format_args!("{name}-{index} on broker {leader}"),
             );
         }
@@ -556,13 +581,14 @@ fn classify_reassignment(
     let mut target = change.replicas.as_ref().unwrap_or(&before.replicas).clone();
     target.retain(|id| !removing.contains(id));
 
-    let is_as_at_first = before
+    // The original replicas are all in the target, and those that were being added are not.
+    let restores_original = before
         .replicas
         .iter()
         .all(|id| target.contains(id) != before.adding_replicas.contains(id));
     let change_kind = if !adding.is_empty() || !removing.is_empty() {
         ChangeKind::BeganMove
-    } else if before.is_reassigning() && is_as_at_first {
+    } else if before.is_reassigning() && restores_original {
         ChangeKind::CancelledMove
     } else {
         ChangeKind::FinishedMove

@@ -90,8 +90,8 @@ impl Refuse for FetchRequest {
                 partitions: topic
                     .partitions
                     .iter()
-                    .map(|it| PartitionData {
-                        partition_index: it.partition,
+                    .map(|asked| PartitionData {
+                        partition_index: asked.partition,
                         ..refused.clone()
                     })
                     .collect(),
@@ -123,7 +123,7 @@ impl Refuse for OffsetCommitRequest {
             partitions: topic
                 .partitions
                 .iter()
-                .map(|it| partition(it.partition_index))
+                .map(|asked| partition(asked.partition_index))
                 .collect(),
             ..Default::default()
         });
@@ -154,7 +154,7 @@ impl Refuse for TxnOffsetCommitRequest {
                 partitions: topic
                     .partitions
                     .iter()
-                    .map(|it| partition(it.partition_index))
+                    .map(|asked| partition(asked.partition_index))
                     .collect(),
                 ..Default::default()
             });
@@ -204,12 +204,21 @@ macro_rules! refuse_share_partitions {
         $(
             impl Refuse for $request {
                 fn refuse(&self, code: ErrorCode) -> Self::Response {
-                    let refused = $module::PartitionResult { error_code: code.code(), error_message: text(code), ..Default::default() };
-                    let partition = |partition| $module::PartitionResult { partition, ..refused.clone() };
-                    let results = self.topics.iter().map(|topic| $module::$topic {
-                        topic_id: topic.topic_id,
-                        partitions: topic.partitions.iter().map(|it| partition(it.partition)).collect(),
+                    let refused = $module::PartitionResult {
+                        error_code: code.code(),
+                        error_message: text(code),
                         ..Default::default()
+                    };
+                    let results = self.topics.iter().map(|topic| {
+                        let partitions = topic.partitions.iter().map(|asked| {
+                            let partition = asked.partition;
+                            $module::PartitionResult { partition, ..refused.clone() }
+                        });
+                        $module::$topic {
+                            topic_id: topic.topic_id,
+                            partitions: partitions.collect(),
+                            ..Default::default()
+                        }
                     });
                     Self::Response { results: results.collect(), ..Default::default() }
                 }
@@ -222,6 +231,7 @@ refuse_share_partitions! {
     DeleteShareGroupStateRequest delete_share_group_state_response::DeleteStateResult,
     InitializeShareGroupStateRequest initialize_share_group_state_response::InitializeStateResult,
     ReadShareGroupStateRequest read_share_group_state_response::ReadStateResult,
-    ReadShareGroupStateSummaryRequest read_share_group_state_summary_response::ReadStateSummaryResult,
+    ReadShareGroupStateSummaryRequest
+        read_share_group_state_summary_response::ReadStateSummaryResult,
     WriteShareGroupStateRequest write_share_group_state_response::WriteStateResult,
 }

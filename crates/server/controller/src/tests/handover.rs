@@ -30,8 +30,12 @@ fn remaining_leaders_and_isrs(cluster: &Cluster) -> (usize, usize) {
             .flat_map(|topic| topic.partitions.values())
     };
     (
-        partitions().filter(|it| it.leader == 1).count(),
-        partitions().filter(|it| it.isr.contains(&1)).count(),
+        partitions()
+            .filter(|partition| partition.leader == 1)
+            .count(),
+        partitions()
+            .filter(|partition| partition.isr.contains(&1))
+            .count(),
     )
 }
 

@@ -52,12 +52,16 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
 
     match response {
         Response::AllocateProducerIds(response) => vec![response.error_code],
-        Response::AlterClientQuotas(response) => {
-            response.entries.iter().map(|it| it.error_code).collect()
-        }
-        Response::AlterConfigs(response) => {
-            response.responses.iter().map(|it| it.error_code).collect()
-        }
+        Response::AlterClientQuotas(response) => response
+            .entries
+            .iter()
+            .map(|result| result.error_code)
+            .collect(),
+        Response::AlterConfigs(response) => response
+            .responses
+            .iter()
+            .map(|result| result.error_code)
+            .collect(),
         Response::AlterPartition(response) if response.error_code != 0 => vec![response.error_code],
         Response::AlterPartition(response) => {
             // NEW_LEADER_ELECTED counts as success, because the change was applied.
@@ -73,18 +77,20 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
                 .topics
                 .iter()
                 .flat_map(|topic| &topic.partitions)
-                .map(|it| code(it.error_code))
+                .map(|result| code(result.error_code))
                 .collect()
         }
         Response::AlterPartitionReassignments(response) => response
             .responses
             .iter()
             .flat_map(|topic| &topic.partitions)
-            .map(|it| it.error_code)
+            .map(|result| result.error_code)
             .collect(),
-        Response::AlterUserScramCredentials(response) => {
-            response.results.iter().map(|it| it.error_code).collect()
-        }
+        Response::AlterUserScramCredentials(response) => response
+            .results
+            .iter()
+            .map(|result| result.error_code)
+            .collect(),
         Response::AssignReplicasToDirs(response) if response.error_code != 0 => {
             vec![response.error_code]
         }
@@ -95,38 +101,50 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
                 .flat_map(|directory| &directory.topics);
             topics
                 .flat_map(|topic| &topic.partitions)
-                .map(|it| it.error_code)
+                .map(|result| result.error_code)
                 .collect()
         }
         Response::BrokerHeartbeat(response) => vec![response.error_code],
         Response::BrokerRegistration(response) => vec![response.error_code],
         Response::ControllerRegistration(response) => vec![response.error_code],
-        Response::CreateAcls(response) => response.results.iter().map(|it| it.error_code).collect(),
-        Response::CreatePartitions(response) => {
-            response.results.iter().map(|it| it.error_code).collect()
-        }
-        Response::CreateTopics(response) => {
-            response.topics.iter().map(|it| it.error_code).collect()
-        }
+        Response::CreateAcls(response) => response
+            .results
+            .iter()
+            .map(|result| result.error_code)
+            .collect(),
+        Response::CreatePartitions(response) => response
+            .results
+            .iter()
+            .map(|result| result.error_code)
+            .collect(),
+        Response::CreateTopics(response) => response
+            .topics
+            .iter()
+            .map(|result| result.error_code)
+            .collect(),
         Response::DeleteAcls(response) => response
             .filter_results
             .iter()
-            .map(|it| it.error_code)
+            .map(|result| result.error_code)
             .collect(),
-        Response::DeleteTopics(response) => {
-            response.responses.iter().map(|it| it.error_code).collect()
-        }
+        Response::DeleteTopics(response) => response
+            .responses
+            .iter()
+            .map(|result| result.error_code)
+            .collect(),
         Response::ElectLeaders(response) if response.error_code != 0 => vec![response.error_code],
         Response::ElectLeaders(response) => response
             .replica_election_results
             .iter()
             .flat_map(|topic| &topic.partition_result)
-            .map(|it| it.error_code)
+            .map(|result| result.error_code)
             .collect(),
         Response::EndSession(code) => vec![code.code()],
-        Response::IncrementalAlterConfigs(response) => {
-            response.responses.iter().map(|it| it.error_code).collect()
-        }
+        Response::IncrementalAlterConfigs(response) => response
+            .responses
+            .iter()
+            .map(|result| result.error_code)
+            .collect(),
         Response::Balance(_) | Response::Periodic(_) | Response::SweepTokens(_) => vec![0],
         Response::UnregisterBroker(response) => vec![response.error_code],
         Response::UnregisterController(response) => vec![response.error_code],

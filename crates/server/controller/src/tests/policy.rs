@@ -463,7 +463,7 @@ fn conflicting_reassignments_in_one_request_are_rejected() {
         .run(|controller| controller.alter_partition_reassignments(&request))
         .responses;
     assert_eq!(
-        Vec::from_iter(responses.iter().map(|it| it.partitions[0].error_code)),
+        Vec::from_iter(responses.iter().map(|topic| topic.partitions[0].error_code)),
         [ErrorCode::InvalidRequest.code(); 2]
     );
 }

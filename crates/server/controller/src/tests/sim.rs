@@ -525,7 +525,7 @@ impl Sim {
         let mut isr = if self.random.one_in(4) {
             self.brokers()
         } else {
-            partition.map_or_else(Vec::new, |it| it.replicas.clone())
+            partition.map_or_else(Vec::new, |partition| partition.replicas.clone())
         };
         if self.random.one_in(3) {
             isr.retain(|&id| id == leader);
@@ -547,8 +547,8 @@ impl Sim {
         let partition = PartitionData {
             partition_index,
             new_isr_with_epochs: members.collect(),
-            leader_epoch: partition.map_or(0, |it| it.leader_epoch),
-            partition_epoch: partition.map_or(0, |it| it.partition_epoch),
+            leader_epoch: partition.map_or(0, |partition| partition.leader_epoch),
+            partition_epoch: partition.map_or(0, |partition| partition.partition_epoch),
             leader_recovery_state: i8::from(self.random.one_in(20)),
             ..Default::default()
         };
