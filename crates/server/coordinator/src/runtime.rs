@@ -65,6 +65,17 @@ pub struct Effects<R, A, P> {
     pub completed: Vec<Completed<P>>,
 }
 
+impl<R, A, P> Effects<R, A, P> {
+    /// Returns effects that append `records` and then apply them to the state.
+    pub(crate) fn replaying(records: Vec<R>) -> Effects<R, A, P> {
+        Effects {
+            records,
+            replay: true,
+            ..Effects::default()
+        }
+    }
+}
+
 impl<R, A, P> Default for Effects<R, A, P> {
     fn default() -> Effects<R, A, P> {
         Effects {
@@ -404,35 +415,31 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
     /// reused, since [`Runtime::unload`] would have removed it if leadership had been lost.
     pub fn load(&self, partition: i32, leader_epoch: i32) {
         let mut shards = self.shards();
-        if let Some(handle) = shards
-            .get_mut(&partition)
-            .filter(|handle| handle.state.load(Ordering::Acquire) != FAILED)
+        if let Some(handle) = shards.get_mut(&partition)
+            && handle.state.load(Ordering::Acquire) != FAILED
         {
             if handle.leader_epoch >= leader_epoch {
                 return;
             }
             handle.leader_epoch = leader_epoch;
-            if handle
-                .jobs
-                .send(ShardJob::ContinueInEpoch(leader_epoch))
-                .is_ok()
-            {
+
+            // Sending fails if the shard's task has ended, in which case the shard is loaded again.
+            let sent = handle.jobs.send(ShardJob::ContinueInEpoch(leader_epoch));
+            if sent.is_ok() {
                 return;
             }
         }
 
         let (sender, jobs) = mpsc::unbounded_channel();
         let state = Arc::new(AtomicU8::new(LOADING));
-        shards.insert(
-            partition,
-            Handle {
-                leader_epoch,
-                state: Arc::clone(&state),
-                jobs: sender,
-            },
-        );
-
+        let handle = Handle {
+            leader_epoch,
+            state: Arc::clone(&state),
+            jobs: sender,
+        };
+        shards.insert(partition, handle);
         drop(shards);
+
         let mut shard = (self.new_shard)(partition);
         shard.begin_epoch(leader_epoch);
 
@@ -453,11 +460,8 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             self.commit_timeout,
         );
 
-        self.tasks.spawn(Task::new(task.load_and_run(
-            Arc::clone(&self.loads),
-            state,
-            jobs,
-        )));
+        let running = task.load_and_run(Arc::clone(&self.loads), state, jobs);
+        self.tasks.spawn(Task::new(running));
     }
 
     /// Stops serving a partition, because this broker no longer leads it.
@@ -479,26 +483,34 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         if self.log.is_deposed(partition) {
             return Err(ErrorCode::NotCoordinator);
         }
+
         let handle = self
             .shards()
             .get(&partition)
             .cloned()
             .ok_or(ErrorCode::NotCoordinator)?;
         match handle.state.load(Ordering::Acquire) {
-            ACTIVE if handle.jobs.send(job).is_ok() => Ok(SentJob {
-                partition,
-                state: handle.state,
-                log: Arc::clone(&self.log),
-            }),
+            ACTIVE => {
+                handle
+                    .jobs
+                    .send(job)
+                    .map_err(|_| ErrorCode::NotCoordinator)?;
+                Ok(SentJob {
+                    partition,
+                    state: handle.state,
+                    log: Arc::clone(&self.log),
+                })
+            }
             LOADING => Err(ErrorCode::CoordinatorLoadInProgress),
             _ => Err(ErrorCode::NotCoordinator),
         }
     }
 
+    /// Queues `operation` as the job that `to_job` makes of it, and waits for its commit.
     async fn run<T: Send + 'static>(
         &self,
         partition: i32,
-        job: impl FnOnce(Operation<S>) -> ShardJob<S>,
+        to_job: impl FnOnce(Operation<S>) -> ShardJob<S>,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
@@ -512,9 +524,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             });
             (effects, reply)
         });
-        self.send(partition, job(operation))?
-            .response(receiver)
-            .await?
+
+        let sent = self.send(partition, to_job(operation))?;
+        sent.response(receiver).await?
     }
 
     /// Runs an operation and returns its result once its records are committed.
@@ -523,15 +535,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         partition: i32,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(
-            partition,
-            |operation| ShardJob::Run {
-                operation,
-                batchable: false,
-            },
+        let to_job = |operation| ShardJob::Run {
             operation,
-        )
-        .await
+            batchable: false,
+        };
+        self.run(partition, to_job, operation).await
     }
 
     /// Like [`Runtime::write`], but may share a batch with other operations. The operation must not
@@ -541,15 +549,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         partition: i32,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(
-            partition,
-            |operation| ShardJob::Run {
-                operation,
-                batchable: true,
-            },
+        let to_job = |operation| ShardJob::Run {
             operation,
-        )
-        .await
+            batchable: true,
+        };
+        self.run(partition, to_job, operation).await
     }
 
     /// Like [`Runtime::write`], but appends the records within a producer's transaction.
@@ -559,15 +563,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         producer: TransactionalProducer,
         operation: impl FnOnce(&mut S, Now) -> Result<(T, EffectsOf<S>), ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.run(
-            partition,
-            |operation| ShardJob::RunInTransaction {
-                operation,
-                producer,
-            },
+        let to_job = |operation| ShardJob::RunInTransaction {
             operation,
-        )
-        .await
+            producer,
+        };
+        self.run(partition, to_job, operation).await
     }
 
     /// Writes a transaction marker. The write is queued immediately, and the future resolves when
@@ -610,16 +610,12 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl Fn(&View<'_, S>) -> Option<T> + Send + 'static,
     ) -> Result<T, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        self.send(
-            partition,
-            ShardJob::Read(Box::new(ReadOperation {
-                operation,
-                answer: None,
-                sender,
-            })),
-        )?
-        .response(receiver)
-        .await?
+        let job = ShardJob::Read(Box::new(ReadOperation {
+            operation,
+            answer: None,
+            sender,
+        }));
+        self.send(partition, job)?.response(receiver).await?
     }
 
     /// Reads the latest state and waits for it to be committed. Fails if the commit stalls.
@@ -646,15 +642,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             let _ = sender.send(operation(shard, now));
             (Effects::default(), Box::new(|_| ()))
         });
-        self.send(
-            partition,
-            ShardJob::Run {
-                operation,
-                batchable: false,
-            },
-        )?
-        .response(receiver)
-        .await
+        let job = ShardJob::Run {
+            operation,
+            batchable: false,
+        };
+        self.send(partition, job)?.response(receiver).await
     }
 
     /// Runs an operation and parks the request until the shard completes its waiter id.
@@ -664,14 +656,10 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl FnOnce(&mut S, Now, WaiterId) -> EffectsOf<S> + Send + 'static,
     ) -> Result<S::Parked, ErrorCode> {
         let (answer, receiver) = oneshot::channel();
-        self.send(
-            partition,
-            ShardJob::Park {
-                operation: Box::new(operation),
-                answer,
-            },
-        )?
-        .response(receiver)
-        .await?
+        let job = ShardJob::Park {
+            operation: Box::new(operation),
+            answer,
+        };
+        self.send(partition, job)?.response(receiver).await?
     }
 }

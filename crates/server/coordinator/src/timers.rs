@@ -27,9 +27,11 @@ impl Now {
 /// A set of timers keyed by `K`, each with an action `A` to run on expiry.
 #[derive(Debug)]
 pub struct Timers<K, A> {
+    /// Each timer's position in `by_deadline`: its deadline and its sequence number.
     by_key: HashMap<K, (u64, u64)>,
     by_deadline: BTreeMap<(u64, u64), (K, A)>,
-    set: u64,
+    /// Counts the timers that were scheduled, which orders those with the same deadline.
+    sequence: u64,
 }
 
 impl<K: Eq + Hash + Clone, A> Default for Timers<K, A> {
@@ -37,7 +39,7 @@ impl<K: Eq + Hash + Clone, A> Default for Timers<K, A> {
         Timers {
             by_key: HashMap::new(),
             by_deadline: BTreeMap::new(),
-            set: 0,
+            sequence: 0,
         }
     }
 }
@@ -50,14 +52,15 @@ impl<K: Eq + Hash + Clone, A> Timers<K, A> {
         let deadline = now
             .monotonic_ms
             .saturating_add(u64::try_from(delay_ms).unwrap_or(0));
-        self.set += 1;
-        self.by_key.insert(key.clone(), (deadline, self.set));
-        self.by_deadline.insert((deadline, self.set), (key, action));
+        self.sequence += 1;
+        self.by_key.insert(key.clone(), (deadline, self.sequence));
+        self.by_deadline
+            .insert((deadline, self.sequence), (key, action));
     }
 
     pub fn cancel(&mut self, key: &K) {
-        if let Some(at) = self.by_key.remove(key) {
-            self.by_deadline.remove(&at);
+        if let Some(position) = self.by_key.remove(key) {
+            self.by_deadline.remove(&position);
         }
     }
 
@@ -75,11 +78,11 @@ impl<K: Eq + Hash + Clone, A> Timers<K, A> {
 
     /// Removes and returns the earliest action that is due at `now`.
     pub fn pop_due(&mut self, now: Now) -> Option<(K, A)> {
-        let (&at, _) = self.by_deadline.first_key_value()?;
-        if at.0 > now.monotonic_ms {
+        if self.next_deadline()? > now.monotonic_ms {
             return None;
         }
-        let (key, action) = self.by_deadline.remove(&at)?;
+
+        let (_, (key, action)) = self.by_deadline.pop_first()?;
         self.by_key.remove(&key);
         Some((key, action))
     }

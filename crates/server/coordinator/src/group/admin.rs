@@ -8,7 +8,7 @@ use ottla_wire::protocol::messages::describe_groups_response::{
 };
 use ottla_wire::protocol::messages::list_groups_response::ListedGroup;
 
-use super::records::group_tombstones;
+use super::records::{GroupRecord, group_tombstones};
 use super::{ClassicGroupMember, ClassicGroupState, Effects, Group, GroupShard};
 
 impl GroupShard {
@@ -23,14 +23,16 @@ impl GroupShard {
             };
             if api_version >= 6 {
                 described.error_code = ErrorCode::GroupIdNotFound.code();
-                described.error_message = Some(match self.groups.contains_key(group_id) {
-                    true => format!("Group {group_id} is not a classic group."),
-                    false => format!("Group {group_id} not found."),
+                described.error_message = Some(if self.groups.contains_key(group_id) {
+                    format!("Group {group_id} is not a classic group.")
+                } else {
+                    format!("Group {group_id} not found.")
                 });
             }
             return described;
         };
 
+        // As in Kafka, only a stable group reports its protocol and its members' metadata.
         let protocol = group
             .protocol_name()
             .filter(|_| group.is_in(ClassicGroupState::Stable));
@@ -58,33 +60,35 @@ impl GroupShard {
 
     /// Deletes the groups that exist and have no members, together with their offsets.
     pub fn delete_groups(&mut self, group_ids: &[String]) -> (Vec<DeletableGroupResult>, Effects) {
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
+        let mut effects = Effects::replaying(Vec::new());
         let mut results = Vec::with_capacity(group_ids.len());
 
         for group_id in group_ids {
-            let deleted = self
-                .groups
-                .get(group_id)
-                .ok_or(ErrorCode::GroupIdNotFound)
-                .and_then(|group| {
-                    group.validate_delete()?;
-                    self.delete_all_offsets(group_id, &mut effects.records);
-                    group_tombstones(group, &mut effects.records);
-                    Ok(())
-                });
-
-            let error_code = deleted.err().unwrap_or(ErrorCode::None).code();
+            let error = self.delete_group(group_id, &mut effects.records).err();
             results.push(DeletableGroupResult {
                 group_id: group_id.clone(),
-                error_code,
+                error_code: error.unwrap_or(ErrorCode::None).code(),
                 ..DeletableGroupResult::default()
             });
         }
 
         (results, effects)
+    }
+
+    fn delete_group(
+        &self,
+        group_id: &str,
+        records: &mut Vec<GroupRecord>,
+    ) -> Result<(), ErrorCode> {
+        let group = self
+            .groups
+            .get(group_id)
+            .ok_or(ErrorCode::GroupIdNotFound)?;
+        group.validate_delete()?;
+
+        self.delete_all_offsets(group_id, records);
+        group_tombstones(group, records);
+        Ok(())
     }
 }
 
@@ -93,7 +97,7 @@ pub(super) fn list_matching_groups<'a>(
     states_filter: &[String],
     types_filter: &[String],
 ) -> Vec<ListedGroup> {
-    let is_in = |filter: &[String], name: &str| {
+    let passes = |filter: &[String], name: &str| {
         filter.is_empty()
             || filter
                 .iter()
@@ -101,8 +105,8 @@ pub(super) fn list_matching_groups<'a>(
     };
     groups
         .filter(|group| {
-            is_in(states_filter, group.state_name())
-                && is_in(types_filter, group.group_type().name())
+            passes(states_filter, group.state_name())
+                && passes(types_filter, group.group_type().name())
         })
         .map(|group| ListedGroup {
             group_id: group.group_id().to_owned(),

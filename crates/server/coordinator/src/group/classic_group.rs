@@ -111,10 +111,11 @@ impl ClassicGroupMember {
 
     /// Returns the member's metadata for a protocol, or `None` if the member does not support it.
     pub fn metadata(&self, protocol: &str) -> Option<&Bytes> {
-        self.protocols
+        let supported = self
+            .protocols
             .iter()
-            .find(|p| p.name == protocol)
-            .map(|p| &p.metadata)
+            .find(|supported| supported.name == protocol)?;
+        Some(&supported.metadata)
     }
 
     /// Returns whether the member is exempt from heartbeats because it is waiting for a coordinator
@@ -282,8 +283,8 @@ impl ClassicGroup {
         if self.leader_id.is_none() {
             self.leader_id = Some(member.member_id.clone());
         }
-        self.count_protocols(&member, true);
-        self.awaiting_join += usize::from(member.is_awaiting_join());
+
+        self.add_to_counts(&member);
         self.pending_join_members.remove(&member.member_id);
         self.members.insert(member.member_id.clone(), member);
     }
@@ -292,8 +293,7 @@ impl ClassicGroup {
     /// parked request must already have a response.
     pub(super) fn remove(&mut self, member_id: &str) {
         if let Some(member) = self.members.remove(member_id) {
-            self.count_protocols(&member, false);
-            self.awaiting_join -= usize::from(member.is_awaiting_join());
+            self.remove_from_counts(&member);
             if let Some(instance) = &member.group_instance_id {
                 self.static_members.remove(instance);
             }
@@ -305,19 +305,27 @@ impl ClassicGroup {
         self.pending_sync_members.remove(member_id);
     }
 
-    fn count_protocols(&mut self, member: &ClassicGroupMember, add: bool) {
+    fn add_to_counts(&mut self, member: &ClassicGroupMember) {
         for protocol in &member.protocols {
-            if add {
-                *self
-                    .supported_protocols
-                    .entry(protocol.name.clone())
-                    .or_default() += 1;
-            } else if let Some(count) = self.supported_protocols.get_mut(&protocol.name) {
+            let count = self.supported_protocols.entry(protocol.name.clone());
+            *count.or_default() += 1;
+        }
+        if member.is_awaiting_join() {
+            self.awaiting_join += 1;
+        }
+    }
+
+    fn remove_from_counts(&mut self, member: &ClassicGroupMember) {
+        for protocol in &member.protocols {
+            if let Some(count) = self.supported_protocols.get_mut(&protocol.name) {
                 *count -= 1;
                 if *count == 0 {
                     self.supported_protocols.remove(&protocol.name);
                 }
             }
+        }
+        if member.is_awaiting_join() {
+            self.awaiting_join -= 1;
         }
     }
 
@@ -331,14 +339,14 @@ impl ClassicGroup {
         awaiting_join: Option<WaiterId>,
     ) -> Option<()> {
         let mut member = self.members.remove(member_id)?;
-        self.count_protocols(&member, false);
-        self.awaiting_join -= usize::from(member.is_awaiting_join());
+        self.remove_from_counts(&member);
+
         member.protocols = protocols;
         member.rebalance_timeout_ms = rebalance_timeout_ms;
         member.session_timeout_ms = session_timeout_ms;
         member.awaiting_join = awaiting_join;
-        self.count_protocols(&member, true);
-        self.awaiting_join += usize::from(member.is_awaiting_join());
+
+        self.add_to_counts(&member);
         self.members.insert(member_id.to_owned(), member);
         Some(())
     }
@@ -369,7 +377,7 @@ impl ClassicGroup {
         if let Some(waiter) = member.awaiting_sync.take() {
             effects.completed.push(Completed {
                 waiter,
-                response: sync_error(ErrorCode::FencedInstanceId),
+                response: ParkedResponse::Sync(sync_error(ErrorCode::FencedInstanceId)),
             });
         }
 
@@ -390,23 +398,23 @@ impl ClassicGroup {
         Some(())
     }
 
+    /// Responds to the member's parked JoinGroup, if it has one.
     pub(super) fn complete_join(
         &mut self,
         member_id: &str,
         response: JoinGroupResponse,
         effects: &mut Effects,
     ) {
-        if let Some(waiter) = self
-            .members
-            .get_mut(member_id)
-            .and_then(|member| member.awaiting_join.take())
-        {
-            self.awaiting_join -= 1;
-            effects.completed.push(Completed {
-                waiter,
-                response: ParkedResponse::Join(response),
-            });
-        }
+        let member = self.members.get_mut(member_id);
+        let Some(waiter) = member.and_then(|member| member.awaiting_join.take()) else {
+            return;
+        };
+
+        self.awaiting_join -= 1;
+        effects.completed.push(Completed {
+            waiter,
+            response: ParkedResponse::Join(response),
+        });
     }
 
     /// Responds to the member's parked SyncGroup. Returns whether there was one.
@@ -416,54 +424,47 @@ impl ClassicGroup {
         response: SyncGroupResponse,
         effects: &mut Effects,
     ) -> bool {
-        match self
-            .members
-            .get_mut(member_id)
-            .and_then(|member| member.awaiting_sync.take())
-        {
-            Some(waiter) => {
-                effects.completed.push(Completed {
-                    waiter,
-                    response: ParkedResponse::Sync(response),
-                });
-                true
-            }
-            None => false,
+        let member = self.members.get_mut(member_id);
+        let Some(waiter) = member.and_then(|member| member.awaiting_sync.take()) else {
+            return false;
+        };
+
+        effects.completed.push(Completed {
+            waiter,
+            response: ParkedResponse::Sync(response),
+        });
+        true
+    }
+
+    /// Fails all parked JoinGroup and SyncGroup requests, so that their members rejoin.
+    pub(super) fn fail_parked_requests(&mut self, error: ErrorCode, effects: &mut Effects) {
+        for member_id in self.member_ids() {
+            self.complete_join(&member_id, join_error(&member_id, error), effects);
+            self.complete_sync(&member_id, sync_error(error), effects);
         }
     }
 
     /// Keeps the leader if it has joined the next generation, and otherwise elects a member that
     /// has. Returns false if no member has joined.
     pub(super) fn maybe_elect_new_joined_leader(&mut self) -> bool {
-        let Some(leader) = self
-            .leader_id
-            .as_deref()
-            .and_then(|id| self.members.get(id))
-        else {
+        let Some(leader) = self.leader_id().and_then(|id| self.members.get(id)) else {
             return false;
         };
-
         if leader.is_awaiting_join() {
             return true;
         }
 
-        match self
-            .members
-            .values()
-            .find(|member| member.is_awaiting_join())
-        {
-            Some(joined) => {
-                tracing::info!(
-                    group = self.group_id,
-                    old = leader.member_id,
-                    new = joined.member_id,
-                    "leader did not rejoin in time"
-                );
-                self.leader_id = Some(joined.member_id.clone());
-                true
-            }
-            None => false,
-        }
+        let Some(joined) = self.members().find(|member| member.is_awaiting_join()) else {
+            return false;
+        };
+        tracing::info!(
+            group = self.group_id,
+            old = leader.member_id,
+            new = joined.member_id,
+            "leader did not rejoin in time"
+        );
+        self.leader_id = Some(joined.member_id.clone());
+        true
     }
 
     pub(super) fn has_all_members_joined(&self) -> bool {
@@ -508,24 +509,27 @@ impl ClassicGroup {
         if self.is_in(ClassicGroupState::Empty) {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
+
+        let is_supported_by_all = |protocol: &MemberProtocol| {
+            let supporters = self.supported_protocols.get(&protocol.name);
+            supporters.copied().unwrap_or(0) == self.members.len()
+        };
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|p| {
-                self.supported_protocols.get(&p.name).copied().unwrap_or(0) == self.members.len()
-            })
+            && protocols.iter().any(is_supported_by_all)
     }
 
     /// Returns the protocol that most members prefer among those that all support, or `None` if
     /// they have none in common.
     pub(super) fn select_protocol(&self) -> Option<String> {
-        let everyone = self.members.len();
+        let member_count = self.members.len();
         let mut votes: HashMap<&str, usize> = HashMap::new();
         for member in self.members.values() {
-            let vote = member
-                .protocols
-                .iter()
-                .find(|p| self.supported_protocols.get(&p.name) == Some(&everyone))?;
+            let vote = member.protocols.iter().find(|protocol| {
+                self.supported_protocols.get(&protocol.name) == Some(&member_count)
+            })?;
             *votes.entry(&vote.name).or_default() += 1;
         }
+
         // Break ties by Java's `HashMap` order, to make the same choice as Kafka.
         votes
             .into_iter()
@@ -556,25 +560,26 @@ impl ClassicGroup {
         } else if self.members.is_empty() {
             Some(BTreeSet::new())
         } else {
-            self.protocol_name.as_deref().and_then(|protocol| {
-                let mut all = BTreeSet::new();
-                for member in self.members.values() {
-                    match super::subscription::decode_topics(member.metadata(protocol)?) {
-                        Some(topics) => all.extend(topics),
-                        None => {
-                            tracing::warn!(
-                                group = self.group_id,
-                                member = member.member_id,
-                                "cannot read the member's subscription"
-                            );
-                            return None;
-                        }
-                    }
-                }
-
-                Some(all)
-            })
+            self.decode_subscriptions()
         };
+    }
+
+    fn decode_subscriptions(&self) -> Option<BTreeSet<String>> {
+        let protocol = self.protocol_name.as_deref()?;
+        let mut all_topics = BTreeSet::new();
+        for member in self.members.values() {
+            let Some(topics) = super::subscription::decode_topics(member.metadata(protocol)?)
+            else {
+                tracing::warn!(
+                    group = self.group_id,
+                    member = member.member_id,
+                    "cannot read the member's subscription"
+                );
+                return None;
+            };
+            all_topics.extend(topics);
+        }
+        Some(all_topics)
     }
 
     /// Returns whether the group subscribes to `topic`. Assumes so for a group of consumers whose
@@ -586,7 +591,12 @@ impl ClassicGroup {
         }
     }
 
-    pub(super) fn members_for_leader(&self) -> Vec<JoinGroupResponseMember> {
+    /// Returns the member list of a JoinGroup response, which is empty except for the leader.
+    pub(super) fn members_for(&self, member_id: &str) -> Vec<JoinGroupResponseMember> {
+        if !self.is_leader(member_id) {
+            return Vec::new();
+        }
+
         let protocol = self.protocol_name.as_deref().unwrap_or("");
         self.members
             .values()
@@ -624,9 +634,18 @@ pub(super) fn join_error(member_id: &str, error: ErrorCode) -> JoinGroupResponse
     }
 }
 
-pub(super) fn sync_error(error: ErrorCode) -> ParkedResponse {
-    ParkedResponse::Sync(SyncGroupResponse {
+/// Returns effects that only respond to a JoinGroup.
+pub(super) fn join_effects(waiter: WaiterId, response: JoinGroupResponse) -> Effects {
+    let response = ParkedResponse::Join(response);
+    Effects {
+        completed: vec![Completed { waiter, response }],
+        ..Effects::default()
+    }
+}
+
+pub(super) fn sync_error(error: ErrorCode) -> SyncGroupResponse {
+    SyncGroupResponse {
         error_code: error.code(),
         ..SyncGroupResponse::default()
-    })
+    }
 }

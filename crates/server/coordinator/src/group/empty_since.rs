@@ -36,6 +36,6 @@ pub(super) fn read(fields: &TaggedFields) -> Option<i64> {
     let field = fields
         .as_slice()
         .iter()
-        .find(|it| it.tag == EMPTY_SINCE_TAG)?;
+        .find(|field| field.tag == EMPTY_SINCE_TAG)?;
     Some(i64::from_be_bytes(*field.data.first_chunk()?))
 }

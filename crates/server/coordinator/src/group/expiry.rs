@@ -52,6 +52,7 @@ impl GroupShard {
                 group_tombstones(group, &mut effects.records);
             }
         }
+
         self.schedule_expiration(now);
         effects
     }
@@ -65,7 +66,7 @@ impl ClassicGroup {
         now_ms: i64,
         retention_ms: i64,
     ) -> bool {
-        let since = match (&self.protocol_type, self.state) {
+        let since_ms = match (&self.protocol_type, self.state) {
             // For a simple consumer, retention counts from its last commit.
             (None, _) => offset.commit_timestamp_ms,
             // Retention counts from when the last member left.
@@ -80,10 +81,11 @@ impl ClassicGroup {
             }
             _ => return false,
         };
+
         if self.is_subscribed_to_topic(topic) {
             return false;
         }
-        offset.has_expired(since, now_ms, retention_ms)
+        offset.has_expired(since_ms, now_ms, retention_ms)
     }
 }
 

@@ -234,6 +234,7 @@ impl Group {
             Group::Streams(group) => group.empty_since_ms,
             Group::Share(_) => return false,
         };
+        // Retention counts from the commit or from when the last member left, whichever is later.
         let since_ms = empty_since_ms
             .unwrap_or(i64::MIN)
             .max(offset.commit_timestamp_ms);
@@ -258,13 +259,13 @@ impl GroupShard {
         create: bool,
         new: impl FnOnce(&str) -> Group,
     ) -> Option<&mut Group> {
-        let is_replaced = match self.groups.get(group_id) {
+        let may_create = match self.groups.get(group_id) {
             // A group that only has offsets is converted, except to a share group, as in Kafka.
             Some(Group::Classic(group)) => group.is_simple() && group_type != GroupType::Share,
             Some(_) => false,
             None => true,
         };
-        if create && is_replaced {
+        if create && may_create {
             self.groups.insert(group_id.to_owned(), new(group_id));
         }
 

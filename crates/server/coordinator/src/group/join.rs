@@ -6,8 +6,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_wire::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
-use super::classic_group::{MemberProtocol, join_error};
-use super::records::{group_metadata_record, group_tombstones};
+use super::classic_group::{MemberProtocol, join_effects, join_error, sync_error};
+use super::records::{empty_group_metadata_record, group_metadata_record, group_tombstones};
 use super::{
     AfterCommit, ClassicGroup, ClassicGroupMember, ClassicGroupState, ClientContext, Completed,
     Effects, Group, GroupCoordinatorConfig, GroupShard, OpContext, ParkedResponse,
@@ -26,9 +26,9 @@ pub fn validate_join_group(
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
-    if !(config.min_session_timeout_ms..=config.max_session_timeout_ms)
-        .contains(&request.session_timeout_ms)
-    {
+
+    let allowed_timeouts_ms = config.min_session_timeout_ms..=config.max_session_timeout_ms;
+    if !allowed_timeouts_ms.contains(&request.session_timeout_ms) {
         return Err(ErrorCode::InvalidSessionTimeout);
     }
     Ok(())
@@ -53,35 +53,18 @@ impl GroupShard {
             Some(Group::Consumer(group)) if !group.is_empty() => {
                 return self.join_consumer_group(now, client, request, waiter);
             }
+            Some(group) if !group.group_type().may_become_classic() || !group.is_empty() => {
+                let response = join_error(UNKNOWN_MEMBER_ID, ErrorCode::InconsistentGroupProtocol);
+                return join_effects(waiter, response);
+            }
+            Some(_) if !is_unknown_member => {
+                let response = join_error(&request.member_id, ErrorCode::UnknownMemberId);
+                return join_effects(waiter, response);
+            }
             // The existing group is empty, so a new classic group replaces it.
-            Some(group)
-                if group.group_type().may_become_classic()
-                    && group.is_empty()
-                    && is_unknown_member =>
-            {
+            Some(group) => {
                 group_tombstones(group, &mut tombstones);
                 self.groups.remove(&group_id);
-            }
-            Some(group) => {
-                let of_type = group.group_type().may_become_classic() && group.is_empty();
-                let error = if of_type {
-                    ErrorCode::UnknownMemberId
-                } else {
-                    ErrorCode::InconsistentGroupProtocol
-                };
-                let member_id = if of_type {
-                    request.member_id.as_str()
-                } else {
-                    UNKNOWN_MEMBER_ID
-                };
-                let response = join_error(member_id, error);
-                return Effects {
-                    completed: vec![Completed {
-                        waiter,
-                        response: ParkedResponse::Join(response),
-                    }],
-                    ..Effects::default()
-                };
             }
         }
 
@@ -89,46 +72,36 @@ impl GroupShard {
         if is_new_group {
             if !is_unknown_member {
                 let response = join_error(&request.member_id, ErrorCode::UnknownMemberId);
-                return Effects {
-                    completed: vec![Completed {
-                        waiter,
-                        response: ParkedResponse::Join(response),
-                    }],
-                    ..Effects::default()
-                };
+                return join_effects(waiter, response);
             }
 
-            self.groups.insert(
-                group_id.clone(),
-                Group::Classic(Box::new(ClassicGroup::empty(&group_id, Some(now.wall_ms)))),
-            );
+            let group = ClassicGroup::empty(&group_id, Some(now.wall_ms));
+            self.groups
+                .insert(group_id.clone(), Group::Classic(Box::new(group)));
         }
 
-        let mut effects = self.with_group(now, &group_id, |group, step| {
-            if !group.accepts_joining_member(&request.member_id, step.config) {
+        let mut effects = self.with_group(now, &group_id, |group, context| {
+            if !group.accepts_joining_member(&request.member_id, context.config) {
                 group.remove(&request.member_id);
-                step.answer_join(
+                context.answer_join(
                     waiter,
                     join_error(UNKNOWN_MEMBER_ID, ErrorCode::GroupMaxSizeReached),
                 );
             } else if is_unknown_member {
-                group.join_new_member(client, request, waiter, step);
+                group.join_new_member(client, request, waiter, context);
             } else {
-                group.join_existing_member(client, request, waiter, step);
+                group.join_existing_member(client, request, waiter, context);
             }
         });
 
         if is_new_group && effects.records.is_empty() {
             // The group must be in the log before anything can refer to it.
-            effects
-                .records
-                .push(super::records::empty_group_metadata_record(
-                    &group_id,
-                    Some(now.wall_ms),
-                ));
+            let record = empty_group_metadata_record(&group_id, Some(now.wall_ms));
+            effects.records.push(record);
             effects.after_commit = Some(AfterCommit::GroupCreated { group_id });
         }
 
+        // The replaced group must be deleted before the new one is written.
         effects.records.splice(0..0, tombstones);
         effects
     }
@@ -136,26 +109,30 @@ impl GroupShard {
     /// Removes a group whose first record failed to write, and fails its members' parked requests.
     pub(super) fn revert_group_creation(&mut self, group_id: &str, error: ErrorCode) -> Effects {
         let mut effects = Effects::default();
-        if self.classic_group(group_id).is_some()
-            && let Some(Group::Classic(mut group)) = self.groups.remove(group_id)
-        {
+        if let Some(mut group) = self.remove_classic_group(group_id) {
             for member_id in group.member_ids() {
                 group.complete_join(
                     &member_id,
-                    JoinGroupResponse {
-                        error_code: error.code(),
-                        ..JoinGroupResponse::default()
-                    },
+                    join_error(UNKNOWN_MEMBER_ID, error),
                     &mut effects,
                 );
-                group.complete_sync(&member_id, super::sync::sync_response(error), &mut effects);
+                group.complete_sync(&member_id, sync_error(error), &mut effects);
             }
-            self.cancel_timers(&group);
         }
         effects
     }
 
-    pub(super) fn cancel_timers(&mut self, group: &ClassicGroup) {
+    /// Removes a group and cancels its timers, unless it has another type.
+    pub(super) fn remove_classic_group(&mut self, group_id: &str) -> Option<Box<ClassicGroup>> {
+        self.classic_group(group_id)?;
+        let Group::Classic(group) = self.groups.remove(group_id)? else {
+            return None;
+        };
+        self.cancel_timers(&group);
+        Some(group)
+    }
+
+    fn cancel_timers(&mut self, group: &ClassicGroup) {
         let group_id = group.group_id.clone();
         self.timers.cancel(&TimerKey::Join {
             group_id: group_id.clone(),
@@ -203,17 +180,17 @@ impl ClassicGroup {
         client: &ClientContext,
         request: JoinGroupRequest,
         waiter: WaiterId,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) {
         if self.is_in(ClassicGroupState::Dead) {
-            return step.answer_join(
+            return context.answer_join(
                 waiter,
                 join_error(UNKNOWN_MEMBER_ID, ErrorCode::CoordinatorNotAvailable),
             );
         }
 
         if !self.supports_protocols(&request.protocol_type, &protocols(&request)) {
-            return step.answer_join(
+            return context.answer_join(
                 waiter,
                 join_error(UNKNOWN_MEMBER_ID, ErrorCode::InconsistentGroupProtocol),
             );
@@ -221,9 +198,11 @@ impl ClassicGroup {
 
         let instance = request.group_instance_id.as_deref();
         let new_member_id =
-            ClassicGroup::generate_member_id(step.random, &client.client_id, instance);
-        match instance.map(|instance| self.static_members.get(instance).cloned()) {
-            Some(Some(existing)) => {
+            ClassicGroup::generate_member_id(context.random, &client.client_id, instance);
+        let existing = instance.and_then(|instance| self.static_members.get(instance).cloned());
+
+        match existing {
+            Some(existing) => {
                 tracing::info!(
                     group = self.group_id,
                     instance,
@@ -238,26 +217,29 @@ impl ClassicGroup {
                     &existing,
                     new_member_id,
                     waiter,
-                    step,
+                    context,
                 );
             }
-            Some(None) => self.add_member(client, request, new_member_id, waiter, step),
             // KIP-394: require a rejoin with an assigned member id, so that client retries do not
             // each leave an orphaned member.
-            None if client.api_version >= 4 => {
+            None if instance.is_none() && client.api_version >= 4 => {
                 tracing::debug!(
                     group = self.group_id,
                     member = new_member_id,
                     "assigned a member id"
                 );
                 self.pending_join_members.insert(new_member_id.clone());
-                step.schedule_heartbeat(&self.group_id, &new_member_id, request.session_timeout_ms);
-                step.answer_join(
+                context.schedule_heartbeat(
+                    &self.group_id,
+                    &new_member_id,
+                    request.session_timeout_ms,
+                );
+                context.answer_join(
                     waiter,
                     join_error(&new_member_id, ErrorCode::MemberIdRequired),
                 );
             }
-            None => self.add_member(client, request, new_member_id, waiter, step),
+            None => self.add_member(client, request, new_member_id, waiter, context),
         }
     }
 
@@ -266,11 +248,11 @@ impl ClassicGroup {
         client: &ClientContext,
         request: JoinGroupRequest,
         waiter: WaiterId,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) {
         let member_id = request.member_id.clone();
         if self.is_in(ClassicGroupState::Dead) {
-            return step.answer_join(
+            return context.answer_join(
                 waiter,
                 join_error(&member_id, ErrorCode::CoordinatorNotAvailable),
             );
@@ -278,7 +260,7 @@ impl ClassicGroup {
 
         let protocols = protocols(&request);
         if !self.supports_protocols(&request.protocol_type, &protocols) {
-            return step.answer_join(
+            return context.answer_join(
                 waiter,
                 join_error(&member_id, ErrorCode::InconsistentGroupProtocol),
             );
@@ -287,12 +269,12 @@ impl ClassicGroup {
         if self.pending_join_members.contains(&member_id) {
             if request.group_instance_id.is_some() {
                 // Unexpected: a static member is never a pending member.
-                return step.answer_join(
+                return context.answer_join(
                     waiter,
                     join_error(&member_id, ErrorCode::UnknownServerError),
                 );
             }
-            return self.add_member(client, request, member_id, waiter, step);
+            return self.add_member(client, request, member_id, waiter, context);
         }
 
         if let Err(error) = self.validate_member(&member_id, request.group_instance_id.as_deref()) {
@@ -301,37 +283,35 @@ impl ClassicGroup {
                 protocol_name: None,
                 ..join_error(&member_id, error)
             };
-            return step.answer_join(waiter, response);
+            return context.answer_join(waiter, response);
         }
 
-        let unchanged = self
+        let has_same_protocols = self
             .member(&member_id)
             .is_some_and(|member| member.protocols == protocols);
-        let is_leader = self.is_leader(&member_id);
+
         match self.state {
-            ClassicGroupState::PreparingRebalance => self.rejoin(&request, protocols, waiter, step),
+            ClassicGroupState::PreparingRebalance => {
+                self.rejoin(&request, protocols, waiter, context)
+            }
             // The member probably missed the JoinGroup response, so resend the current generation.
-            ClassicGroupState::CompletingRebalance if unchanged => {
-                let members = if is_leader {
-                    self.members_for_leader()
-                } else {
-                    Vec::new()
-                };
-                step.answer_join(waiter, self.join_response(&member_id, members));
+            ClassicGroupState::CompletingRebalance if has_same_protocols => {
+                let members = self.members_for(&member_id);
+                context.answer_join(waiter, self.join_response(&member_id, members));
             }
             ClassicGroupState::CompletingRebalance => {
-                self.rejoin(&request, protocols, waiter, step)
+                self.rejoin(&request, protocols, waiter, context)
             }
             // A leader may request a rebalance because the topics that it assigns have changed,
             // even if no subscription has.
-            ClassicGroupState::Stable if is_leader || !unchanged => {
-                self.rejoin(&request, protocols, waiter, step)
+            ClassicGroupState::Stable if self.is_leader(&member_id) || !has_same_protocols => {
+                self.rejoin(&request, protocols, waiter, context)
             }
             ClassicGroupState::Stable => {
-                step.answer_join(waiter, self.join_response(&member_id, Vec::new()))
+                context.answer_join(waiter, self.join_response(&member_id, Vec::new()))
             }
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
-                step.answer_join(waiter, join_error(&member_id, ErrorCode::UnknownMemberId));
+                context.answer_join(waiter, join_error(&member_id, ErrorCode::UnknownMemberId));
             }
         }
     }
@@ -342,9 +322,9 @@ impl ClassicGroup {
         request: &JoinGroupRequest,
         protocols: Vec<MemberProtocol>,
         waiter: WaiterId,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) {
-        self.fence_earlier_join(&request.member_id, step);
+        self.fence_earlier_join(&request.member_id, context);
         self.update_member(
             &request.member_id,
             protocols,
@@ -354,16 +334,16 @@ impl ClassicGroup {
         );
         self.maybe_prepare_rebalance_or_complete_join(
             &format_join_reason("member rejoins", request),
-            step,
+            context,
         );
     }
 
     /// Fails the member's parked JoinGroup, which a newer JoinGroup has superseded.
-    fn fence_earlier_join(&mut self, member_id: &str, step: &mut OpContext<'_>) {
+    fn fence_earlier_join(&mut self, member_id: &str, context: &mut OpContext<'_>) {
         self.complete_join(
             member_id,
             join_error(member_id, ErrorCode::RebalanceInProgress),
-            &mut step.effects,
+            &mut context.effects,
         );
     }
 
@@ -373,9 +353,9 @@ impl ClassicGroup {
         request: JoinGroupRequest,
         member_id: String,
         waiter: WaiterId,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) {
-        let why = format_join_reason("new member", &request);
+        let reason = format_join_reason("new member", &request);
         let member = ClassicGroupMember {
             member_id: member_id.clone(),
             client_id: client.client_id.clone(),
@@ -391,6 +371,7 @@ impl ClassicGroup {
             awaiting_sync: None,
         };
 
+        // A member that joins during the initial rebalance delay extends it.
         if self.is_in(ClassicGroupState::PreparingRebalance)
             && self.previous_state == ClassicGroupState::Empty
         {
@@ -402,12 +383,12 @@ impl ClassicGroup {
         // A new member has no id for heartbeats yet, and a lost connection is not noticed while its
         // request is parked. Without a time limit, every retry of a slow client would leave an
         // abandoned member.
-        step.schedule_heartbeat(
+        context.schedule_heartbeat(
             &self.group_id,
             &member_id,
-            step.config.new_member_join_timeout_ms,
+            context.config.new_member_join_timeout_ms,
         );
-        self.maybe_prepare_rebalance_or_complete_join(&why, step);
+        self.maybe_prepare_rebalance_or_complete_join(&reason, context);
     }
 
     /// Assigns a new member id to a static member that rejoins without one, replacing its old id.
@@ -418,7 +399,7 @@ impl ClassicGroup {
         old_member_id: &str,
         new_member_id: String,
         waiter: WaiterId,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) {
         let Some(instance) = request.group_instance_id.clone() else {
             return;
@@ -428,15 +409,18 @@ impl ClassicGroup {
         };
 
         let old_leader = self.leader_id.clone();
-        if self
-            .replace_static_member(&instance, old_member_id, &new_member_id, &mut step.effects)
-            .is_none()
-        {
+        let replaced = self.replace_static_member(
+            &instance,
+            old_member_id,
+            &new_member_id,
+            &mut context.effects,
+        );
+        if replaced.is_none() {
             return;
         }
 
         // The old id's timer is a no-op when it fires.
-        step.schedule_heartbeat(&self.group_id, &new_member_id, old.session_timeout_ms);
+        context.schedule_heartbeat(&self.group_id, &new_member_id, old.session_timeout_ms);
         self.update_member(
             &new_member_id,
             protocols(&request),
@@ -446,42 +430,40 @@ impl ClassicGroup {
         );
 
         match self.state {
+            // The assignment remains valid, so only the new id is stored, without a rebalance.
             ClassicGroupState::Stable if self.select_protocol() == self.protocol_name => {
-                step.effects
-                    .records
-                    .push(group_metadata_record(self, |member| {
-                        member.assignment.clone()
-                    }));
+                let record = group_metadata_record(self, |member| member.assignment.clone());
+                context.effects.records.push(record);
 
-                step.effects.after_commit = Some(AfterCommit::StaticMemberReplaced(Box::new(
-                    StaticMemberReplaced {
-                        group_id: self.group_id.clone(),
-                        group_instance_id: instance,
-                        old_member_id: old_member_id.to_owned(),
-                        new_member_id,
-                        old_leader,
-                        old_protocols: old.protocols,
-                        old_rebalance_timeout_ms: old.rebalance_timeout_ms,
-                        old_session_timeout_ms: old.session_timeout_ms,
-                        waiter,
-                        supports_skipping_assignment: client.api_version >= 9,
-                    },
-                )));
+                let replaced = StaticMemberReplaced {
+                    group_id: self.group_id.clone(),
+                    group_instance_id: instance,
+                    old_member_id: old_member_id.to_owned(),
+                    new_member_id,
+                    old_leader,
+                    old_protocols: old.protocols,
+                    old_rebalance_timeout_ms: old.rebalance_timeout_ms,
+                    old_session_timeout_ms: old.session_timeout_ms,
+                    waiter,
+                    supports_skipping_assignment: client.api_version >= 9,
+                };
+                context.effects.after_commit =
+                    Some(AfterCommit::StaticMemberReplaced(Box::new(replaced)));
             }
             ClassicGroupState::Stable => {
                 self.maybe_prepare_rebalance_or_complete_join(
                     &format_join_reason("static member changes the protocol", &request),
-                    step,
+                    context,
                 );
             }
             // The leader may assign to the old member id, so it needs a new member list.
             ClassicGroupState::CompletingRebalance => {
                 self.prepare_rebalance(
                     &format_join_reason("static member rejoins", &request),
-                    step,
+                    context,
                 );
             }
-            _ => self.maybe_complete_join_phase(step),
+            _ => self.maybe_complete_join_phase(context),
         }
     }
 
@@ -493,7 +475,7 @@ impl ClassicGroup {
         &mut self,
         replaced: StaticMemberReplaced,
         result: Result<(), ErrorCode>,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) {
         let new_id = replaced.new_member_id.as_str();
         if self
@@ -505,57 +487,50 @@ impl ClassicGroup {
 
         match result {
             Err(error) => {
-                tracing::warn!(group = self.group_id, %error, member = new_id, "could not store the static member's new id");
-                let StaticMemberReplaced {
-                    old_protocols,
-                    old_rebalance_timeout_ms,
-                    old_session_timeout_ms,
-                    ..
-                } = replaced;
-                let updated = self.update_member(
-                    new_id,
-                    old_protocols,
-                    old_rebalance_timeout_ms,
-                    old_session_timeout_ms,
-                    None,
+                tracing::warn!(
+                    group = self.group_id,
+                    %error,
+                    member = new_id,
+                    "could not store the static member's new id"
                 );
 
+                let updated = self.update_member(
+                    new_id,
+                    replaced.old_protocols,
+                    replaced.old_rebalance_timeout_ms,
+                    replaced.old_session_timeout_ms,
+                    None,
+                );
                 if updated.is_some() {
                     self.replace_static_member(
                         &replaced.group_instance_id,
                         new_id,
                         &replaced.old_member_id,
-                        &mut step.effects,
+                        &mut context.effects,
                     );
-                    step.schedule_heartbeat(
+                    context.schedule_heartbeat(
                         &self.group_id,
                         &replaced.old_member_id,
-                        old_session_timeout_ms,
+                        replaced.old_session_timeout_ms,
                     );
                 }
 
                 let mut response = self.join_response(UNKNOWN_MEMBER_ID, Vec::new());
                 response.leader = replaced.old_leader.unwrap_or_default();
                 response.error_code = error.code();
-                step.answer_join(replaced.waiter, response);
+                context.answer_join(replaced.waiter, response);
             }
             // KIP-814: a returning leader gets the list of members but need not assign again.
             Ok(()) if replaced.supports_skipping_assignment => {
-                let is_leader = self.is_leader(new_id);
-                let members = if is_leader {
-                    self.members_for_leader()
-                } else {
-                    Vec::new()
-                };
-                let mut response = self.join_response(new_id, members);
-                response.skip_assignment = is_leader;
-                self.complete_join(new_id, response, &mut step.effects);
+                let mut response = self.join_response(new_id, self.members_for(new_id));
+                response.skip_assignment = self.is_leader(new_id);
+                self.complete_join(new_id, response, &mut context.effects);
             }
             // An older client would reassign if it were the leader, so return the old leader id.
             Ok(()) => {
                 let mut response = self.join_response(new_id, Vec::new());
                 response.leader = replaced.old_leader.unwrap_or_default();
-                self.complete_join(new_id, response, &mut step.effects);
+                self.complete_join(new_id, response, &mut context.effects);
             }
         }
     }
@@ -585,19 +560,19 @@ impl OpContext<'_> {
 }
 
 fn protocols(request: &JoinGroupRequest) -> Vec<MemberProtocol> {
-    let copy = |p: &JoinGroupRequestProtocol| MemberProtocol {
-        name: p.name.clone(),
-        metadata: p.metadata.clone(),
+    let convert = |protocol: &JoinGroupRequestProtocol| MemberProtocol {
+        name: protocol.name.clone(),
+        metadata: protocol.metadata.clone(),
     };
-    request.protocols.iter().map(copy).collect()
+    request.protocols.iter().map(convert).collect()
 }
 
 /// Formats the rebalance reason for logging, including the client-supplied reason.
-fn format_join_reason(what: &str, request: &JoinGroupRequest) -> String {
+fn format_join_reason(cause: &str, request: &JoinGroupRequest) -> String {
     let client_reason = request
         .reason
         .as_deref()
         .filter(|reason| !reason.is_empty())
         .unwrap_or("not provided");
-    format!("{what}; client reason: {client_reason}")
+    format!("{cause}; client reason: {client_reason}")
 }

@@ -21,21 +21,21 @@ impl GroupShard {
             return self.leave_consumer_group(now, request);
         }
         if self.classic_group(&request.group_id).is_none() {
-            let unknown = |member: &MemberIdentity| response(member, ErrorCode::UnknownMemberId);
+            let unknown =
+                |member: &MemberIdentity| member_response(member, ErrorCode::UnknownMemberId);
             let members = request.members.iter().map(unknown).collect();
-            return (
-                LeaveGroupResponse {
-                    members,
-                    ..LeaveGroupResponse::default()
-                },
-                Effects::default(),
-            );
+            let response = LeaveGroupResponse {
+                members,
+                ..LeaveGroupResponse::default()
+            };
+            return (response, Effects::default());
         }
-        let mut answer = LeaveGroupResponse::default();
-        let effects = self.with_group(now, &request.group_id, |group, step| {
-            answer = group.leave(&request.members, step)
+
+        let mut response = LeaveGroupResponse::default();
+        let effects = self.with_group(now, &request.group_id, |group, context| {
+            response = group.leave(&request.members, context)
         });
-        (answer, effects)
+        (response, effects)
     }
 }
 
@@ -43,7 +43,7 @@ impl ClassicGroup {
     fn leave(
         &mut self,
         members: &[MemberIdentity],
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) -> LeaveGroupResponse {
         if self.is_in(ClassicGroupState::Dead) {
             return LeaveGroupResponse {
@@ -52,27 +52,23 @@ impl ClassicGroup {
             };
         }
 
-        let responses: Vec<MemberResponse> = members
-            .iter()
-            .map(|member| {
-                response(
-                    member,
-                    self.leave_member(member, step)
-                        .err()
-                        .unwrap_or(ErrorCode::None),
-                )
-            })
-            .collect();
+        let mut responses = Vec::with_capacity(members.len());
+        let mut has_any_left = false;
+        for member in members {
+            let result = self.leave_member(member, context);
+            has_any_left |= result.is_ok();
+            responses.push(member_response(
+                member,
+                result.err().unwrap_or(ErrorCode::None),
+            ));
+        }
 
-        if responses
-            .iter()
-            .any(|r| r.error_code == ErrorCode::None.code())
-        {
+        if has_any_left {
             match self.state {
                 ClassicGroupState::Stable | ClassicGroupState::CompletingRebalance => {
-                    self.maybe_prepare_rebalance_or_complete_join("members left", step);
+                    self.maybe_prepare_rebalance_or_complete_join("members left", context);
                 }
-                ClassicGroupState::PreparingRebalance => self.maybe_complete_join_phase(step),
+                ClassicGroupState::PreparingRebalance => self.maybe_complete_join_phase(context),
                 ClassicGroupState::Empty | ClassicGroupState::Dead => {}
             }
         }
@@ -86,7 +82,7 @@ impl ClassicGroup {
     fn leave_member(
         &mut self,
         member: &MemberIdentity,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) -> Result<(), ErrorCode> {
         let member_id = if member.member_id.is_empty() {
             // An operator removes a static member by its instance id alone.
@@ -112,13 +108,13 @@ impl ClassicGroup {
             reason,
             "member left"
         );
-        step.cancel_heartbeat(&self.group_id, &member_id);
-        self.respond_and_remove_member(&member_id, step);
+        context.cancel_heartbeat(&self.group_id, &member_id);
+        self.respond_and_remove_member(&member_id, context);
         Ok(())
     }
 }
 
-fn response(member: &MemberIdentity, error: ErrorCode) -> MemberResponse {
+fn member_response(member: &MemberIdentity, error: ErrorCode) -> MemberResponse {
     MemberResponse {
         member_id: member.member_id.clone(),
         group_instance_id: member.group_instance_id.clone(),

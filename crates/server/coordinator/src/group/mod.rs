@@ -384,25 +384,35 @@ impl GroupShard {
         )
     }
 
-    /// Runs `act` on a classic group, if it still exists.
+    /// Runs `operation` on a classic group, if it still exists.
     fn with_group(
         &mut self,
         now: Now,
         group_id: &str,
-        act: impl FnOnce(&mut ClassicGroup, &mut OpContext<'_>),
+        operation: impl FnOnce(&mut ClassicGroup, &mut OpContext<'_>),
     ) -> Effects {
         let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else {
             return Effects::default();
         };
-        let mut step = OpContext {
+        let mut context = OpContext {
             now,
             config: &self.config,
             timers: &mut self.timers,
             random: &mut self.random,
             effects: Effects::default(),
         };
-        act(group, &mut step);
-        step.effects
+        operation(group, &mut context);
+        context.effects
+    }
+
+    /// Starts or renews the session of a consumer, share or streams group member.
+    fn schedule_session(&mut self, now: Now, group_id: &str, member_id: &str, timeout_ms: i32) {
+        let key = TimerKey::Session {
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
+        };
+        self.timers
+            .schedule(now, key, i64::from(timeout_ms), TimerAction::Fence);
     }
 
     /// Cancels all timers of a member whose group was converted to a classic group.
@@ -410,73 +420,54 @@ impl GroupShard {
     /// Removing a member must not cancel them: if that write fails, only its session timeout
     /// releases its partitions.
     fn cancel_member_timers(&mut self, group_id: &str, member_id: &str) {
-        let ids = || (group_id.to_owned(), member_id.to_owned());
-        let (group_id, member_id) = ids();
         self.timers.cancel(&TimerKey::Session {
-            group_id,
-            member_id,
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
         });
-
-        let (group_id, member_id) = ids();
         self.timers.cancel(&TimerKey::Rebalance {
-            group_id,
-            member_id,
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
         });
-
-        let (group_id, member_id) = ids();
         self.timers.cancel(&TimerKey::ClassicJoin {
-            group_id,
-            member_id,
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
         });
-
-        let (group_id, member_id) = ids();
         self.timers.cancel(&TimerKey::ClassicSync {
-            group_id,
-            member_id,
+            group_id: group_id.to_owned(),
+            member_id: member_id.to_owned(),
         });
     }
 
     /// Handles an expired timer of a consumer, share or streams group member.
     fn on_member_timer(&mut self, now: Now, key: TimerKey, action: TimerAction) -> Effects {
-        let effects = match (&key, &action) {
-            (
-                TimerKey::Session {
-                    group_id,
-                    member_id,
-                },
-                _,
-            ) => self.fence_on_timeout(now, group_id, member_id, "the member session expired"),
-            (
-                TimerKey::Rebalance {
-                    group_id,
-                    member_id,
-                },
-                &TimerAction::FenceIfInEpoch { member_epoch },
-            ) => self.on_rebalance_timeout(now, group_id, member_id, member_epoch),
-            (
-                TimerKey::ClassicJoin {
-                    group_id,
-                    member_id,
-                },
-                _,
-            ) => self.fence_on_timeout(
-                now,
+        let effects = match &key {
+            TimerKey::Session {
                 group_id,
                 member_id,
-                "the classic member failed to join within the rebalance timeout",
-            ),
-            (
-                TimerKey::ClassicSync {
-                    group_id,
-                    member_id,
-                },
-                _,
-            ) => self.fence_on_timeout(
-                now,
+            } => self.fence_on_timeout(now, group_id, member_id, "the member session expired"),
+            TimerKey::Rebalance {
                 group_id,
                 member_id,
-                "the member failed to sync within timeout",
-            ),
+            } => match action {
+                TimerAction::FenceIfInEpoch { member_epoch } => {
+                    self.on_rebalance_timeout(now, group_id, member_id, member_epoch)
+                }
+                _ => Effects::default(),
+            },
+            TimerKey::ClassicJoin {
+                group_id,
+                member_id,
+            } => {
+                let reason = "the classic member failed to join within the rebalance timeout";
+                self.fence_on_timeout(now, group_id, member_id, reason)
+            }
+            TimerKey::ClassicSync {
+                group_id,
+                member_id,
+            } => {
+                let reason = "the member failed to sync within timeout";
+                self.fence_on_timeout(now, group_id, member_id, reason)
+            }
             _ => Effects::default(),
         };
 
@@ -589,39 +580,36 @@ impl Shard for GroupShard {
 
     fn poll(&mut self, now: Now) -> Option<Effects> {
         let (key, action) = self.timers.pop_due(now)?;
-        Some(match (key, action) {
-            (
-                TimerKey::Heartbeat {
-                    group_id,
-                    member_id,
-                },
-                _,
-            ) => self.with_group(now, &group_id, |group, step| {
-                group.expire_member(&member_id, step)
+        let effects = match key {
+            TimerKey::Heartbeat {
+                group_id,
+                member_id,
+            } => self.with_group(now, &group_id, |group, context| {
+                group.expire_member(&member_id, context)
             }),
-            (
-                TimerKey::Join { group_id },
-                TimerAction::InitialJoin {
+            TimerKey::Join { group_id } => self.with_group(now, &group_id, |group, context| {
+                if let TimerAction::InitialJoin {
                     delay_ms,
                     remaining_ms,
-                },
-            ) => self.with_group(now, &group_id, |group, step| {
-                group.try_complete_initial_join(delay_ms, remaining_ms, step)
+                } = action
+                {
+                    group.try_complete_initial_join(delay_ms, remaining_ms, context);
+                } else {
+                    group.complete_join_phase(context);
+                }
             }),
-            (TimerKey::Join { group_id }, _) => {
-                self.with_group(now, &group_id, ClassicGroup::complete_join_phase)
-            }
-            (TimerKey::Sync { group_id }, TimerAction::ExpireSync { generation_id }) => self
-                .with_group(now, &group_id, |group, step| {
-                    group.expire_pending_sync(generation_id, step)
-                }),
-            (TimerKey::Sync { .. }, _) => Effects::default(),
-            (TimerKey::Expiration, _) => self.expire_offsets(now),
-            (TimerKey::InitialRebalance { group_id }, _) => {
+            TimerKey::Sync { group_id } => self.with_group(now, &group_id, |group, context| {
+                if let TimerAction::ExpireSync { generation_id } = action {
+                    group.expire_pending_sync(generation_id, context);
+                }
+            }),
+            TimerKey::Expiration => self.expire_offsets(now),
+            TimerKey::InitialRebalance { group_id } => {
                 self.initial_streams_rebalance(now, &group_id)
             }
-            (key, action) => self.on_member_timer(now, key, action),
-        })
+            key => self.on_member_timer(now, key, action),
+        };
+        Some(effects)
     }
 
     fn committed(
@@ -637,7 +625,11 @@ impl Shard for GroupShard {
             },
             AfterCommit::GroupEmptied { group_id } => {
                 if let Err(error) = result {
-                    tracing::warn!(group = group_id, %error, "could not write the metadata record of the empty group");
+                    tracing::warn!(
+                        group = group_id,
+                        %error,
+                        "could not write the metadata record of the empty group"
+                    );
                 }
                 Effects::default()
             }
@@ -645,18 +637,22 @@ impl Shard for GroupShard {
                 group_id,
                 generation_id,
                 assignment,
-            } => self.with_group(now, &group_id, |group, step| {
+            } => self.with_group(now, &group_id, |group, context| {
                 group.assignment_stored(
                     generation_id,
                     assignment,
                     result.map_err(operation_error),
-                    step,
+                    context,
                 )
             }),
             AfterCommit::StaticMemberReplaced(replaced) => {
                 let group_id = replaced.group_id.clone();
-                self.with_group(now, &group_id, |group, step| {
-                    group.static_member_replaced(*replaced, result.map_err(operation_error), step)
+                self.with_group(now, &group_id, |group, context| {
+                    group.static_member_replaced(
+                        *replaced,
+                        result.map_err(operation_error),
+                        context,
+                    )
                 })
             }
             AfterCommit::ClassicMemberJoined(joined) => {
@@ -670,50 +666,39 @@ impl Shard for GroupShard {
 
     /// Starts the sessions of the members that were loaded from the log.
     fn on_loaded(&mut self, now: Now) -> Effects {
-        let mut all = Effects::default();
+        let mut all_effects = Effects::default();
         let ids: Vec<(String, GroupType)> = self
             .groups
             .iter()
             .map(|(id, group)| (id.clone(), group.group_type()))
             .collect();
+
         for (group_id, group_type) in ids {
             match group_type {
                 GroupType::Classic => {
                     let effects = self.with_group(now, &group_id, ClassicGroup::on_loaded);
-                    all.completed.extend(effects.completed);
+                    all_effects.completed.extend(effects.completed);
                 }
                 GroupType::Consumer => self.on_consumer_group_loaded(now, &group_id),
                 GroupType::Share => self.on_share_group_loaded(now, &group_id),
                 GroupType::Streams => self.on_streams_group_loaded(now, &group_id),
             }
         }
+
         self.schedule_expiration(now);
-        all
+        all_effects
     }
 
     fn on_unloaded(&mut self, now: Now) -> Effects {
-        let mut all = Effects::default();
+        let mut effects = Effects::default();
         for group in self.groups.values_mut() {
-            let Group::Classic(group) = group else {
-                continue;
-            };
-            group.transition_to(now, ClassicGroupState::Dead);
-
-            for member_id in group.member_ids() {
-                group.complete_join(
-                    &member_id,
-                    classic_group::join_error(&member_id, ErrorCode::NotCoordinator),
-                    &mut all,
-                );
-                let response = SyncGroupResponse {
-                    error_code: ErrorCode::NotCoordinator.code(),
-                    ..SyncGroupResponse::default()
-                };
-                group.complete_sync(&member_id, response, &mut all);
+            if let Group::Classic(group) = group {
+                group.transition_to(now, ClassicGroupState::Dead);
+                group.fail_parked_requests(ErrorCode::NotCoordinator, &mut effects);
             }
         }
 
         self.timers.clear();
-        all
+        effects
     }
 }

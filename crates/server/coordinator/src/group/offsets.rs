@@ -15,7 +15,9 @@ use ottla_wire::protocol::messages::offset_commit_response::{
 use ottla_wire::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ottla_wire::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
 use ottla_wire::protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
 };
@@ -59,6 +61,14 @@ impl OffsetAndMetadata {
             topic_id: value.topic_id,
         }
     }
+}
+
+/// The partition that an offset is committed for.
+pub(super) struct CommitTarget<'a> {
+    pub(super) topic: &'a str,
+    /// Zero if it is unknown.
+    pub(super) topic_id: Uuid,
+    pub(super) partition: i32,
 }
 
 type PartitionOffsets = BTreeMap<i32, OffsetAndMetadata>;
@@ -153,30 +163,36 @@ impl Offsets {
             .map(|((topic, partition), _)| (topic.as_str(), *partition))
     }
 
-    fn close(&mut self, group: &str, topic: &str, partition: i32, producer_id: Option<i64>) {
+    /// Notes that a producer's transaction no longer has a pending commit for a partition.
+    fn close_for_producer(&mut self, group: &str, topic: &str, partition: i32, producer_id: i64) {
         let Some(open) = self.open.get_mut(group) else {
             return;
         };
 
         let key = (topic.to_owned(), partition);
-        match producer_id {
-            Some(producer_id) => {
-                if let Some(producers) = open.get_mut(&key) {
-                    producers.remove(&producer_id);
-                    if producers.is_empty() {
-                        open.remove(&key);
-                    }
-                }
-            }
-            None => {
-                for producer_id in open.remove(&key).unwrap_or_default() {
-                    if let Some(pending) = self.pending.get_mut(&producer_id) {
-                        pending.remove(group, topic, partition);
-                    }
-                }
+        if let Some(producers) = open.get_mut(&key) {
+            producers.remove(&producer_id);
+            if producers.is_empty() {
+                open.remove(&key);
             }
         }
+        if open.is_empty() {
+            self.open.remove(group);
+        }
+    }
 
+    /// Discards a partition's pending commits in all transactions.
+    fn discard_pending(&mut self, group: &str, topic: &str, partition: i32) {
+        let Some(open) = self.open.get_mut(group) else {
+            return;
+        };
+
+        let producers = open.remove(&(topic.to_owned(), partition));
+        for producer_id in producers.unwrap_or_default() {
+            if let Some(pending) = self.pending.get_mut(&producer_id) {
+                pending.remove(group, topic, partition);
+            }
+        }
         if open.is_empty() {
             self.open.remove(group);
         }
@@ -192,10 +208,8 @@ impl Offsets {
         partition: i32,
         value: Option<OffsetCommitValue>,
     ) {
-        match (
-            value.map(|value| OffsetAndMetadata::from_record(record_offset, value)),
-            producer_id,
-        ) {
+        let offset = value.map(|value| OffsetAndMetadata::from_record(record_offset, value));
+        match (offset, producer_id) {
             (Some(offset), None) => self.committed.put(group, topic, partition, offset),
             (Some(offset), Some(producer_id)) => {
                 self.pending
@@ -209,7 +223,7 @@ impl Offsets {
             }
             (None, _) => {
                 self.committed.remove(group, topic, partition);
-                self.close(group, topic, partition, None);
+                self.discard_pending(group, topic, partition);
             }
         }
     }
@@ -221,7 +235,7 @@ impl Offsets {
         for (group, topics) in pending.0 {
             for (topic, partitions) in topics {
                 for (partition, offset) in partitions {
-                    self.close(&group, &topic, partition, Some(producer_id));
+                    self.close_for_producer(&group, &topic, partition, producer_id);
                     let is_latest = self
                         .get(&group, &topic, partition)
                         .is_none_or(|old| offset.record_offset > old.record_offset);
@@ -263,11 +277,7 @@ impl GroupShard {
                 );
             }
             GroupRecord::GroupMetadata(key, None) => {
-                if self.classic_group(&key.group).is_some()
-                    && let Some(Group::Classic(group)) = self.groups.remove(&key.group)
-                {
-                    self.cancel_timers(&group);
-                }
+                self.remove_classic_group(&key.group);
             }
             GroupRecord::GroupMetadata(key, Some(value)) => {
                 let group = Group::Classic(Box::new(group_from_record(&key.group, value)));
@@ -308,10 +318,7 @@ impl GroupShard {
         let expire_timestamp_ms = (request.retention_time_ms != -1)
             .then(|| now.wall_ms.saturating_add(request.retention_time_ms));
         let mut response = OffsetCommitResponse::default();
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
+        let mut effects = Effects::replaying(Vec::new());
 
         for topic in &request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -326,15 +333,15 @@ impl GroupShard {
                     topic_id: topic.topic_id,
                 };
 
-                let commit = (
-                    topic.name.as_str(),
-                    topic.topic_id,
-                    partition.partition_index,
-                );
+                let target = CommitTarget {
+                    topic: &topic.name,
+                    topic_id: topic.topic_id,
+                    partition: partition.partition_index,
+                };
                 let error = self.commit_offset(
                     &permission,
                     &request.group_id,
-                    commit,
+                    target,
                     &offset,
                     &mut effects.records,
                 )?;
@@ -358,21 +365,26 @@ impl GroupShard {
     }
 
     /// Adds the commit record for one partition, or returns a partition-level error. As in Kafka,
-    /// `Err` fails the whole request if the member may not commit the partition. `partition` is
-    /// (topic name, topic id if known, partition index).
+    /// `Err` fails the whole request if the member may not commit the partition.
     pub(super) fn commit_offset(
         &self,
         permission: &CommitPermission,
         group_id: &str,
-        (topic, topic_id, partition): (&str, Uuid, i32),
+        target: CommitTarget<'_>,
         offset: &OffsetAndMetadata,
         records: &mut Vec<GroupRecord>,
     ) -> Result<ErrorCode, ErrorCode> {
         if utf16_len_exceeds(&offset.metadata, self.config.offset_metadata_max_size) {
             return Ok(ErrorCode::OffsetMetadataTooLarge);
         }
-        permission.check(topic, topic_id, partition)?;
-        records.push(offset_commit_record(group_id, topic, partition, offset));
+        permission.check(target.topic, target.topic_id, target.partition)?;
+
+        records.push(offset_commit_record(
+            group_id,
+            target.topic,
+            target.partition,
+            offset,
+        ));
         Ok(ErrorCode::None)
     }
 
@@ -385,36 +397,30 @@ impl GroupShard {
         let member_id = request.member_id.as_str();
         let instance = request.group_instance_id.as_deref();
         let epoch = request.generation_id_or_member_epoch;
-        match self.groups.get(&request.group_id) {
-            // Admin clients and standalone consumers send a negative generation. Their commit
-            // implicitly creates the group.
-            None => match epoch {
+
+        let Some(group) = self.groups.get(&request.group_id) else {
+            return match epoch {
+                // Admin clients and standalone consumers send a negative generation. Their commit
+                // implicitly creates the group.
                 ..0 => Ok(CommitPermission::Everything),
                 _ if client.api_version >= 9 => Err(ErrorCode::GroupIdNotFound),
                 _ => Err(ErrorCode::IllegalGeneration),
-            },
-            Some(group) => {
-                let permission = group.validate_offset_commit(
-                    member_id,
-                    instance,
-                    epoch,
-                    false,
-                    client.api_version,
-                )?;
+            };
+        };
+        let permission =
+            group.validate_offset_commit(member_id, instance, epoch, false, client.api_version)?;
 
-                // In the classic protocol a commit also counts as a heartbeat.
-                self.with_group(now, &request.group_id, |group, step| {
-                    if matches!(
-                        group.state,
-                        ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance
-                    ) {
-                        group.renew_session(member_id, step);
-                    }
-                });
-
-                Ok(permission)
+        // In the classic protocol a commit also counts as a heartbeat.
+        self.with_group(now, &request.group_id, |group, context| {
+            if matches!(
+                group.state,
+                ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance
+            ) {
+                group.renew_session(member_id, context);
             }
-        }
+        });
+
+        Ok(permission)
     }
 
     /// Returns the offsets of a group. With `require_stable`, partitions with a commit in an open
@@ -427,9 +433,10 @@ impl GroupShard {
     ) -> OffsetFetchResponseGroup {
         let group_id = &request.group_id;
         let group = self.groups.get(group_id);
-        if let Some(Err(error)) = group.map(|group| {
-            group.validate_offset_fetch(request.member_id.as_deref(), request.member_epoch)
-        }) {
+        if let Some(group) = group
+            && let Err(error) =
+                group.validate_offset_fetch(request.member_id.as_deref(), request.member_epoch)
+        {
             return OffsetFetchResponseGroup {
                 group_id: group_id.clone(),
                 error_code: error.code(),
@@ -437,69 +444,18 @@ impl GroupShard {
             };
         }
 
-        let exists = group.is_some_and(
-            |group| !matches!(group, Group::Classic(group) if group.is_in(ClassicGroupState::Dead)),
-        );
-
-        let response = |partition: i32, topic: &str, offset: Option<&OffsetAndMetadata>| {
-            let unstable = require_stable && self.offsets.is_pending(group_id, topic, partition);
-            let error = if unstable {
-                ErrorCode::UnstableOffsetCommit
-            } else {
-                ErrorCode::None
-            };
-            let offset = offset.filter(|_| !unstable);
-
-            OffsetFetchResponsePartitions {
-                partition_index: partition,
-                committed_offset: offset.map_or(-1, |o| o.committed_offset),
-                committed_leader_epoch: offset.map_or(-1, |o| o.leader_epoch),
-                metadata: Some(offset.map_or_else(String::new, |o| o.metadata.clone())),
-                error_code: error.code(),
-                ..OffsetFetchResponsePartitions::default()
-            }
+        let group_exists = match group {
+            Some(Group::Classic(group)) => !group.is_in(ClassicGroupState::Dead),
+            other => other.is_some(),
         };
-
         let topics = match &request.topics {
             Some(topics) => topics
                 .iter()
-                .map(|topic| OffsetFetchResponseTopics {
-                    name: topic.name.clone(),
-                    topic_id: topic.topic_id,
-                    partitions: topic
-                        .partition_indexes
-                        .iter()
-                        .map(|&partition| {
-                            let offset = if exists {
-                                self.offsets.get(group_id, &topic.name, partition)
-                            } else {
-                                None
-                            };
-                            // A deleted and recreated topic has no offsets yet.
-                            let offset = offset.filter(|o| {
-                                o.topic_id.is_zero()
-                                    || topic.topic_id.is_zero()
-                                    || o.topic_id == topic.topic_id
-                            });
-                            response(partition, &topic.name, offset)
-                        })
-                        .collect(),
-                    ..OffsetFetchResponseTopics::default()
+                .map(|topic| {
+                    self.fetch_topic_offsets(group_id, group_exists, topic, require_stable)
                 })
                 .collect(),
-            None if exists => {
-                let topics = self.offsets.committed.0.get(group_id).into_iter().flatten();
-                topics
-                    .map(|(name, partitions)| OffsetFetchResponseTopics {
-                        name: name.clone(),
-                        partitions: partitions
-                            .iter()
-                            .map(|(&partition, offset)| response(partition, name, Some(offset)))
-                            .collect(),
-                        ..OffsetFetchResponseTopics::default()
-                    })
-                    .collect()
-            }
+            None if group_exists => self.fetch_all_offsets(group_id, require_stable),
             None => Vec::new(),
         };
 
@@ -510,42 +466,85 @@ impl GroupShard {
         }
     }
 
+    fn fetch_topic_offsets(
+        &self,
+        group_id: &str,
+        group_exists: bool,
+        topic: &OffsetFetchRequestTopics,
+        require_stable: bool,
+    ) -> OffsetFetchResponseTopics {
+        // A deleted and recreated topic has no offsets yet.
+        let is_same_topic =
+            |id: Uuid| id.is_zero() || topic.topic_id.is_zero() || id == topic.topic_id;
+        let partitions = topic.partition_indexes.iter().map(|&partition| {
+            let offset = self
+                .offsets
+                .get(group_id, &topic.name, partition)
+                .filter(|offset| group_exists && is_same_topic(offset.topic_id));
+            let is_unstable =
+                require_stable && self.offsets.is_pending(group_id, &topic.name, partition);
+            fetched_partition(partition, offset, is_unstable)
+        });
+
+        OffsetFetchResponseTopics {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions: partitions.collect(),
+            ..OffsetFetchResponseTopics::default()
+        }
+    }
+
+    fn fetch_all_offsets(
+        &self,
+        group_id: &str,
+        require_stable: bool,
+    ) -> Vec<OffsetFetchResponseTopics> {
+        let Some(committed) = self.offsets.committed.0.get(group_id) else {
+            return Vec::new();
+        };
+
+        let mut topics = Vec::with_capacity(committed.len());
+        for (name, offsets) in committed {
+            let partitions = offsets.iter().map(|(&partition, offset)| {
+                let is_unstable =
+                    require_stable && self.offsets.is_pending(group_id, name, partition);
+                fetched_partition(partition, Some(offset), is_unstable)
+            });
+            topics.push(OffsetFetchResponseTopics {
+                name: name.clone(),
+                partitions: partitions.collect(),
+                ..OffsetFetchResponseTopics::default()
+            });
+        }
+        topics
+    }
+
     /// Handles an OffsetDelete whose topics and partitions exist.
     pub fn delete_offsets(
         &mut self,
         request: &OffsetDeleteRequest,
     ) -> Result<(OffsetDeleteResponse, Effects), ErrorCode> {
+        let group_id = &request.group_id;
         let group = self
             .groups
-            .get(&request.group_id)
+            .get(group_id)
             .ok_or(ErrorCode::GroupIdNotFound)?;
         group.validate_offset_delete()?;
 
         let mut response = OffsetDeleteResponse::default();
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
+        let mut effects = Effects::replaying(Vec::new());
 
         for topic in &request.topics {
             let subscribed = group.is_subscribed_to_topic(&topic.name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let index = partition.partition_index;
-                let exists = self
-                    .offsets
-                    .get(&request.group_id, &topic.name, index)
-                    .is_some()
-                    || self
-                        .offsets
-                        .is_pending(&request.group_id, &topic.name, index);
-
+                let exists = self.offsets.get(group_id, &topic.name, index).is_some()
+                    || self.offsets.is_pending(group_id, &topic.name, index);
                 if !subscribed && exists {
-                    effects.records.push(offset_commit_tombstone(
-                        &request.group_id,
-                        &topic.name,
-                        index,
-                    ));
+                    effects
+                        .records
+                        .push(offset_commit_tombstone(group_id, &topic.name, index));
                 }
 
                 let error = if subscribed {
@@ -589,25 +588,27 @@ impl GroupShard {
 
     /// Removes the offsets and share partitions of deleted topics, given by name and id.
     pub fn on_topics_deleted(&mut self, deleted: &[(String, Uuid)]) -> Effects {
-        let mut gone = BTreeSet::new();
+        let mut removed = BTreeSet::new();
         for map in std::iter::once(&self.offsets.committed).chain(self.offsets.pending.values()) {
             for (group_id, topics) in &map.0 {
                 for (name, id) in deleted {
                     for (&partition, offset) in topics.get(name).into_iter().flatten() {
                         // Offsets committed without a topic id can only be matched by name.
                         if offset.topic_id.is_zero() || offset.topic_id == *id {
-                            gone.insert((group_id.as_str(), name.as_str(), partition));
+                            removed.insert((group_id.as_str(), name.as_str(), partition));
                         }
                     }
                 }
             }
         }
 
-        let mut records: Vec<GroupRecord> = gone
+        let mut records: Vec<GroupRecord> = removed
             .into_iter()
             .map(|(group, topic, partition)| offset_commit_tombstone(group, topic, partition))
             .collect();
-        records.extend(self.forget_share_partitions(&deleted.iter().map(|(_, id)| *id).collect()));
+        let deleted_ids = deleted.iter().map(|(_, id)| *id).collect();
+        records.extend(self.forget_share_partitions(&deleted_ids));
+
         Effects {
             records,
             replay: true,
@@ -629,10 +630,14 @@ impl ClassicGroup {
         if self.is_in(ClassicGroupState::Dead) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
+        // Admin clients and standalone consumers may commit only to an empty group.
         if generation_id < 0 && self.is_in(ClassicGroupState::Empty) {
             return Ok(());
         }
-        if generation_id >= 0 || !member_id.is_empty() || group_instance_id.is_some() {
+
+        let names_member =
+            generation_id >= 0 || !member_id.is_empty() || group_instance_id.is_some();
+        if names_member {
             self.validate_member(member_id, group_instance_id)?;
             if generation_id != self.generation_id {
                 return Err(ErrorCode::IllegalGeneration);
@@ -640,6 +645,7 @@ impl ClassicGroup {
         } else if !is_transactional && !self.is_in(ClassicGroupState::Empty) {
             return Err(ErrorCode::UnknownMemberId);
         }
+
         if !is_transactional && self.is_in(ClassicGroupState::CompletingRebalance) {
             // The member has no assignment in the new generation yet, so it cannot commit.
             return Err(ErrorCode::RebalanceInProgress);
@@ -654,6 +660,28 @@ impl ClassicGroup {
             _ if self.uses_consumer_group_protocol() => Ok(()),
             _ => Err(ErrorCode::NonEmptyGroup),
         }
+    }
+}
+
+/// Builds one partition of an OffsetFetch response. An unstable offset is withheld.
+fn fetched_partition(
+    partition: i32,
+    offset: Option<&OffsetAndMetadata>,
+    is_unstable: bool,
+) -> OffsetFetchResponsePartitions {
+    let (offset, error) = if is_unstable {
+        (None, ErrorCode::UnstableOffsetCommit)
+    } else {
+        (offset, ErrorCode::None)
+    };
+
+    OffsetFetchResponsePartitions {
+        partition_index: partition,
+        committed_offset: offset.map_or(-1, |offset| offset.committed_offset),
+        committed_leader_epoch: offset.map_or(-1, |offset| offset.leader_epoch),
+        metadata: Some(offset.map_or_else(String::new, |offset| offset.metadata.clone())),
+        error_code: error.code(),
+        ..OffsetFetchResponsePartitions::default()
     }
 }
 
@@ -673,7 +701,7 @@ fn group_from_record(group_id: &str, value: GroupMetadataValue) -> ClassicGroup 
         ClassicGroupState::Stable
     };
     group.generation_id = value.generation;
-    group.protocol_type = Some(value.protocol_type).filter(|t| !t.is_empty());
+    group.protocol_type = Some(value.protocol_type).filter(|name| !name.is_empty());
     group.leader_id = value.leader;
 
     let protocol = value.protocol.clone().unwrap_or_default();

@@ -35,7 +35,7 @@ const OFFSET_COMMIT_VALUE_VERSION: i16 = 4;
 /// The only record version with an expiry time, which OffsetCommit v4 and older can set.
 const OFFSET_COMMIT_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 
-/// Each record has a line `Variant(Key, Value) = record type, version of the value to write;`, in
+/// Each record has a row `Variant(Key, Value) = record type, version of the value to write;`, in
 /// the order of the types.
 macro_rules! group_records {
     ($($variant:ident($key:ident, $value:ident) = $type:literal, $version:literal;)*) => {
@@ -51,15 +51,18 @@ macro_rules! group_records {
             pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
                 match self {
                     GroupRecord::OffsetCommit(key, value) => {
-                        let version = |value: &OffsetCommitValue| match value.expire_timestamp {
-                            -1 => OFFSET_COMMIT_VALUE_VERSION,
-                            _ => OFFSET_COMMIT_VALUE_VERSION_WITH_EXPIRY,
+                        // The expiry time needs an older version of the value.
+                        let version = match value {
+                            Some(value) if value.expire_timestamp != -1 => {
+                                OFFSET_COMMIT_VALUE_VERSION_WITH_EXPIRY
+                            }
+                            _ => OFFSET_COMMIT_VALUE_VERSION,
                         };
-                        let value = value.as_ref().map(|value| encode_with_prefix(version(value), value, version(value))).transpose()?;
+                        let value = encode_value(value.as_ref(), version)?;
                         Ok((encode_with_prefix(OFFSET_COMMIT, key, 0)?, value))
                     }
                     $(GroupRecord::$variant(key, value) => {
-                        let value = value.as_ref().map(|value| encode_with_prefix($version, value, $version)).transpose()?;
+                        let value = encode_value(value.as_ref(), $version)?;
                         Ok((encode_with_prefix($type, key, 0)?, value))
                     })*
                 }
@@ -67,17 +70,28 @@ macro_rules! group_records {
 
             /// Decodes a record of the log. Returns `None` for unknown types, which other versions
             /// of Kafka may have written.
-            pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<GroupRecord>, DecodeError> {
+            pub fn decode(
+                key: Bytes,
+                value: Option<Bytes>,
+            ) -> Result<Option<GroupRecord>, DecodeError> {
                 let mut key = Reader::new(key);
                 let record_type = key.i16()?;
-                Ok(match record_type {
-                    LEGACY_OFFSET_COMMIT => Some(legacy_offset_commit(LegacyOffsetCommitKey::decode(&mut key, 0)?, value)?),
-                    OFFSET_COMMIT => {
-                        Some(GroupRecord::OffsetCommit(OffsetCommitKey::decode(&mut key, 0)?, value.map(decode_versioned).transpose()?))
+
+                let record = match record_type {
+                    LEGACY_OFFSET_COMMIT => {
+                        legacy_offset_commit(LegacyOffsetCommitKey::decode(&mut key, 0)?, value)?
                     }
-                    $($type => Some(GroupRecord::$variant($key::decode(&mut key, 0)?, value.map(decode_versioned).transpose()?)),)*
-                    _ => None,
-                })
+                    OFFSET_COMMIT => {
+                        let key = OffsetCommitKey::decode(&mut key, 0)?;
+                        GroupRecord::OffsetCommit(key, decode_value(value)?)
+                    }
+                    $($type => {
+                        let key = $key::decode(&mut key, 0)?;
+                        GroupRecord::$variant(key, decode_value(value)?)
+                    })*
+                    _ => return Ok(None),
+                };
+                Ok(Some(record))
             }
         }
     };
@@ -87,23 +101,51 @@ group_records! {
     // Kafka has written this version of the group metadata value since 2.3.
     GroupMetadata(GroupMetadataKey, GroupMetadataValue) = 2, 3;
     ConsumerGroupMetadata(ConsumerGroupMetadataKey, ConsumerGroupMetadataValue) = 3, 0;
-    ConsumerGroupPartitionMetadata(ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue) = 4, 0;
-    ConsumerGroupMemberMetadata(ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue) = 5, 0;
-    ConsumerGroupTargetAssignmentMetadata(ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue) = 6, 0;
-    ConsumerGroupTargetAssignmentMember(ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue) = 7, 0;
-    ConsumerGroupCurrentMemberAssignment(ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue) = 8, 0;
+    ConsumerGroupPartitionMetadata(
+        ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue
+    ) = 4, 0;
+    ConsumerGroupMemberMetadata(
+        ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue
+    ) = 5, 0;
+    ConsumerGroupTargetAssignmentMetadata(
+        ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue
+    ) = 6, 0;
+    ConsumerGroupTargetAssignmentMember(
+        ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue
+    ) = 7, 0;
+    ConsumerGroupCurrentMemberAssignment(
+        ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue
+    ) = 8, 0;
     ShareGroupMemberMetadata(ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue) = 10, 0;
     ShareGroupMetadata(ShareGroupMetadataKey, ShareGroupMetadataValue) = 11, 0;
-    ShareGroupTargetAssignmentMetadata(ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue) = 12, 0;
-    ShareGroupTargetAssignmentMember(ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue) = 13, 0;
-    ShareGroupCurrentMemberAssignment(ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue) = 14, 0;
-    ShareGroupStatePartitionMetadata(ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue) = 15, 0;
-    ConsumerGroupRegularExpression(ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue) = 16, 0;
+    ShareGroupTargetAssignmentMetadata(
+        ShareGroupTargetAssignmentMetadataKey, ShareGroupTargetAssignmentMetadataValue
+    ) = 12, 0;
+    ShareGroupTargetAssignmentMember(
+        ShareGroupTargetAssignmentMemberKey, ShareGroupTargetAssignmentMemberValue
+    ) = 13, 0;
+    ShareGroupCurrentMemberAssignment(
+        ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue
+    ) = 14, 0;
+    ShareGroupStatePartitionMetadata(
+        ShareGroupStatePartitionMetadataKey, ShareGroupStatePartitionMetadataValue
+    ) = 15, 0;
+    ConsumerGroupRegularExpression(
+        ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue
+    ) = 16, 0;
     StreamsGroupMetadata(StreamsGroupMetadataKey, StreamsGroupMetadataValue) = 17, 0;
-    StreamsGroupMemberMetadata(StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue) = 19, 0;
-    StreamsGroupTargetAssignmentMetadata(StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue) = 20, 0;
-    StreamsGroupTargetAssignmentMember(StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue) = 21, 0;
-    StreamsGroupCurrentMemberAssignment(StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue) = 22, 0;
+    StreamsGroupMemberMetadata(
+        StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue
+    ) = 19, 0;
+    StreamsGroupTargetAssignmentMetadata(
+        StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue
+    ) = 20, 0;
+    StreamsGroupTargetAssignmentMember(
+        StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue
+    ) = 21, 0;
+    StreamsGroupCurrentMemberAssignment(
+        StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue
+    ) = 22, 0;
     StreamsGroupTopology(StreamsGroupTopologyKey, StreamsGroupTopologyValue) = 23, 0;
 }
 
@@ -111,9 +153,7 @@ fn legacy_offset_commit(
     key: LegacyOffsetCommitKey,
     value: Option<Bytes>,
 ) -> Result<GroupRecord, DecodeError> {
-    let value = value
-        .map(decode_versioned::<LegacyOffsetCommitValue>)
-        .transpose()?;
+    let value = decode_value::<LegacyOffsetCommitValue>(value)?;
     let key = OffsetCommitKey {
         group: key.group,
         topic: key.topic,
@@ -140,10 +180,19 @@ fn encode_with_prefix<M: Message>(
     Ok(writer.into_bytes())
 }
 
-fn decode_versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
+/// Encodes a value with its version. A tombstone has none.
+fn encode_value<M: Message>(value: Option<&M>, version: i16) -> Result<Option<Bytes>, EncodeError> {
+    value
+        .map(|value| encode_with_prefix(version, value, version))
+        .transpose()
+}
+
+fn decode_value<M: Message>(bytes: Option<Bytes>) -> Result<Option<M>, DecodeError> {
+    let Some(bytes) = bytes else { return Ok(None) };
+
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;
-    M::decode(&mut reader, version)
+    M::decode(&mut reader, version).map(Some)
 }
 
 pub(super) fn group_metadata_record(

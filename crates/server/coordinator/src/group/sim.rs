@@ -40,7 +40,7 @@ struct Client {
 struct Sim {
     seed: u64,
     random: Random,
-    h: Harness,
+    harness: Harness,
     clients: Vec<Client>,
     /// The highest generation seen since the group was created.
     generation: i32,
@@ -73,13 +73,13 @@ impl Sim {
             })
             .collect();
 
-        let h = Harness::with_config(config);
+        let harness = Harness::with_config(config);
         let acknowledged = Acknowledged::default();
         let sent = BTreeSet::new();
         Sim {
             seed,
             random,
-            h,
+            harness,
             clients,
             generation: 0,
             acknowledged,
@@ -92,18 +92,18 @@ impl Sim {
     fn step(&mut self) {
         match self.random.below(40) {
             0 => self.restart(),
-            1 if self.h.held.is_none() => {
-                self.h.held = Some(Vec::new());
-                self.committed = self.h.log.len();
+            1 if self.harness.held.is_none() => {
+                self.harness.held = Some(Vec::new());
+                self.committed = self.harness.log.len();
             }
             2..=4 => self.release(),
             5..=12 => {
                 let ms = 1 + self.random.below(3_000);
-                self.h.advance(ms);
+                self.harness.advance(ms);
             }
             13 => {
                 let ms = self.random.below(40_000);
-                self.h.advance(ms);
+                self.harness.advance(ms);
             }
             _ => {
                 let at = self.random.below(self.clients.len() as u64) as usize;
@@ -135,7 +135,7 @@ impl Sim {
                     self.join(at);
                 }
                 3..=6 => self.commit(at),
-                _ => match self.h.heartbeat(&client.member_id, client.generation) {
+                _ => match self.harness.heartbeat(&client.member_id, client.generation) {
                     Ok(()) => {}
                     Err(ErrorCode::RebalanceInProgress) => self.join(at),
                     Err(_) => self.forget(at),
@@ -153,7 +153,7 @@ impl Sim {
 
     fn join(&mut self, at: usize) {
         let client = self.clients[at].clone();
-        let mut request = self.h.join_request(&client.member_id);
+        let mut request = self.harness.join_request(&client.member_id);
         request.group_instance_id.clone_from(&client.instance);
         request.rebalance_timeout_ms = 20_000;
         let range = request.protocols[0].clone();
@@ -169,7 +169,7 @@ impl Sim {
     }
 
     fn send(&mut self, request: JoinGroupRequest) -> WaiterId {
-        self.h.send_join(request)
+        self.harness.send_join(request)
     }
 
     fn sync(&mut self, at: usize) {
@@ -185,14 +185,15 @@ impl Sim {
         };
 
         if client.is_leader {
-            self.sent.extend(assignments.iter().map(|(_, a)| a.clone()));
+            self.sent
+                .extend(assignments.iter().map(|(_, assignment)| assignment.clone()));
         }
 
         let borrowed: Vec<(&str, &str)> = assignments
             .iter()
-            .map(|(id, a)| (id.as_str(), a.as_str()))
+            .map(|(id, assignment)| (id.as_str(), assignment.as_str()))
             .collect();
-        self.clients[at].doing = ClientState::Syncing(self.h.send_sync(
+        self.clients[at].doing = ClientState::Syncing(self.harness.send_sync(
             &client.member_id,
             client.generation,
             &borrowed,
@@ -201,7 +202,7 @@ impl Sim {
 
     fn leave(&mut self, at: usize) {
         let client = self.clients[at].clone();
-        self.h
+        self.harness
             .leave(&[(client.member_id.as_str(), client.instance.as_deref())]);
         self.forget(at);
     }
@@ -210,15 +211,15 @@ impl Sim {
         let client = self.clients[at].clone();
         self.next_offset += 1;
         let partition = self.random.below(3) as i32;
-        let request = self.h.commit_request(
+        let request = self.harness.commit_request(
             &client.member_id,
             client.generation,
             "t",
             partition,
             self.next_offset,
         );
-        match self.h.commit(&request) {
-            Ok(_) if self.h.held.is_some() => {
+        match self.harness.commit(&request) {
+            Ok(_) if self.harness.held.is_some() => {
                 self.acknowledged.unheard("t", partition, self.next_offset)
             }
             Ok(_) => self.acknowledged.heard("t", partition, self.next_offset),
@@ -234,40 +235,43 @@ impl Sim {
         } else {
             Ok(())
         };
-        for after in self.h.held.take().unwrap_or_default() {
+        for after in self.harness.held.take().unwrap_or_default() {
             // The record stays in the log even if its commit fails, as can happen in a real log.
-            let effects = self.h.shard.committed(after, result, self.h.now);
-            self.h.apply(effects);
+            let effects = self
+                .harness
+                .shard
+                .committed(after, result, self.harness.now);
+            self.harness.apply(effects);
         }
-        self.acknowledged.settle(&self.h.shard);
+        self.acknowledged.settle(&self.harness.shard);
     }
 
     /// Restarts the coordinator from its log, which may have lost uncommitted records. The clients'
     /// connections break.
     fn restart(&mut self) {
-        if self.h.held.is_some() {
+        if self.harness.held.is_some() {
             let ends: Vec<usize> = self
-                .h
+                .harness
                 .batch_ends
                 .iter()
                 .copied()
                 .filter(|end| *end > self.committed)
                 .collect();
             let kept = self.random.below(ends.len() as u64 + 1) as usize;
-            self.h.truncate_log(if kept == 0 {
+            self.harness.truncate_log(if kept == 0 {
                 self.committed
             } else {
                 ends[kept - 1]
             });
         }
 
-        let waiters = self.h.waiters;
-        self.h = self.h.restarted();
-        self.h.waiters = waiters;
-        self.h.shard.random = Random::new(self.random.next_u64());
-        self.acknowledged.settle(&self.h.shard);
+        let waiters = self.harness.waiters;
+        self.harness = self.harness.restarted();
+        self.harness.waiters = waiters;
+        self.harness.shard.random = Random::new(self.random.next_u64());
+        self.acknowledged.settle(&self.harness.shard);
         self.generation = self
-            .h
+            .harness
             .shard
             .classic_group("g")
             .map_or(0, ClassicGroup::generation_id);
@@ -285,14 +289,14 @@ impl Sim {
         for at in 0..self.clients.len() {
             match self.clients[at].doing {
                 ClientState::Joining(waiter) => {
-                    let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter)
+                    let Some(ParkedResponse::Join(response)) = self.harness.answers.remove(&waiter)
                     else {
                         continue;
                     };
                     self.on_join_response(at, response);
                 }
                 ClientState::Syncing(waiter) => {
-                    let Some(ParkedResponse::Sync(response)) = self.h.answers.remove(&waiter)
+                    let Some(ParkedResponse::Sync(response)) = self.harness.answers.remove(&waiter)
                     else {
                         continue;
                     };
@@ -315,7 +319,7 @@ impl Sim {
                 client.members = response
                     .members
                     .iter()
-                    .map(|m| m.member_id.clone())
+                    .map(|member| member.member_id.clone())
                     .collect();
                 client.doing = ClientState::Joined;
 
@@ -348,7 +352,7 @@ impl Sim {
     }
 
     fn check(&mut self) {
-        if let Some(group) = self.h.shard.classic_group("g") {
+        if let Some(group) = self.harness.shard.classic_group("g") {
             let seed = self.seed;
             assert!(
                 group.generation_id() >= self.generation,
@@ -358,13 +362,13 @@ impl Sim {
             the_leader_is_a_member(group, seed);
             counts_agree_with_members(group, seed);
             parked_requests_match_group_state(group, seed);
-            a_rebalance_has_a_deadline(&self.h.shard, group, seed);
-            every_member_has_a_deadline_or_waits(&self.h.shard, group, seed);
+            a_rebalance_has_a_deadline(&self.harness.shard, group, seed);
+            every_member_has_a_deadline_or_waits(&self.harness.shard, group, seed);
         } else {
             self.generation = 0;
         }
         self.acknowledged
-            .committed_offsets_never_go_back(&self.h.shard, self.seed);
+            .committed_offsets_never_go_back(&self.harness.shard, self.seed);
     }
 
     fn assignments_are_given_only_to_members_of_their_generation(
@@ -395,8 +399,8 @@ impl Sim {
 
     fn replay_gives_the_live_offsets(&self) {
         assert_eq!(
-            self.h.restarted().shard.offsets(),
-            self.h.shard.offsets(),
+            self.harness.restarted().shard.offsets(),
+            self.harness.shard.offsets(),
             "seed {}",
             self.seed
         );
@@ -419,17 +423,20 @@ fn the_leader_is_a_member(group: &ClassicGroup, seed: u64) {
 }
 
 fn counts_agree_with_members(group: &ClassicGroup, seed: u64) {
-    let waiting = group.members().filter(|m| m.is_awaiting_join()).count();
+    let waiting = group
+        .members()
+        .filter(|member| member.is_awaiting_join())
+        .count();
     assert_eq!(group.awaiting_join, waiting, "seed {seed}");
     let mut supported: HashMap<String, usize> = HashMap::new();
-    for protocol in group.members().flat_map(|m| &m.protocols) {
+    for protocol in group.members().flat_map(|member| &member.protocols) {
         *supported.entry(protocol.name.clone()).or_default() += 1;
     }
 
     assert_eq!(group.supported_protocols, supported, "seed {seed}");
     let instances: HashMap<String, String> = group
         .members()
-        .filter_map(|m| Some((m.group_instance_id.clone()?, m.member_id.clone())))
+        .filter_map(|member| Some((member.group_instance_id.clone()?, member.member_id.clone())))
         .collect();
     assert_eq!(group.static_members, instances, "seed {seed}");
 
@@ -452,19 +459,19 @@ fn parked_requests_match_group_state(group: &ClassicGroup, seed: u64) {
     match group.state() {
         ClassicGroupState::Stable => {
             assert!(
-                group.members().all(|m| !m.is_awaiting_sync()),
+                group.members().all(|member| !member.is_awaiting_sync()),
                 "seed {seed}: a parked SyncGroup in a stable group"
             );
         }
         ClassicGroupState::CompletingRebalance => {
             assert!(
-                group.members().all(|m| !m.is_awaiting_join()),
+                group.members().all(|member| !member.is_awaiting_join()),
                 "seed {seed}: a parked JoinGroup in a complete generation"
             );
         }
         ClassicGroupState::PreparingRebalance => {
             assert!(
-                group.members().all(|m| !m.is_awaiting_sync()),
+                group.members().all(|member| !member.is_awaiting_sync()),
                 "seed {seed}: a parked SyncGroup in a rebalance"
             );
         }
@@ -510,10 +517,10 @@ fn histories_of_classic_groups_keep_every_invariant() {
         for _ in 0..STEPS_PER_RUN[usize::from(seed.is_multiple_of(LONG_RUN_INTERVAL))] {
             sim.step();
             stable += usize::from(
-                sim.h
+                sim.harness
                     .shard
                     .classic_group("g")
-                    .is_some_and(|g| g.is_in(ClassicGroupState::Stable)),
+                    .is_some_and(|group| group.is_in(ClassicGroupState::Stable)),
             );
         }
         sim.replay_gives_the_live_offsets();
@@ -530,7 +537,7 @@ fn the_same_seed_gives_the_same_run() {
     let run = || {
         let mut sim = Sim::new(7);
         (0..500).for_each(|_| sim.step());
-        sim.h.log
+        sim.harness.log
     };
     assert_eq!(run(), run());
 }

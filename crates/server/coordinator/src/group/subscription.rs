@@ -57,11 +57,9 @@ pub(super) fn decode_topics(metadata: &Bytes) -> Option<Vec<String>> {
     if version < 0 {
         return None;
     }
-    Some(
-        ConsumerProtocolSubscription::decode(&mut reader, 0)
-            .ok()?
-            .topics,
-    )
+
+    let subscription = ConsumerProtocolSubscription::decode(&mut reader, 0).ok()?;
+    Some(subscription.topics)
 }
 
 #[cfg(test)]
@@ -73,7 +71,7 @@ mod tests {
         let mut writer = Writer::new();
         writer.i16(version);
         let message = ConsumerProtocolSubscription {
-            topics: topics.iter().map(|&t| t.to_owned()).collect(),
+            topics: topics.iter().map(|&topic| topic.to_owned()).collect(),
             ..ConsumerProtocolSubscription::default()
         };
         message

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGroupResponse};
 
+use super::classic_group::sync_error;
 use super::records::group_metadata_record;
 use super::{
     AfterCommit, ClassicGroup, ClassicGroupState, Completed, Effects, Group, GroupShard, OpContext,
@@ -27,14 +28,14 @@ impl GroupShard {
             }
             Some(Group::Classic(group)) if !group.is_in(ClassicGroupState::Empty) => {
                 let group_id = request.group_id.clone();
-                self.with_group(now, &group_id, |group, step| {
-                    group.sync(request, waiter, step)
+                self.with_group(now, &group_id, |group, context| {
+                    group.sync(request, waiter, context)
                 })
             }
             _ => Effects {
                 completed: vec![completed_sync(
                     waiter,
-                    sync_response(ErrorCode::UnknownMemberId),
+                    sync_error(ErrorCode::UnknownMemberId),
                 )],
                 ..Effects::default()
             },
@@ -47,49 +48,51 @@ impl GroupShard {
             return self.heartbeat_consumer_group(now, request);
         }
         let mut result = Err(ErrorCode::UnknownMemberId);
-        self.with_group(now, &request.group_id, |group, step| {
-            result = group.heartbeat(request, step)
+        self.with_group(now, &request.group_id, |group, context| {
+            result = group.heartbeat(request, context)
         });
         result
     }
 }
 
+impl OpContext<'_> {
+    fn answer_sync(&mut self, waiter: WaiterId, response: SyncGroupResponse) {
+        self.effects
+            .completed
+            .push(completed_sync(waiter, response));
+    }
+}
+
 impl ClassicGroup {
-    fn sync(&mut self, request: SyncGroupRequest, waiter: WaiterId, step: &mut OpContext<'_>) {
+    fn sync(&mut self, request: SyncGroupRequest, waiter: WaiterId, context: &mut OpContext<'_>) {
         if let Err(error) = self.validate_sync(&request) {
-            return step
-                .effects
-                .completed
-                .push(completed_sync(waiter, sync_response(error)));
+            return context.answer_sync(waiter, sync_error(error));
         }
 
         match self.state {
             ClassicGroupState::PreparingRebalance => {
-                step.effects.completed.push(completed_sync(
-                    waiter,
-                    sync_response(ErrorCode::RebalanceInProgress),
-                ));
+                context.answer_sync(waiter, sync_error(ErrorCode::RebalanceInProgress));
             }
             ClassicGroupState::CompletingRebalance => {
                 // A second SyncGroup replaces the first one, which its sender has abandoned.
                 self.complete_sync(
                     &request.member_id,
-                    sync_response(ErrorCode::RebalanceInProgress),
-                    &mut step.effects,
+                    sync_error(ErrorCode::RebalanceInProgress),
+                    &mut context.effects,
                 );
                 if let Some(member) = self.members.get_mut(&request.member_id) {
                     member.awaiting_sync = Some(waiter);
                 }
-                self.remove_pending_sync(&request.member_id, step);
+                self.remove_pending_sync(&request.member_id, context);
                 if self.is_leader(&request.member_id) {
-                    self.store_assignment(request, step);
+                    self.store_assignment(request, context);
                 }
             }
             ClassicGroupState::Stable => {
-                self.remove_pending_sync(&request.member_id, step);
+                self.remove_pending_sync(&request.member_id, context);
                 let assignment = self
                     .member(&request.member_id)
-                    .map(|m| m.assignment.clone())
+                    .map(|member| member.assignment.clone())
                     .unwrap_or_default();
                 let response = SyncGroupResponse {
                     protocol_type: self.protocol_type.clone(),
@@ -97,15 +100,10 @@ impl ClassicGroup {
                     assignment,
                     ..SyncGroupResponse::default()
                 };
-                step.effects
-                    .completed
-                    .push(completed_sync(waiter, response));
+                context.answer_sync(waiter, response);
             }
             ClassicGroupState::Empty | ClassicGroupState::Dead => {
-                step.effects.completed.push(completed_sync(
-                    waiter,
-                    sync_response(ErrorCode::UnknownMemberId),
-                ));
+                context.answer_sync(waiter, sync_error(ErrorCode::UnknownMemberId));
             }
         }
     }
@@ -118,6 +116,7 @@ impl ClassicGroup {
         if request.generation_id != self.generation_id {
             return Err(ErrorCode::IllegalGeneration);
         }
+
         let differs = |sent: &Option<String>, own: &Option<String>| {
             sent.is_some() && own.is_some() && sent != own
         };
@@ -129,10 +128,10 @@ impl ClassicGroup {
         Ok(())
     }
 
-    fn remove_pending_sync(&mut self, member_id: &str, step: &mut OpContext<'_>) {
+    fn remove_pending_sync(&mut self, member_id: &str, context: &mut OpContext<'_>) {
         self.pending_sync_members.remove(member_id);
         if self.pending_sync_members.is_empty() {
-            step.timers.cancel(&TimerKey::Sync {
+            context.timers.cancel(&TimerKey::Sync {
                 group_id: self.group_id.clone(),
             });
         }
@@ -140,11 +139,11 @@ impl ClassicGroup {
 
     /// Stores the leader's assignment, which takes effect when it is committed. Members that it
     /// does not contain get an empty assignment.
-    fn store_assignment(&mut self, request: SyncGroupRequest, step: &mut OpContext<'_>) {
+    fn store_assignment(&mut self, request: SyncGroupRequest, context: &mut OpContext<'_>) {
         let assignment: HashMap<String, Bytes> = request
             .assignments
             .into_iter()
-            .map(|a| (a.member_id, a.assignment))
+            .map(|entry| (entry.member_id, entry.assignment))
             .collect();
         tracing::debug!(
             group = self.group_id,
@@ -152,10 +151,17 @@ impl ClassicGroup {
             members = self.members.len(),
             "assignment received"
         );
-        step.effects.records.push(group_metadata_record(self, |m| {
-            assignment.get(&m.member_id).cloned().unwrap_or_default()
-        }));
-        step.effects.after_commit = Some(AfterCommit::AssignmentStored {
+
+        context
+            .effects
+            .records
+            .push(group_metadata_record(self, |member| {
+                assignment
+                    .get(&member.member_id)
+                    .cloned()
+                    .unwrap_or_default()
+            }));
+        context.effects.after_commit = Some(AfterCommit::AssignmentStored {
             group_id: self.group_id.clone(),
             generation_id: self.generation_id,
             assignment,
@@ -168,7 +174,7 @@ impl ClassicGroup {
         generation_id: i32,
         mut assignment: HashMap<String, Bytes>,
         result: Result<(), ErrorCode>,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) {
         if !self.is_in(ClassicGroupState::CompletingRebalance)
             || generation_id != self.generation_id
@@ -181,14 +187,14 @@ impl ClassicGroup {
                 for member in self.members.values_mut() {
                     member.assignment = assignment.remove(&member.member_id).unwrap_or_default();
                 }
-                self.propagate_assignment(ErrorCode::None, step);
-                self.transition_to(step.now, ClassicGroupState::Stable);
+                self.propagate_assignment(ErrorCode::None, context);
+                self.transition_to(context.now, ClassicGroupState::Stable);
             }
             Err(error) => {
-                self.reset_assignment_with_error(error, step);
+                self.reset_assignment_with_error(error, context);
                 self.maybe_prepare_rebalance_or_complete_join(
                     "the assignment could not be stored",
-                    step,
+                    context,
                 );
             }
         }
@@ -198,19 +204,21 @@ impl ClassicGroup {
     pub(super) fn reset_assignment_with_error(
         &mut self,
         error: ErrorCode,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
         }
-        self.propagate_assignment(error, step);
+        self.propagate_assignment(error, context);
     }
 
-    fn propagate_assignment(&mut self, error: ErrorCode, step: &mut OpContext<'_>) {
+    /// Responds to all parked SyncGroup requests with their members' assignments and `error`.
+    fn propagate_assignment(&mut self, error: ErrorCode, context: &mut OpContext<'_>) {
         let (protocol_type, protocol_name) = match error {
             ErrorCode::None => (self.protocol_type.clone(), self.protocol_name.clone()),
             _ => (None, None),
         };
+
         for member_id in self.member_ids() {
             let Some(member) = self.members.get(&member_id) else {
                 continue;
@@ -224,10 +232,10 @@ impl ClassicGroup {
                 ..SyncGroupResponse::default()
             };
 
-            if self.complete_sync(&member_id, response, &mut step.effects) {
+            if self.complete_sync(&member_id, response, &mut context.effects) {
                 // Restart the session timeout, which was not enforced while the SyncGroup was
                 // parked.
-                step.schedule_heartbeat(&self.group_id, &member_id, session_timeout_ms);
+                context.schedule_heartbeat(&self.group_id, &member_id, session_timeout_ms);
             }
         }
     }
@@ -235,7 +243,7 @@ impl ClassicGroup {
     fn heartbeat(
         &mut self,
         request: &HeartbeatRequest,
-        step: &mut OpContext<'_>,
+        context: &mut OpContext<'_>,
     ) -> Result<(), ErrorCode> {
         if self.is_in(ClassicGroupState::Dead) {
             return Err(ErrorCode::CoordinatorNotAvailable);
@@ -244,22 +252,23 @@ impl ClassicGroup {
         if request.generation_id != self.generation_id {
             return Err(ErrorCode::IllegalGeneration);
         }
+
         match self.state {
             ClassicGroupState::Empty | ClassicGroupState::Dead => Err(ErrorCode::UnknownMemberId),
             ClassicGroupState::PreparingRebalance => {
-                self.renew_session(&request.member_id, step);
+                self.renew_session(&request.member_id, context);
                 Err(ErrorCode::RebalanceInProgress)
             }
             ClassicGroupState::CompletingRebalance | ClassicGroupState::Stable => {
-                self.renew_session(&request.member_id, step);
+                self.renew_session(&request.member_id, context);
                 Ok(())
             }
         }
     }
 
-    pub(super) fn renew_session(&mut self, member_id: &str, step: &mut OpContext<'_>) {
+    pub(super) fn renew_session(&mut self, member_id: &str, context: &mut OpContext<'_>) {
         if let Some(member) = self.members.get(member_id) {
-            step.schedule_heartbeat(&self.group_id, member_id, member.session_timeout_ms);
+            context.schedule_heartbeat(&self.group_id, member_id, member.session_timeout_ms);
         }
     }
 }
@@ -268,12 +277,5 @@ fn completed_sync(waiter: WaiterId, response: SyncGroupResponse) -> Completed {
     Completed {
         waiter,
         response: ParkedResponse::Sync(response),
-    }
-}
-
-pub(super) fn sync_response(error: ErrorCode) -> SyncGroupResponse {
-    SyncGroupResponse {
-        error_code: error.code(),
-        ..SyncGroupResponse::default()
     }
 }

@@ -12,6 +12,7 @@ use ottla_wire::protocol::messages::txn_offset_commit_response::{
 use ottla_wire::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::consumer::CommitPermission;
+use super::offsets::CommitTarget;
 use super::{Effects, GroupShard, OffsetAndMetadata};
 use crate::timers::Now;
 
@@ -29,18 +30,16 @@ impl GroupShard {
     ) -> Result<(TxnOffsetCommitResponse, Effects), ErrorCode> {
         let permission = self.validate_transactional_offset_commit(api_version, request)?;
         let mut response = TxnOffsetCommitResponse::default();
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
+        let mut effects = Effects::replaying(Vec::new());
 
         for topic in &request.topics {
-            let topic_id = match topic.topic_id.is_zero() {
-                true => self
-                    .topics
+            // Older versions name topics only, but a consumer group tracks its partitions by id.
+            let topic_id = if topic.topic_id.is_zero() {
+                self.topics
                     .topic(&topic.name)
-                    .map_or(Uuid::ZERO, |topic| topic.id),
-                false => topic.topic_id,
+                    .map_or(Uuid::ZERO, |topic| topic.id)
+            } else {
+                topic.topic_id
             };
 
             let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -55,11 +54,15 @@ impl GroupShard {
                     topic_id: topic.topic_id,
                 };
 
-                let commit = (topic.name.as_str(), topic_id, partition.partition_index);
+                let target = CommitTarget {
+                    topic: &topic.name,
+                    topic_id,
+                    partition: partition.partition_index,
+                };
                 let committed = self.commit_offset(
                     &permission,
                     &request.group_id,
-                    commit,
+                    target,
                     &offset,
                     &mut effects.records,
                 );

@@ -41,7 +41,8 @@ impl<S> View<'_, S> {
     /// Returns the read's result if it is the same for the committed and the latest state.
     pub fn stable<T: PartialEq>(&self, read: impl Fn(&S) -> T) -> Option<T> {
         let answer = read(self.committed);
-        (std::ptr::eq(self.committed, self.latest) || answer == read(self.latest)).then_some(answer)
+        let is_stable = std::ptr::eq(self.committed, self.latest) || answer == read(self.latest);
+        is_stable.then_some(answer)
     }
 
     /// Reads the committed state. Returns `None` if the result could miss an acknowledged write.
@@ -57,7 +58,7 @@ impl<S> View<'_, S> {
 /// A read operation with its result type erased.
 pub(super) trait Read<S>: Send {
     /// Evaluates the read on `view` and stores the result. Returns false if it yields none.
-    fn look(&mut self, view: &View<'_, S>) -> bool;
+    fn evaluate(&mut self, view: &View<'_, S>) -> bool;
 
     fn finish(self: Box<Self>, result: Result<(), ErrorCode>);
 }
@@ -69,7 +70,7 @@ pub(super) struct ReadOperation<F, T> {
 }
 
 impl<S, T: Send, F: Fn(&View<'_, S>) -> Option<T> + Send> Read<S> for ReadOperation<F, T> {
-    fn look(&mut self, view: &View<'_, S>) -> bool {
+    fn evaluate(&mut self, view: &View<'_, S>) -> bool {
         let Some(answer) = (self.operation)(view) else {
             return false;
         };
@@ -78,11 +79,11 @@ impl<S, T: Send, F: Fn(&View<'_, S>) -> Option<T> + Send> Read<S> for ReadOperat
     }
 
     fn finish(self: Box<Self>, result: Result<(), ErrorCode>) {
-        let _ = self.sender.send(
-            result
-                .map_err(operation_error)
-                .and(self.answer.ok_or(ErrorCode::UnknownServerError)),
-        );
+        let answer = match result {
+            Ok(()) => self.answer.ok_or(ErrorCode::UnknownServerError),
+            Err(error) => Err(operation_error(error)),
+        };
+        let _ = self.sender.send(answer);
     }
 }
 
@@ -150,7 +151,7 @@ impl<S: Shard> PendingReads<S> {
         latest: &S,
         wait: Option<(i64, u64)>,
     ) {
-        read.look(&View {
+        read.evaluate(&View {
             committed: latest,
             latest,
             may_lack_acknowledged: false,
@@ -173,8 +174,8 @@ impl<S: Shard> PendingReads<S> {
         self.committed_offset = offset;
         if !self.waiting.is_empty() {
             self.waiting
-                .extract_if(.., |it| it.end_offset <= offset)
-                .for_each(|it| it.read.finish(Ok(())));
+                .extract_if(.., |waiting| waiting.end_offset <= offset)
+                .for_each(|waiting| waiting.read.finish(Ok(())));
         }
     }
 
@@ -200,57 +201,60 @@ impl<S: Shard> PendingReads<S> {
             self.needed_ms = now_ms;
         }
 
-        self.copy
-            .take_if(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS) <= now_ms);
-        self.serve_from_committed_copy(latest);
-        self.waiting
-            .extract_if(.., |it| it.deadline_ms <= now_ms)
-            .for_each(|it| it.read.finish(Err(ErrorCode::RequestTimedOut)));
-
-        let wants_load =
-            self.loading.is_none() && self.waiting.iter().any(|it| it.min_offset.is_some());
-        let mut load_ms = wants_load.then(|| {
-            if self.copy.is_some() {
-                now_ms
-            } else {
-                overdue_ms.max(self.retry_ms)
-            }
-        });
-
-        if load_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
-            self.begin_load(Arc::clone(log));
+        let copy_expiry_ms = self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS);
+        if copy_expiry_ms <= now_ms {
+            self.copy = None;
         }
 
-        let drop_ms = self
-            .copy
-            .as_ref()
-            .map(|_| self.needed_ms.saturating_add(COPY_IDLE_TIMEOUT_MS));
-        load_ms
+        self.serve_from_committed_copy(latest);
+        self.waiting
+            .extract_if(.., |waiting| waiting.deadline_ms <= now_ms)
+            .for_each(|waiting| waiting.read.finish(Err(ErrorCode::RequestTimedOut)));
+
+        // An existing copy catches up at once. A new one is loaded only when a commit has stalled.
+        let mut next_load_ms = None;
+        let wants_copy = |waiting: &WaitingRead<S>| waiting.min_offset.is_some();
+        if self.loading.is_none() && self.waiting.iter().any(wants_copy) {
+            let earliest_ms = overdue_ms.max(self.retry_ms);
+            if self.copy.is_some() || earliest_ms <= now_ms {
+                self.begin_load(Arc::clone(log));
+            } else {
+                next_load_ms = Some(earliest_ms);
+            }
+        }
+
+        let next_drop_ms = self.copy.is_some().then_some(copy_expiry_ms);
+        let next_timeout_ms = self.waiting.first().map(|waiting| waiting.deadline_ms);
+        [next_load_ms, next_drop_ms, next_timeout_ms]
             .into_iter()
-            .chain(drop_ms)
-            .chain(self.waiting.first().map(|it| it.deadline_ms))
+            .flatten()
             .min()
     }
 
     fn serve_from_committed_copy(&mut self, latest: &S) {
-        let Some(copy) = self.copy.as_mut().filter(|_| !self.waiting.is_empty()) else {
+        let Some(copy) = &mut self.copy else { return };
+        if self.waiting.is_empty() {
             return;
-        };
+        }
+
         copy.shard.copy_context(latest);
         let view = View {
             committed: &copy.shard,
             latest,
             may_lack_acknowledged: copy.end_offset < self.loaded_offset,
         };
-        let is_answered = |it: &mut WaitingRead<S>| {
-            it.min_offset
-                .take_if(|least| *least <= copy.end_offset)
-                .is_some()
-                && it.read.look(&view)
+
+        // Each read is tried once on the copy. If that yields no result, it waits for the commit.
+        let try_answer = |waiting: &mut WaitingRead<S>| match waiting.min_offset {
+            Some(min_offset) if min_offset <= copy.end_offset => {
+                waiting.min_offset = None;
+                waiting.read.evaluate(&view)
+            }
+            _ => false,
         };
         self.waiting
-            .extract_if(.., is_answered)
-            .for_each(|it| it.read.finish(Ok(())));
+            .extract_if(.., try_answer)
+            .for_each(|waiting| waiting.read.finish(Ok(())));
     }
 
     pub(super) fn new_shard(&self) -> S {
@@ -304,7 +308,11 @@ impl<S: Shard> PendingReads<S> {
             Ok(copy) => self.copy = Some(copy),
             Err(error) => {
                 if error != ErrorCode::NotLeaderOrFollower {
-                    tracing::warn!(partition = self.partition, %error, "could not load a coordinator's committed state, so reads wait");
+                    tracing::warn!(
+                        partition = self.partition,
+                        %error,
+                        "could not load a coordinator's committed state, so reads wait"
+                    );
                 }
                 self.retry_ms = now_ms.saturating_add(LOAD_BACKOFF_MS);
             }
@@ -313,8 +321,8 @@ impl<S: Shard> PendingReads<S> {
 
     /// Fails all pending reads after this broker loses leadership.
     pub(super) fn close(self) {
-        self.waiting
-            .into_iter()
-            .for_each(|it| it.read.finish(Err(ErrorCode::NotCoordinator)));
+        for waiting in self.waiting {
+            waiting.read.finish(Err(ErrorCode::NotCoordinator));
+        }
     }
 }

@@ -25,6 +25,9 @@ use crate::timers::Now;
 /// must be written atomically can exceed it.
 const MAX_BATCH_BYTES: usize = 512 * 1024;
 
+/// An estimate of what a record adds to a batch besides its key and value.
+const RECORD_OVERHEAD_BYTES: usize = 16;
+
 /// How often a shard checks whether its partition's missing log has become available.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -126,6 +129,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         jobs: mpsc::UnboundedReceiver<ShardJob<S>>,
     ) {
         let partition = self.partition;
+        // The task moves to a blocking thread for the load, and comes back with the result.
         let loaded = loop {
             // Poll: no metadata signals that a log was repaired, or created after a full disk.
             while self.log.lacks_log(partition) {
@@ -146,6 +150,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             });
 
             match loading.await {
+                // The log may be repaired, so start again with an empty shard.
                 Ok((task, Err(ErrorCode::KafkaStorageError))) if !jobs.is_closed() => {
                     self = task;
                     self.shard = self.reads.new_shard();
@@ -169,7 +174,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 task.reads.loaded_offset = end_offset;
                 let now = task.now();
                 let effects = task.shard.on_loaded(now);
-                task.take(effects, None);
+                task.queue_effects(effects, None);
                 task.flush().await;
                 state.store(ACTIVE, Ordering::Release);
                 task.serve(jobs).await;
@@ -187,7 +192,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 tracing::error!(partition, %error, "could not load the coordinator's partition")
             }
             Err(panicked) => {
-                tracing::error!(partition, error = %panicked, "could not load the coordinator's partition")
+                tracing::error!(
+                    partition,
+                    error = %panicked,
+                    "could not load the coordinator's partition"
+                )
             }
         }
 
@@ -206,7 +215,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         loop {
             // Poll timers on every iteration, so that a busy queue does not delay them.
             while let Some(effects) = self.shard.poll(self.now()) {
-                self.take(effects, None);
+                self.queue_effects(effects, None);
                 // Flush first, because the next timer may depend on these records.
                 self.flush().await;
             }
@@ -217,33 +226,39 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 commit_wait = self.commit_wait();
             }
 
-            let deadline = self
-                .shard
-                .next_deadline()
-                .into_iter()
-                .chain(self.next_expiry())
-                .chain(self.poll_reads())
-                .min();
+            let deadlines = [
+                self.shard.next_deadline(),
+                self.next_expiry(),
+                self.poll_reads(),
+            ];
+            let until_deadline = deadlines.into_iter().flatten().min().map(|deadline_ms| {
+                Duration::from_millis(deadline_ms.saturating_sub(self.clock.monotonic_ms()))
+            });
+            let sleep_time = until_deadline.unwrap_or_default();
 
-            let until_deadline = deadline
-                .map(|at| Duration::from_millis(at.saturating_sub(self.clock.monotonic_ms())));
             tokio::select! {
                 biased;
                 result = wait_for_commit(&mut commit_wait), if commit_wait.is_some() => {
                     commit_wait = None;
                     if let Err(error) = result {
-                        tracing::info!(partition = self.partition, %error, "this broker no longer leads the coordinator's partition");
+                        tracing::info!(
+                            partition = self.partition,
+                            %error,
+                            "this broker no longer leads the coordinator's partition"
+                        );
                         return self.close();
                     }
                     self.on_oldest_batch_committed().await;
                 }
-                loaded = self.reads.wait_for_load() => self.reads.on_copy_loaded(loaded, self.clock.monotonic_ms()),
+                loaded = self.reads.wait_for_load() => {
+                    self.reads.on_copy_loaded(loaded, self.clock.monotonic_ms());
+                }
                 job = jobs.recv() => {
                     if !self.run_queued(job, &mut jobs).await {
                         return self.close();
                     }
                 }
-                () = tokio::time::sleep(until_deadline.unwrap_or_default()), if until_deadline.is_some() => {}
+                () = tokio::time::sleep(sleep_time), if until_deadline.is_some() => {}
             }
         }
     }
@@ -265,7 +280,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         self.reads.poll(
             &self.log,
             &self.shard,
-            self.uncommitted.front().map(|it| it.since_ms),
+            self.uncommitted.front().map(|batch| batch.since_ms),
             self.clock.monotonic_ms(),
         )
     }
@@ -298,24 +313,18 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     fn next_expiry(&self) -> Option<u64> {
         self.uncommitted
             .iter()
-            .find(|it| !it.pending.is_empty())
-            .map(|it| it.deadline_ms)
+            .find(|batch| !batch.pending.is_empty())
+            .map(|batch| batch.deadline_ms)
     }
 
+    /// Fails the waiters whose batches were not committed in time. The batches stay tracked.
     fn expire_waits(&mut self) {
         let now_ms = self.clock.monotonic_ms();
-        while self
-            .next_expiry()
-            .is_some_and(|deadline_ms| deadline_ms <= now_ms)
+        let has_waiters = |batch: &&mut UncommittedBatch<S>| !batch.pending.is_empty();
+        while let Some(oldest) = self.uncommitted.iter_mut().find(has_waiters)
+            && oldest.deadline_ms <= now_ms
         {
-            let Some(expired) = self
-                .uncommitted
-                .iter_mut()
-                .find(|it| !it.pending.is_empty())
-            else {
-                return;
-            };
-            let pending = std::mem::take(&mut expired.pending);
+            let pending = std::mem::take(&mut oldest.pending);
             self.complete_waiters(pending, Err(ErrorCode::RequestTimedOut));
         }
     }
@@ -342,7 +351,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     }
                     let now = self.now();
                     let (effects, reply) = operation(&mut self.shard, now);
-                    self.take(effects, Some(reply));
+                    self.queue_effects(effects, Some(reply));
                     if !batchable
                         || self.batches.len() > 1
                         || self.last_batch().size_bytes >= MAX_BATCH_BYTES
@@ -358,19 +367,17 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     self.flush().await;
                     let now = self.now();
                     let (effects, reply) = operation(&mut self.shard, now);
-                    self.take(effects, Some(reply));
-                    self.batches
-                        .iter_mut()
-                        .for_each(|batch| batch.producer = Some(producer));
+                    self.queue_effects(effects, Some(reply));
+                    for batch in &mut self.batches {
+                        batch.producer = Some(producer);
+                    }
                     self.flush().await;
                 }
                 Some(ShardJob::Read(read)) => {
                     self.flush().await;
                     let wait = self.uncommitted.back().map(|last| {
-                        (
-                            last.end_offset,
-                            self.commit_deadline(self.clock.monotonic_ms()),
-                        )
+                        let deadline_ms = self.commit_deadline(self.clock.monotonic_ms());
+                        (last.end_offset, deadline_ms)
                     });
                     self.reads.begin(read, &self.shard, wait);
                 }
@@ -385,7 +392,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     self.parked.insert(waiter, answer);
                     let now = self.now();
                     let effects = operation(&mut self.shard, now, waiter);
-                    self.take(effects, None);
+                    self.queue_effects(effects, None);
                     self.flush().await;
                 }
             }
@@ -402,28 +409,32 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
     }
 
     /// Sends the responses to parked requests, and adds the records to the current batch.
-    fn take(&mut self, effects: EffectsOf<S>, reply: Option<Reply>) {
+    fn queue_effects(&mut self, effects: EffectsOf<S>, reply: Option<Reply>) {
         self.answer_parked(effects.completed);
+        let after_commit = effects.after_commit.map(CommitWaiter::After);
+        let waiters = after_commit
+            .into_iter()
+            .chain(reply.map(CommitWaiter::Reply));
+
         let mut encoded = Vec::with_capacity(effects.records.len());
         for record in &effects.records {
             match S::encode(record) {
                 Ok(bytes) => encoded.push(bytes),
                 Err(error) => {
-                    tracing::error!(partition = self.partition, %error, "failed to encode a coordinator record");
-                    let pending = effects
-                        .after_commit
-                        .map(CommitWaiter::After)
-                        .into_iter()
-                        .chain(reply.map(CommitWaiter::Reply))
-                        .collect();
-                    return self.complete_waiters(pending, Err(ErrorCode::UnknownServerError));
+                    tracing::error!(
+                        partition = self.partition,
+                        %error,
+                        "failed to encode a coordinator record"
+                    );
+                    return self
+                        .complete_waiters(waiters.collect(), Err(ErrorCode::UnknownServerError));
                 }
             }
         }
 
-        let sizes = encoded
-            .iter()
-            .map(|(key, value)| key.len() + value.as_ref().map_or(0, Bytes::len) + 16);
+        let sizes = encoded.iter().map(|(key, value)| {
+            key.len() + value.as_ref().map_or(0, Bytes::len) + RECORD_OVERHEAD_BYTES
+        });
         let sizes: Vec<usize> = sizes.collect();
         if !effects.divisible {
             self.roll_batch_if_full(sizes.iter().sum());
@@ -442,12 +453,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             batch.records.push(encoded);
         }
 
-        let pending = effects
-            .after_commit
-            .map(CommitWaiter::After)
-            .into_iter()
-            .chain(reply.map(CommitWaiter::Reply));
-        self.last_batch().pending.extend(pending);
+        self.last_batch().pending.extend(waiters);
     }
 
     fn last_batch(&mut self) -> &mut Batch<S> {
@@ -474,16 +480,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             }
 
             if batch.records.is_empty() {
-                let deadline_ms = self.commit_deadline(self.clock.monotonic_ms());
-                match self.uncommitted.back_mut() {
-                    Some(last) => {
-                        if last.pending.is_empty() {
-                            last.deadline_ms = deadline_ms;
-                        }
-                        last.pending.extend(batch.pending);
-                    }
-                    None => self.complete_waiters(batch.pending, Ok(())),
-                }
+                self.wait_for_earlier_batches(batch.pending);
                 continue;
             }
 
@@ -508,33 +505,58 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
 
             match appended {
                 Ok(base_offset) => {
-                    for (at, record) in batch.replay {
-                        let offset = base_offset + at as i64;
-                        match batch.producer {
-                            None => self.shard.replay(offset, record),
-                            Some(producer) => self.shard.replay_transactional(
-                                offset,
-                                producer.producer_id,
-                                record,
-                            ),
-                        }
-                    }
+                    self.replay_batch(base_offset, batch.producer, batch.replay);
                     self.add_uncommitted(base_offset + count, batch.pending);
                 }
                 Err(error) => {
-                    tracing::warn!(partition = self.partition, %error, "could not append to the coordinator's partition");
+                    tracing::warn!(
+                        partition = self.partition,
+                        %error,
+                        "could not append to the coordinator's partition"
+                    );
                     self.complete_waiters(batch.pending, Err(error));
                 }
             }
         }
     }
 
+    /// Makes operations without records wait for the last batch, whose effects they may have read.
+    fn wait_for_earlier_batches(&mut self, pending: Vec<CommitWaiter<S>>) {
+        let deadline_ms = self.commit_deadline(self.clock.monotonic_ms());
+        let Some(last) = self.uncommitted.back_mut() else {
+            return self.complete_waiters(pending, Ok(()));
+        };
+
+        if last.pending.is_empty() {
+            last.deadline_ms = deadline_ms;
+        }
+        last.pending.extend(pending);
+    }
+
+    fn replay_batch(
+        &mut self,
+        base_offset: i64,
+        producer: Option<TransactionalProducer>,
+        records: Vec<(usize, S::Record)>,
+    ) {
+        for (index, record) in records {
+            let offset = base_offset + index as i64;
+            match producer {
+                None => self.shard.replay(offset, record),
+                Some(producer) => {
+                    self.shard
+                        .replay_transactional(offset, producer.producer_id, record)
+                }
+            }
+        }
+    }
+
     async fn end_transaction(&mut self, marker: TransactionMarker, reply: Reply) {
-        match self
+        let appended = self
             .log
             .append_marker(self.partition, self.since_epoch, marker)
-            .await
-        {
+            .await;
+        match appended {
             Ok(offset) => {
                 self.shard
                     .replay_end_transaction(marker.producer_id, marker.commit);
@@ -546,13 +568,13 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
 
     /// Completes the operations that awaited a commit, and queues their follow-up records.
     fn complete_waiters(&mut self, pending: Vec<CommitWaiter<S>>, result: Result<(), ErrorCode>) {
-        for pending in pending {
-            match pending {
+        for waiter in pending {
+            match waiter {
                 CommitWaiter::Reply(reply) => reply(result),
                 CommitWaiter::After(after) => {
                     let now = self.now();
                     let effects = self.shard.committed(after, result, now);
-                    self.take(effects, None);
+                    self.queue_effects(effects, None);
                 }
             }
         }
@@ -572,14 +594,11 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         let effects = self.shard.on_unloaded(now);
         self.answer_parked(effects.completed);
         self.reads.close();
-        let of_batches = self.batches.into_iter().flat_map(|batch| batch.pending);
-        for pending in self
-            .uncommitted
-            .into_iter()
-            .flat_map(|u| u.pending)
-            .chain(of_batches)
-        {
-            if let CommitWaiter::Reply(reply) = pending {
+
+        let uncommitted = self.uncommitted.into_iter().flat_map(|batch| batch.pending);
+        let unwritten = self.batches.into_iter().flat_map(|batch| batch.pending);
+        for waiter in uncommitted.chain(unwritten) {
+            if let CommitWaiter::Reply(reply) = waiter {
                 reply(Err(ErrorCode::NotCoordinator));
             }
         }

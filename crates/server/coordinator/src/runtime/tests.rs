@@ -220,7 +220,10 @@ impl Fixture {
     async fn offset(&self) -> Result<Option<i64>, ErrorCode> {
         self.runtime
             .read(0, |shard| {
-                shard.offsets().get("g", "t", 0).map(|o| o.committed_offset)
+                shard
+                    .offsets()
+                    .get("g", "t", 0)
+                    .map(|offset| offset.committed_offset)
             })
             .await
     }
@@ -573,7 +576,7 @@ async fn divisible_records_are_split_across_batches() {
         .runtime
         .read(0, |shard| {
             (0..300)
-                .filter(|&it| shard.offsets().get("g", "t", it).is_some())
+                .filter(|&partition| shard.offsets().get("g", "t", partition).is_some())
                 .count()
         })
         .await;

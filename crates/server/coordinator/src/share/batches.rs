@@ -50,15 +50,24 @@ macro_rules! state_batch_of {
     ($($message:ident),*) => {$(
         impl From<&$message::StateBatch> for StateBatch {
             fn from(batch: &$message::StateBatch) -> StateBatch {
-                let &$message::StateBatch { first_offset, last_offset, delivery_state, delivery_count, .. } = batch;
-                StateBatch { first_offset, last_offset, delivery_state, delivery_count }
+                StateBatch {
+                    first_offset: batch.first_offset,
+                    last_offset: batch.last_offset,
+                    delivery_state: batch.delivery_state,
+                    delivery_count: batch.delivery_count,
+                }
             }
         }
 
         impl From<&StateBatch> for $message::StateBatch {
             fn from(batch: &StateBatch) -> $message::StateBatch {
-                let &StateBatch { first_offset, last_offset, delivery_state, delivery_count } = batch;
-                $message::StateBatch { first_offset, last_offset, delivery_state, delivery_count, ..Default::default() }
+                $message::StateBatch {
+                    first_offset: batch.first_offset,
+                    last_offset: batch.last_offset,
+                    delivery_state: batch.delivery_state,
+                    delivery_count: batch.delivery_count,
+                    ..Default::default()
+                }
             }
         }
     )*};
@@ -94,6 +103,13 @@ impl PartialEq for ActiveBatch {
 
 impl Eq for ActiveBatch {}
 
+/// Removes the highest-ranked batches while they end before `offset`.
+fn pop_ended(active: &mut BinaryHeap<ActiveBatch>, offset: i64) {
+    while active.peek().is_some_and(|top| top.0.last_offset < offset) {
+        active.pop();
+    }
+}
+
 /// Merges `new` into `old` and drops offsets below `start_offset` (-1 keeps everything). Ignores
 /// batches with an inverted offset range.
 pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec<StateBatch> {
@@ -101,7 +117,7 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
         .iter()
         .chain(new)
         .copied()
-        .filter(|it| it.first_offset <= it.last_offset)
+        .filter(|batch| batch.first_offset <= batch.last_offset)
         .collect();
 
     if start_offset != -1 {
@@ -113,52 +129,52 @@ pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec
 
     batches.shared_sort_by_key(|batch| batch.first_offset);
 
+    // Sweep through the offsets. Each round emits one range in which the same batch wins.
     let mut combined: Vec<StateBatch> = Vec::with_capacity(batches.len());
-    let mut open: BinaryHeap<ActiveBatch> = BinaryHeap::new();
-    let mut next = 0;
-    let mut at = i64::MIN;
+    let mut active: BinaryHeap<ActiveBatch> = BinaryHeap::new();
+    let mut next_index = 0;
+    let mut offset = i64::MIN;
 
     loop {
-        while open.peek().is_some_and(|top| top.0.last_offset < at) {
-            open.pop();
-        }
-
-        if open.is_empty() {
-            match batches.get(next) {
-                Some(batch) => at = batch.first_offset.max(at),
+        pop_ended(&mut active, offset);
+        // Skip the gap before the next batch.
+        if active.is_empty() {
+            match batches.get(next_index) {
+                Some(batch) => offset = batch.first_offset.max(offset),
                 None => return combined,
             }
         }
 
-        while let Some(batch) = batches.get(next).filter(|batch| batch.first_offset <= at) {
-            open.push(ActiveBatch(*batch));
-            next += 1;
+        while let Some(batch) = batches
+            .get(next_index)
+            .filter(|batch| batch.first_offset <= offset)
+        {
+            active.push(ActiveBatch(*batch));
+            next_index += 1;
         }
+        pop_ended(&mut active, offset);
 
-        while open.peek().is_some_and(|top| top.0.last_offset < at) {
-            open.pop();
-        }
-
-        let Some(ActiveBatch(top)) = open.peek() else {
+        let Some(ActiveBatch(winner)) = active.peek() else {
             continue;
         };
-        let end = batches.get(next).map_or(top.last_offset, |batch| {
-            top.last_offset.min(batch.first_offset - 1)
+        // The range ends with the winner, or where another batch begins and may outrank it.
+        let end = batches.get(next_index).map_or(winner.last_offset, |batch| {
+            winner.last_offset.min(batch.first_offset - 1)
         });
 
         match combined.last_mut() {
-            Some(last) if last.last_offset + 1 == at && last.rank() == top.rank() => {
+            Some(last) if last.last_offset + 1 == offset && last.rank() == winner.rank() => {
                 last.last_offset = end
             }
             _ => combined.push(StateBatch {
-                first_offset: at,
+                first_offset: offset,
                 last_offset: end,
-                ..*top
+                ..*winner
             }),
         }
 
         match end.checked_add(1) {
-            Some(after) => at = after,
+            Some(after) => offset = after,
             None => return combined,
         }
     }
@@ -271,7 +287,7 @@ mod tests {
                 let covering = |batches: &[StateBatch]| -> Vec<(i16, i8)> {
                     batches
                         .iter()
-                        .filter(|it| (it.first_offset..=it.last_offset).contains(&offset))
+                        .filter(|batch| (batch.first_offset..=batch.last_offset).contains(&offset))
                         .map(StateBatch::rank)
                         .collect()
                 };

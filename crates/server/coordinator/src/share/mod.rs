@@ -3,8 +3,8 @@
 //!
 //! Source: `ShareCoordinatorShard`, `ShareGroupOffset`, `ShareCoordinatorOffsetsManager`.
 //!
-//! The leader of a topic's partition decides which member gets which record. The facts that must
-//! survive that leader are stored here: the share partition's start offset, and the delivery states
+//! The leader of a topic's partition decides which member gets which record. The state that must
+//! survive that leader is stored here: the share partition's start offset, and the delivery states
 //! of later records unless they are simply "not delivered yet". A write is a small update record.
 //! After a number of updates the whole state is written as a snapshot. Everything before the oldest
 //! snapshot that is still in use has become redundant ([`ShareShard::last_redundant_offset`]) and
@@ -166,11 +166,7 @@ pub struct ShareCoordinatorConfig {
 /// The side effects of a share coordinator operation.
 pub type Effects = runtime::Effects<ShareRecord, (), ()>;
 
-fn record_effects(record: ShareRecord) -> Effects {
-    records(vec![record])
-}
-
-fn records(records: Vec<ShareRecord>) -> Effects {
+fn write_records(records: Vec<ShareRecord>) -> Effects {
     Effects {
         records,
         replay: true,
@@ -242,8 +238,8 @@ impl ShareShard {
             // Use the error code's default message, as Kafka does.
             return Err(ErrorCode::FencedStateEpoch.into());
         }
-
         check_exists(topic_exists)?;
+
         let uninitialized = start_offset == UNINITIALIZED_START_OFFSET;
         let state = ShareGroupOffset {
             snapshot_epoch: current
@@ -261,7 +257,7 @@ impl ShareShard {
             write_timestamp: now.wall_ms,
         };
 
-        Ok(record_effects(ShareRecord::Snapshot(key, Some(state))))
+        Ok(write_records(vec![ShareRecord::Snapshot(key, Some(state))]))
     }
 
     /// Like [`ShareShard::initialize_state`], but also requires the leader to read the state before
@@ -302,10 +298,10 @@ impl ShareShard {
             let message = "Write operation on uninitialized share partition not allowed.";
             ShareStateError::new(ErrorCode::InvalidRequest, message)
         })?;
+
         if write.leader_epoch != -1 && current.leader_epoch > write.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
-
         if write.state_epoch != -1
             && (current.state_epoch > write.state_epoch || current.is_unread())
         {
@@ -325,9 +321,10 @@ impl ShareShard {
             write.delivery_complete_count = stored.delivery_complete_count;
         }
 
-        Ok(record_effects(
-            self.state_record(now, key, current, write, false),
-        ))
+        // Only a read changes the stored leader epoch.
+        write.leader_epoch = stored.leader_epoch;
+        let record = self.state_record(now, key, current, write);
+        Ok(write_records(vec![record]))
     }
 
     /// Reads the state, and fences leaders with an older epoch. Non-leaders pass -1.
@@ -346,8 +343,8 @@ impl ShareShard {
         if current.leader_epoch > leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch.into());
         }
-
         check_exists(topic_exists)?;
+
         let offset = &current.offset;
         let read = ReadState {
             state_epoch: offset.state_epoch,
@@ -358,6 +355,7 @@ impl ShareShard {
             return Ok((read, Effects::default()));
         }
 
+        // Store the new leader's epoch, which fences its predecessors.
         let write = WriteState {
             state_epoch: offset.state_epoch,
             leader_epoch,
@@ -365,11 +363,8 @@ impl ShareShard {
             delivery_complete_count: offset.delivery_complete_count,
             state_batches: Vec::new(),
         };
-
-        Ok((
-            read,
-            record_effects(self.state_record(now, key, current, write, true)),
-        ))
+        let record = self.state_record(now, key, current, write);
+        Ok((read, write_records(vec![record])))
     }
 
     /// Returns the epochs and offsets, or the uninitialized defaults for an unknown state.
@@ -407,35 +402,28 @@ impl ShareShard {
         if !self.states.contains_key(&key) {
             return Ok(Effects::default());
         }
-        Ok(record_effects(ShareRecord::Snapshot(key, None)))
+        Ok(write_records(vec![ShareRecord::Snapshot(key, None)]))
     }
 
     /// Deletes the states of deleted topics.
     pub fn on_topics_deleted(&self, topic_ids: &[Uuid]) -> Effects {
-        let gone = self
+        let tombstones = self
             .states
             .keys()
-            .filter(|key| topic_ids.contains(&key.topic_id));
-        records(
-            gone.map(|key| ShareRecord::Snapshot(key.clone(), None))
-                .collect(),
-        )
+            .filter(|key| topic_ids.contains(&key.topic_id))
+            .map(|key| ShareRecord::Snapshot(key.clone(), None));
+        write_records(tombstones.collect())
     }
 
+    /// Returns the record that stores `write`: an update, or a snapshot after enough updates.
     fn state_record(
         &self,
         now: Now,
         key: SharePartitionKey,
         current: &State,
         write: WriteState,
-        update_leader_epoch: bool,
     ) -> ShareRecord {
         let offset = &current.offset;
-        let leader_epoch = if update_leader_epoch && write.leader_epoch != -1 {
-            write.leader_epoch
-        } else {
-            offset.leader_epoch
-        };
 
         if current.updates >= self.config.update_records_per_snapshot {
             let start_offset = if write.start_offset == -1 {
@@ -444,38 +432,30 @@ impl ShareShard {
                 write.start_offset
             };
 
-            return ShareRecord::Snapshot(
-                key,
-                Some(ShareGroupOffset {
-                    snapshot_epoch: offset.snapshot_epoch.wrapping_add(1),
-                    state_epoch: offset.state_epoch,
-                    leader_epoch,
-                    start_offset,
-                    delivery_complete_count: write.delivery_complete_count,
-                    state_batches: combine(
-                        &offset.state_batches,
-                        &write.state_batches,
-                        start_offset,
-                    ),
-                    create_timestamp: now.wall_ms,
-                    write_timestamp: now.wall_ms,
-                }),
-            );
+            let snapshot = ShareGroupOffset {
+                snapshot_epoch: offset.snapshot_epoch.wrapping_add(1),
+                state_epoch: offset.state_epoch,
+                leader_epoch: write.leader_epoch,
+                start_offset,
+                delivery_complete_count: write.delivery_complete_count,
+                state_batches: combine(&offset.state_batches, &write.state_batches, start_offset),
+                create_timestamp: now.wall_ms,
+                write_timestamp: now.wall_ms,
+            };
+            return ShareRecord::Snapshot(key, Some(snapshot));
         }
 
-        ShareRecord::Update(
-            key,
-            ShareGroupOffset {
-                snapshot_epoch: offset.snapshot_epoch,
-                state_epoch: 0,
-                leader_epoch,
-                start_offset: write.start_offset,
-                delivery_complete_count: write.delivery_complete_count,
-                state_batches: combine(&[], &write.state_batches, write.start_offset),
-                create_timestamp: 0,
-                write_timestamp: 0,
-            },
-        )
+        let update = ShareGroupOffset {
+            snapshot_epoch: offset.snapshot_epoch,
+            state_epoch: 0,
+            leader_epoch: write.leader_epoch,
+            start_offset: write.start_offset,
+            delivery_complete_count: write.delivery_complete_count,
+            state_batches: combine(&[], &write.state_batches, write.start_offset),
+            create_timestamp: 0,
+            write_timestamp: 0,
+        };
+        ShareRecord::Update(key, update)
     }
 
     /// Snapshots idle share partitions again, so that the log before them can be deleted.
@@ -483,26 +463,26 @@ impl ShareShard {
         let interval_ms = self.config.cold_partition_snapshot_interval_ms;
         self.timers
             .schedule(now, ColdSnapshotTimer, interval_ms, ());
+
+        // If no state has changed since its last cold snapshot, new ones would free nothing.
         let is_cold = |state: &ShareGroupOffset| state.create_timestamp != state.write_timestamp;
         if self.states.values().all(|state| is_cold(&state.offset)) {
             return Effects::default();
         }
 
-        let old = self.states.iter().filter(|(_, state)| {
+        let idle = self.states.iter().filter(|(_, state)| {
             now.wall_ms.saturating_sub(state.offset.write_timestamp) >= interval_ms
         });
-        records(
-            old.map(|(key, state)| {
-                let snapshot_epoch = state.offset.snapshot_epoch.wrapping_add(1);
-                let again = ShareGroupOffset {
-                    snapshot_epoch,
-                    write_timestamp: now.wall_ms,
-                    ..state.offset.clone()
-                };
-                ShareRecord::Snapshot(key.clone(), Some(again))
-            })
-            .collect(),
-        )
+        let snapshots = idle.map(|(key, state)| {
+            let snapshot_epoch = state.offset.snapshot_epoch.wrapping_add(1);
+            let snapshot = ShareGroupOffset {
+                snapshot_epoch,
+                write_timestamp: now.wall_ms,
+                ..state.offset.clone()
+            };
+            ShareRecord::Snapshot(key.clone(), Some(snapshot))
+        });
+        write_records(snapshots.collect())
     }
 
     fn replay_snapshot(
@@ -527,48 +507,39 @@ impl ShareShard {
                 }
             }
             None => {
-                let leader_epoch = value.leader_epoch.max(0);
-                let state_epoch = value.state_epoch;
-                self.states.insert(
-                    key,
-                    State {
-                        offset: value,
-                        leader_epoch,
-                        state_epoch,
-                        updates: 0,
-                    },
-                );
+                let state = State {
+                    leader_epoch: value.leader_epoch.max(0),
+                    state_epoch: value.state_epoch,
+                    offset: value,
+                    updates: 0,
+                };
+                self.states.insert(key, state);
             }
         }
     }
 
     fn replay_update(&mut self, key: SharePartitionKey, value: ShareGroupOffset) {
         let Some(state) = self.states.get_mut(&key) else {
-            let leader_epoch = value.leader_epoch;
-            let state_epoch = value.state_epoch;
-            self.states.insert(
-                key,
-                State {
-                    offset: value,
-                    leader_epoch,
-                    state_epoch,
-                    updates: 1,
-                },
-            );
+            let state = State {
+                leader_epoch: value.leader_epoch,
+                state_epoch: value.state_epoch,
+                offset: value,
+                updates: 1,
+            };
+            self.states.insert(key, state);
             return;
         };
 
         state.leader_epoch = state.leader_epoch.max(value.leader_epoch);
         state.updates = state.updates.saturating_add(1);
+
         let offset = &mut state.offset;
         if value.start_offset != -1 {
             offset.start_offset = value.start_offset;
         }
-
         if value.leader_epoch != -1 {
             offset.leader_epoch = value.leader_epoch;
         }
-
         offset.delivery_complete_count = value.delivery_complete_count;
         offset.state_batches = combine(
             &offset.state_batches,

@@ -19,8 +19,8 @@ pub(super) struct SnapshotOffsets {
 impl SnapshotOffsets {
     /// Notes a snapshot or a tombstone of `key` at `offset`.
     pub(super) fn update(&mut self, key: &SharePartitionKey, offset: i64, is_delete: bool) {
-        if let Some(before) = self.by_key.insert(key.clone(), offset) {
-            self.ordered.remove(&before);
+        if let Some(previous) = self.by_key.insert(key.clone(), offset) {
+            self.ordered.remove(&previous);
         }
         self.ordered.insert(offset);
         self.last_redundant_offset = self.ordered.first().copied();

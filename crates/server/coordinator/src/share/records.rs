@@ -42,52 +42,36 @@ impl ShareRecord {
         &self,
         fields: TaggedFields,
     ) -> Result<(Bytes, Option<Bytes>), EncodeError> {
+        let SharePartitionKey {
+            group_id,
+            topic_id,
+            partition,
+        } = self.key().clone();
+
         match self {
-            ShareRecord::Snapshot(key, state) => {
+            ShareRecord::Snapshot(_, state) => {
+                let key = ShareSnapshotKey {
+                    group_id,
+                    topic_id,
+                    partition,
+                    ..Default::default()
+                };
                 let value = state
                     .as_ref()
                     .map(|state| encode_with_prefix(0, &snapshot_value(state, fields)))
                     .transpose()?;
-                let SharePartitionKey {
-                    group_id,
-                    topic_id,
-                    partition,
-                } = key.clone();
-
-                Ok((
-                    encode_with_prefix(
-                        SHARE_SNAPSHOT,
-                        &ShareSnapshotKey {
-                            group_id,
-                            topic_id,
-                            partition,
-                            ..Default::default()
-                        },
-                    )?,
-                    value,
-                ))
+                Ok((encode_with_prefix(SHARE_SNAPSHOT, &key)?, value))
             }
-            ShareRecord::Update(key, state) => {
-                let SharePartitionKey {
+            ShareRecord::Update(_, state) => {
+                let key = ShareUpdateKey {
                     group_id,
                     topic_id,
                     partition,
-                } = key.clone();
-
-                let key = encode_with_prefix(
-                    SHARE_UPDATE,
-                    &ShareUpdateKey {
-                        group_id,
-                        topic_id,
-                        partition,
-                        ..Default::default()
-                    },
-                )?;
-
-                Ok((
-                    key,
-                    Some(encode_with_prefix(0, &update_value(state, fields))?),
-                ))
+                    ..Default::default()
+                };
+                let key = encode_with_prefix(SHARE_UPDATE, &key)?;
+                let value = encode_with_prefix(0, &update_value(state, fields))?;
+                Ok((key, Some(value)))
             }
         }
     }
@@ -103,54 +87,40 @@ impl ShareRecord {
         value: Option<Bytes>,
     ) -> Result<Option<(ShareRecord, TaggedFields)>, DecodeError> {
         let mut key = Reader::new(key);
-        Ok(match key.i16()? {
+        match key.i16()? {
             SHARE_SNAPSHOT => {
-                let ShareSnapshotKey {
-                    group_id,
-                    topic_id,
-                    partition,
-                    ..
-                } = ShareSnapshotKey::decode(&mut key, 0)?;
+                let key = ShareSnapshotKey::decode(&mut key, 0)?;
+                let key = SharePartitionKey {
+                    group_id: key.group_id,
+                    topic_id: key.topic_id,
+                    partition: key.partition,
+                };
+
                 let value = value
                     .map(decode_versioned::<ShareSnapshotValue>)
                     .transpose()?;
                 let fields = value
                     .as_ref()
                     .map(|value| value.unknown_tagged_fields.clone());
-                let key = SharePartitionKey {
-                    group_id,
-                    topic_id,
-                    partition,
-                };
                 let record = ShareRecord::Snapshot(key, value.map(from_snapshot));
-                Some((record, fields.unwrap_or_default()))
+                Ok(Some((record, fields.unwrap_or_default())))
             }
             SHARE_UPDATE => {
-                let ShareUpdateKey {
-                    group_id,
-                    topic_id,
-                    partition,
-                    ..
-                } = ShareUpdateKey::decode(&mut key, 0)?;
+                let key = ShareUpdateKey::decode(&mut key, 0)?;
+                let key = SharePartitionKey {
+                    group_id: key.group_id,
+                    topic_id: key.topic_id,
+                    partition: key.partition,
+                };
 
                 // Only snapshot records can be tombstones, so ignore an update without a value.
-                let Some(value) = value
-                    .map(decode_versioned::<ShareUpdateValue>)
-                    .transpose()?
-                else {
-                    return Ok(None);
-                };
-
+                let Some(value) = value else { return Ok(None) };
+                let value: ShareUpdateValue = decode_versioned(value)?;
                 let fields = value.unknown_tagged_fields.clone();
-                let key = SharePartitionKey {
-                    group_id,
-                    topic_id,
-                    partition,
-                };
-                Some((ShareRecord::Update(key, from_update(value)), fields))
+                Ok(Some((ShareRecord::Update(key, from_update(value)), fields)))
             }
-            _ => None,
-        })
+            _ => Ok(None),
+        }
     }
 }
 

@@ -114,9 +114,9 @@ impl Fixture {
 
 #[test]
 fn uninitialized_state_rejects_reads_and_writes() {
-    let mut it = Fixture::new();
-    assert_eq!(it.read(0), Err(ErrorCode::InvalidRequest));
-    let refused = it
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.read(0), Err(ErrorCode::InvalidRequest));
+    let refused = fixture
         .shard
         .write_state(time_at(0), key(), write(0, vec![]), true)
         .expect_err("refused");
@@ -124,7 +124,7 @@ fn uninitialized_state_rejects_reads_and_writes() {
         refused.message,
         "Write operation on uninitialized share partition not allowed."
     );
-    let summary = it
+    let summary = fixture
         .shard
         .read_state_summary(&key(), true)
         .expect("a summary");
@@ -136,9 +136,9 @@ fn uninitialized_state_rejects_reads_and_writes() {
 
 #[test]
 fn a_state_begins_with_a_snapshot() {
-    let mut it = Fixture::new();
-    it.initialize(0, 17);
-    let state = it.shard.state(&key()).expect("a state");
+    let mut fixture = Fixture::new();
+    fixture.initialize(0, 17);
+    let state = fixture.shard.state(&key()).expect("a state");
     assert_eq!(
         (
             state.start_offset,
@@ -148,8 +148,8 @@ fn a_state_begins_with_a_snapshot() {
         (17, 0, 5)
     );
 
-    it.initialize(1, -1);
-    let state = it.shard.state(&key()).expect("a state");
+    fixture.initialize(1, -1);
+    let state = fixture.shard.state(&key()).expect("a state");
     assert_eq!(
         (
             state.snapshot_epoch,
@@ -163,17 +163,18 @@ fn a_state_begins_with_a_snapshot() {
 
 #[test]
 fn snapshot_follows_the_configured_number_of_updates() {
-    let mut it = Fixture::new();
-    it.initialize(0, 0);
+    let mut fixture = Fixture::new();
+    fixture.initialize(0, 0);
 
     for offset in 0..3 {
         assert!(matches!(
-            it.write(write(-1, vec![batch(offset, offset, ACKNOWLEDGED)])),
+            fixture.write(write(-1, vec![batch(offset, offset, ACKNOWLEDGED)])),
             ShareRecord::Update(..)
         ));
     }
 
-    let ShareRecord::Snapshot(_, Some(snapshot)) = it.write(write(2, vec![batch(5, 6, AVAILABLE)]))
+    let ShareRecord::Snapshot(_, Some(snapshot)) =
+        fixture.write(write(2, vec![batch(5, 6, AVAILABLE)]))
     else {
         panic!("an update")
     };
@@ -183,56 +184,63 @@ fn snapshot_follows_the_configured_number_of_updates() {
         snapshot.state_batches,
         [batch(2, 2, ACKNOWLEDGED), batch(5, 6, AVAILABLE)]
     );
-    assert_eq!(it.shard.last_redundant_offset(), Some(4));
+    assert_eq!(fixture.shard.last_redundant_offset(), Some(4));
     assert!(matches!(
-        it.write(write(-1, vec![batch(7, 7, AVAILABLE)])),
+        fixture.write(write(-1, vec![batch(7, 7, AVAILABLE)])),
         ShareRecord::Update(..)
     ));
 }
 
 #[test]
 fn state_survives_restart() {
-    let mut it = Fixture::new();
-    it.initialize(2, 0);
+    let mut fixture = Fixture::new();
+    fixture.initialize(2, 0);
     for offset in 0..10 {
-        it.write(WriteState {
+        fixture.write(WriteState {
             state_epoch: 2,
             ..write(offset, vec![batch(offset, offset + 1, AVAILABLE)])
         });
-        assert_eq!(it.restarted().state(&key()), it.shard.state(&key()));
+        assert_eq!(
+            fixture.restarted().state(&key()),
+            fixture.shard.state(&key())
+        );
     }
 }
 
 #[test]
 fn a_new_leader_fences_the_earlier_one() {
-    let mut it = Fixture::new();
-    it.initialize(0, 0);
-    assert!(it.read(4).is_ok());
-    assert_eq!(it.log.len(), 2, "the leader epoch is written");
-    assert!(it.read(4).is_ok());
-    assert_eq!(it.log.len(), 2, "once");
-    assert_eq!(it.read(3), Err(ErrorCode::FencedLeaderEpoch));
-    let refused = it
+    let mut fixture = Fixture::new();
+    fixture.initialize(0, 0);
+    assert!(fixture.read(4).is_ok());
+    assert_eq!(fixture.log.len(), 2, "the leader epoch is written");
+    assert!(fixture.read(4).is_ok());
+    assert_eq!(fixture.log.len(), 2, "once");
+    assert_eq!(fixture.read(3), Err(ErrorCode::FencedLeaderEpoch));
+    let refused = fixture
         .shard
         .write_state(time_at(0), key(), write(0, vec![]), true)
         .expect_err("an old leader");
     assert_eq!(refused.code, ErrorCode::FencedLeaderEpoch);
     assert_eq!(
-        it.restarted().state(&key()).expect("a state").leader_epoch,
+        fixture
+            .restarted()
+            .state(&key())
+            .expect("a state")
+            .leader_epoch,
         4
     );
 }
 
 #[test]
 fn reset_fences_writes_of_the_old_state_epoch() {
-    let mut it = Fixture::new();
-    it.initialize(1, 0);
-    let refused = it
+    let mut fixture = Fixture::new();
+    fixture.initialize(1, 0);
+    let refused = fixture
         .shard
         .write_state(time_at(0), key(), write(0, vec![]), true)
         .expect_err("an old epoch");
     assert_eq!(refused.code, ErrorCode::FencedStateEpoch);
-    let refused = it
+    let refused = fixture
         .shard
         .initialize_state(time_at(0), key(), 0, 0, true)
         .expect_err("an old epoch");
@@ -241,11 +249,12 @@ fn reset_fences_writes_of_the_old_state_epoch() {
 
 #[test]
 fn topics_and_partitions_that_are_not_there_are_refused() {
-    let mut it = Fixture::new();
+    let mut fixture = Fixture::new();
     assert_eq!(
-        it.shard
+        fixture
+            .shard
             .initialize_state(time_at(0), key(), 0, 0, false)
-            .map_err(|e| e.code)
+            .map_err(|error| error.code)
             .err(),
         Some(ErrorCode::UnknownTopicOrPartition)
     );
@@ -255,18 +264,20 @@ fn topics_and_partitions_that_are_not_there_are_refused() {
         ..key()
     };
     assert_eq!(
-        it.shard
+        fixture
+            .shard
             .initialize_state(time_at(0), negative, 0, 0, true)
-            .map_err(|e| e.code)
+            .map_err(|error| error.code)
             .err(),
         Some(ErrorCode::InvalidRequest)
     );
 
-    it.initialize(0, 0);
+    fixture.initialize(0, 0);
     assert_eq!(
-        it.shard
+        fixture
+            .shard
             .read_state(time_at(0), key(), 0, false)
-            .map_err(|e| e.code)
+            .map_err(|error| error.code)
             .err(),
         Some(ErrorCode::UnknownTopicOrPartition)
     );
@@ -274,24 +285,27 @@ fn topics_and_partitions_that_are_not_there_are_refused() {
 
 #[test]
 fn deleted_states_leave_a_tombstone() {
-    let mut it = Fixture::new();
-    it.initialize(0, 0);
-    let effects = it.shard.on_topics_deleted(&[TOPIC]);
-    assert_eq!(it.apply(effects), [ShareRecord::Snapshot(key(), None)]);
-    assert!(it.shard.state(&key()).is_none());
-    let effects = it.shard.delete_state(key(), true).expect("nothing to do");
+    let mut fixture = Fixture::new();
+    fixture.initialize(0, 0);
+    let effects = fixture.shard.on_topics_deleted(&[TOPIC]);
+    assert_eq!(fixture.apply(effects), [ShareRecord::Snapshot(key(), None)]);
+    assert!(fixture.shard.state(&key()).is_none());
+    let effects = fixture
+        .shard
+        .delete_state(key(), true)
+        .expect("nothing to do");
     assert!(effects.records.is_empty());
 }
 
 #[test]
 fn cold_partitions_are_snapshotted_once() {
-    let mut it = Fixture::new();
-    it.initialize(0, 3);
-    it.shard.on_loaded(time_at(5));
-    assert_eq!(it.shard.next_deadline(), Some(1005));
+    let mut fixture = Fixture::new();
+    fixture.initialize(0, 3);
+    fixture.shard.on_loaded(time_at(5));
+    assert_eq!(fixture.shard.next_deadline(), Some(1005));
 
-    let effects = it.shard.poll(time_at(1005)).expect("due");
-    let ShareRecord::Snapshot(_, Some(again)) = it.apply(effects).remove(0) else {
+    let effects = fixture.shard.poll(time_at(1005)).expect("due");
+    let ShareRecord::Snapshot(_, Some(again)) = fixture.apply(effects).remove(0) else {
         panic!("no snapshot")
     };
 
@@ -305,7 +319,8 @@ fn cold_partitions_are_snapshotted_once() {
         (1, 3, 5, 1005)
     );
     assert!(
-        it.shard
+        fixture
+            .shard
             .poll(time_at(2005))
             .expect("due")
             .records
@@ -324,8 +339,8 @@ fn key_partitioning_matches_kafka() {
 
 #[test]
 fn late_write_does_not_undo_progress() {
-    let mut it = Fixture::new();
-    it.initialize(0, 0);
+    let mut fixture = Fixture::new();
+    fixture.initialize(0, 0);
 
     for (written, stored) in [
         ((5, 3), (5, 3)),
@@ -335,11 +350,11 @@ fn late_write_does_not_undo_progress() {
         ((5, 4), (5, 4)),
         ((6, 0), (6, 0)),
     ] {
-        it.write(WriteState {
+        fixture.write(WriteState {
             delivery_complete_count: written.1,
             ..write(written.0, vec![])
         });
-        let summary = it
+        let summary = fixture
             .restarted()
             .read_state_summary(&key(), true)
             .expect("a summary");
@@ -353,32 +368,34 @@ fn late_write_does_not_undo_progress() {
 
 #[test]
 fn new_state_rejects_writes_until_read_even_after_failover() {
-    let mut it = Fixture::new();
-    let refusal = |it: &Fixture| {
-        it.restarted()
+    let mut fixture = Fixture::new();
+    let refusal = |fixture: &Fixture| {
+        fixture
+            .restarted()
             .write_state(time_at(0), key(), write(9, vec![]), true)
             .err()
             .map(|error| error.code)
     };
 
     for start_offset in [3, 0] {
-        let effects = it
+        let effects = fixture
             .shard
             .initialize_and_fence(time_at(5), key(), 0, start_offset, true)
             .expect("initialized");
-        it.apply(effects);
+        fixture.apply(effects);
 
-        let effects = it.shard.snapshot_cold_partitions(time_at(2000));
-        assert_eq!(it.apply(effects).len(), 1);
-        assert_eq!(refusal(&it), Some(ErrorCode::FencedStateEpoch));
+        let effects = fixture.shard.snapshot_cold_partitions(time_at(2000));
+        assert_eq!(fixture.apply(effects).len(), 1);
+        assert_eq!(refusal(&fixture), Some(ErrorCode::FencedStateEpoch));
         assert_eq!(
-            it.shard
+            fixture
+                .shard
                 .read_state_summary(&key(), true)
                 .expect("a summary")
                 .leader_epoch,
             0
         );
-        assert_eq!(it.read(0).expect("read").start_offset, start_offset);
-        assert_eq!(refusal(&it), None);
+        assert_eq!(fixture.read(0).expect("read").start_offset, start_offset);
+        assert_eq!(refusal(&fixture), None);
     }
 }

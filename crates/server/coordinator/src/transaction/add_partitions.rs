@@ -29,17 +29,15 @@ impl TransactionShard {
             return Err(ErrorCode::ConcurrentTransactions);
         }
         check_producer(metadata, producer)?;
+
+        // A retry changes nothing.
         if metadata.state == TransactionState::Ongoing && partitions.is_subset(&metadata.partitions)
         {
             return Ok(((), Effects::default()));
         }
-        Ok((
-            (),
-            self.step(
-                transactional_id,
-                metadata.with_partitions(partitions, client_version, now.wall_ms),
-            ),
-        ))
+
+        let next = metadata.with_partitions(partitions, client_version, now.wall_ms);
+        Ok(((), self.write_transition(transactional_id, next)))
     }
 
     /// Checks that the partitions are in the producer's transaction. Returns per-partition errors.
@@ -49,25 +47,25 @@ impl TransactionShard {
         producer: ProducerIdAndEpoch,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Vec<(TopicPartition, ErrorCode)> {
-        let all = |error: ErrorCode| {
+        let fail_all = |error: ErrorCode| {
             partitions
                 .iter()
                 .map(|partition| (partition.clone(), error))
                 .collect()
         };
+
         let metadata = match self.find(transactional_id, producer) {
             Ok(metadata) => metadata,
-            Err(error) => return all(error),
+            Err(error) => return fail_all(error),
         };
         if let Err(error) = check_producer(metadata, producer) {
-            return all(error);
+            return fail_all(error);
         }
-
         if metadata.state.is_prepared() {
-            return all(ErrorCode::ConcurrentTransactions);
+            return fail_all(ErrorCode::ConcurrentTransactions);
         }
 
-        let error = |partition| {
+        let result_of = |partition| {
             if metadata.partitions.contains(partition) {
                 ErrorCode::None
             } else {
@@ -77,12 +75,12 @@ impl TransactionShard {
 
         partitions
             .iter()
-            .map(|partition| (partition.clone(), error(partition)))
+            .map(|partition| (partition.clone(), result_of(partition)))
             .collect()
     }
 }
 
-fn check_producer(
+pub(super) fn check_producer(
     metadata: &TransactionMetadata,
     producer: ProducerIdAndEpoch,
 ) -> Result<(), ErrorCode> {

@@ -58,6 +58,29 @@ fn marker_outcome(error: ErrorCode) -> MarkerOutcome {
 }
 
 impl TransactionShard {
+    /// Sends the markers of transactions whose Prepare records are committed. Those without
+    /// partitions are complete at once.
+    pub(super) fn on_prepare_committed(&mut self, now: Now, ids: &[String]) -> Effects {
+        let mut effects = Effects {
+            replay: true,
+            divisible: true,
+            ..Effects::default()
+        };
+        for id in ids {
+            effects.records.extend(self.send_markers(now, id));
+        }
+
+        if let [record] = effects.records.as_slice() {
+            effects.after_commit = Some(AfterCommit::Complete(record.transactional_id.clone()));
+        } else {
+            // Each transaction is checked again later, in case this append fails.
+            for record in &effects.records {
+                self.resume_later(now, record.transactional_id.clone());
+            }
+        }
+        effects
+    }
+
     /// Sends a prepared transaction's markers. Returns its Complete record if none are needed.
     pub(super) fn send_markers(
         &mut self,
@@ -68,11 +91,13 @@ impl TransactionShard {
             .transactions
             .get(transactional_id)
             .filter(|metadata| metadata.state.is_prepared())?;
+
         if metadata.partitions.is_empty() {
             self.awaiting_markers
                 .insert(transactional_id.to_owned(), BTreeSet::new());
             return Some(self.record(transactional_id, Some(metadata.completed(now.wall_ms))));
         }
+
         let markers = self.markers(transactional_id, metadata, metadata.partitions.clone());
         self.awaiting_markers
             .insert(transactional_id.to_owned(), markers.partitions.clone());
@@ -119,6 +144,7 @@ impl TransactionShard {
         let Some(metadata) = self.transactions.get(id) else {
             return Effects::default();
         };
+
         let marker = &report.marker;
         let producer = ProducerIdAndEpoch {
             producer_id: marker.producer_id,
@@ -128,11 +154,14 @@ impl TransactionShard {
         let is_current = metadata.state.is_prepared()
             && metadata.producer() == producer
             && marker.coordinator_epoch == self.leader_epoch;
-        let Some(waiting) = self.awaiting_markers.get_mut(id).filter(|_| is_current) else {
+        if !is_current {
+            return Effects::default();
+        }
+        let Some(waiting) = self.awaiting_markers.get_mut(id) else {
             return Effects::default();
         };
 
-        let mut ahead = None;
+        let mut diverged_partition = None;
         for (partition, error) in &report.results {
             match marker_outcome(*error) {
                 MarkerOutcome::Done => {
@@ -140,13 +169,23 @@ impl TransactionShard {
                 }
                 MarkerOutcome::Superseded => {
                     waiting.remove(partition);
-                    ahead = Some(partition);
+                    diverged_partition = Some(partition);
                 }
                 MarkerOutcome::Retry => {
-                    tracing::debug!(transactional_id = id, %partition, %error, "a marker could not be written, will retry")
+                    tracing::debug!(
+                        transactional_id = id,
+                        %partition,
+                        %error,
+                        "a marker could not be written, will retry"
+                    )
                 }
                 MarkerOutcome::Abandon => {
-                    tracing::warn!(transactional_id = id, %partition, %error, "a transaction marker was rejected with a fatal error; not retrying");
+                    tracing::warn!(
+                        transactional_id = id,
+                        %partition,
+                        %error,
+                        "a transaction marker was rejected with a fatal error; not retrying"
+                    );
                     self.awaiting_markers.remove(id);
                     return Effects::default();
                 }
@@ -154,9 +193,10 @@ impl TransactionShard {
         }
 
         let is_complete = waiting.is_empty();
-        if let Some(partition) = ahead {
+        if let Some(partition) = diverged_partition {
             self.fence_diverged(id, partition);
         }
+
         if is_complete {
             return self.complete(now, id);
         }
@@ -164,11 +204,12 @@ impl TransactionShard {
         Effects::default()
     }
 
+    /// Writes the CompleteCommit or CompleteAbort record.
     fn complete(&self, now: Now, transactional_id: &str) -> Effects {
         let Some(metadata) = self.transactions.get(transactional_id) else {
             return Effects::default();
         };
-        let effects = self.step(transactional_id, metadata.completed(now.wall_ms));
+        let effects = self.write_transition(transactional_id, metadata.completed(now.wall_ms));
         Effects {
             after_commit: Some(AfterCommit::Complete(transactional_id.to_owned())),
             ..effects
@@ -193,16 +234,14 @@ impl TransactionShard {
         else {
             return Effects::default();
         };
+
         match self.awaiting_markers.get(transactional_id) {
             // The Prepare record may not be committed, so write it again.
-            None => self.step(transactional_id, metadata.clone()),
+            None => self.write_transition(transactional_id, metadata.clone()),
             Some(waiting) if waiting.is_empty() => self.complete(now, transactional_id),
             Some(waiting) => {
-                self.environment.write_markers(self.markers(
-                    transactional_id,
-                    metadata,
-                    waiting.clone(),
-                ));
+                let markers = self.markers(transactional_id, metadata, waiting.clone());
+                self.environment.write_markers(markers);
                 Effects::default()
             }
         }

@@ -25,6 +25,7 @@ pub fn confirm_leadership_on_error<T>(
         Ok((answer, effects)) => return Ok((Ok(answer), effects)),
         Err(error) => error,
     };
+
     let metadata = shard.transaction(transactional_id).ok_or(error)?;
     let may_be_outdated = match error {
         ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping => true,
@@ -37,12 +38,5 @@ pub fn confirm_leadership_on_error<T>(
     }
 
     let records = vec![shard.record(transactional_id, Some(metadata.clone()))];
-    Ok((
-        Err(error),
-        Effects {
-            records,
-            replay: true,
-            ..Effects::default()
-        },
-    ))
+    Ok((Err(error), Effects::replaying(records)))
 }

@@ -34,17 +34,20 @@ impl TransactionFilter {
         metadata: &TransactionMetadata,
         now_ms: i64,
     ) -> bool {
-        (self.producer_ids.is_empty() || self.producer_ids.contains(&metadata.producer_id))
-            && self
-                .states
-                .as_ref()
-                .is_none_or(|states| states.contains(&metadata.state))
-            && (self.duration_ms < 0
-                || now_ms.saturating_sub(metadata.start_timestamp_ms) > self.duration_ms)
-            && self
-                .transactional_id_pattern
-                .as_ref()
-                .is_none_or(|pattern| pattern.is_match(transactional_id))
+        let matches_producer =
+            self.producer_ids.is_empty() || self.producer_ids.contains(&metadata.producer_id);
+        let matches_state = self
+            .states
+            .as_ref()
+            .is_none_or(|states| states.contains(&metadata.state));
+        let age_ms = now_ms.saturating_sub(metadata.start_timestamp_ms);
+        let matches_duration = self.duration_ms < 0 || age_ms > self.duration_ms;
+        let pattern = self.transactional_id_pattern.as_ref();
+
+        matches_producer
+            && matches_state
+            && matches_duration
+            && pattern.is_none_or(|pattern| pattern.is_match(transactional_id))
     }
 }
 
@@ -84,12 +87,16 @@ impl TransactionShard {
             .awaiting_markers
             .get(transactional_id)
             .unwrap_or(&metadata.partitions);
-        let topics = by_topic(partitions.iter().map(|it| (&it.topic, it.partition))).into_iter();
-        let topics = topics.map(|(topic, partitions)| TopicData {
-            topic: topic.clone(),
-            partitions,
-            ..TopicData::default()
-        });
+        let partitions = partitions
+            .iter()
+            .map(|partition| (&partition.topic, partition.partition));
+        let topics = by_topic(partitions)
+            .into_iter()
+            .map(|(topic, partitions)| TopicData {
+                topic: topic.clone(),
+                partitions,
+                ..TopicData::default()
+            });
 
         DescribedTransaction {
             transactional_id: id,

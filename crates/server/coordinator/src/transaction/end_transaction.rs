@@ -17,10 +17,11 @@
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
+use super::add_partitions::check_producer;
 use super::metadata::{
     EPOCH_BUMP_VERSION, NO_PRODUCER_ID, ProducerIdAndEpoch, TransactionMetadata, TransactionState,
 };
-use super::{AfterCommit, Effects, IDS_PER_SWEEP, TimerKey, TransactionShard};
+use super::{AfterCommit, Effects, IDS_PER_SWEEP, StartTime, TimerKey, TransactionShard};
 use crate::timers::Now;
 
 /// An EndTxn request: a producer commits or aborts its transaction.
@@ -46,12 +47,16 @@ impl TransactionShard {
             EPOCH_BUMP_VERSION.. => self.end_with_epoch_bump(metadata, now, request)?,
             _ => end_with_same_epoch(metadata, now, request)?,
         };
-        let effects = next.map_or_else(Effects::default, |next| {
-            self.step(&request.transactional_id, next)
-        });
+
+        let effects = match next {
+            Some(next) => self.write_transition(&request.transactional_id, next),
+            None => Effects::default(),
+        };
         Ok((answer, effects))
     }
 
+    /// Handles EndTxn for transaction.version 2. Returns the producer's next id and epoch, and the
+    /// new state unless the request is a retry.
     fn end_with_epoch_bump(
         &self,
         metadata: &TransactionMetadata,
@@ -69,13 +74,14 @@ impl TransactionShard {
             return Err(ErrorCode::ConcurrentTransactions);
         }
 
-        let asks_after_rotation = metadata.previous_producer_id == producer_id
+        // A retry has the id and epoch from before its first attempt ended the transaction.
+        let is_retry_after_rotation = metadata.previous_producer_id == producer_id
             && producer_epoch == i16::MAX - 1
             && metadata.producer_epoch == 0;
-        let asks_after_bump = i32::from(metadata.producer_epoch) == i32::from(producer_epoch) + 1
+        let is_retry_after_bump = producer_epoch.checked_add(1) == Some(metadata.producer_epoch)
             && metadata.client_transaction_version >= EPOCH_BUMP_VERSION;
-        let is_retry = asks_after_rotation || asks_after_bump;
-        if metadata.producer_id != producer_id && !asks_after_rotation {
+        let is_retry = is_retry_after_rotation || is_retry_after_bump;
+        if metadata.producer_id != producer_id && !is_retry_after_rotation {
             return Err(ErrorCode::InvalidProducerIdMapping);
         }
 
@@ -87,21 +93,20 @@ impl TransactionShard {
             return Err(ErrorCode::ProducerFenced);
         }
 
-        let was_decided_so = match metadata.state {
+        let has_same_outcome = match metadata.state {
             TransactionState::CompleteCommit => request.commit,
             TransactionState::CompleteAbort => !request.commit,
             _ => false,
         };
+        if is_retry && has_same_outcome {
+            return Ok((metadata.producer(), None));
+        }
 
-        let begins_now = match metadata.state {
-            TransactionState::Ongoing => false,
-            _ if is_complete && is_retry && was_decided_so => {
-                return Ok((metadata.producer(), None));
-            }
-            // An empty transaction cannot be committed, but a client that is unsure may abort it.
-            _ if request.commit || is_retry => return Err(invalid_state_error(metadata, request)),
-            _ => true,
-        };
+        // An empty transaction cannot be committed, but a client that is unsure may abort it.
+        let begins_now = metadata.state != TransactionState::Ongoing;
+        if begins_now && (request.commit || is_retry) {
+            return Err(invalid_state_error(metadata, request));
+        }
 
         let next_producer_id = self.producer_id_after(metadata)?;
         let next = metadata.prepared(
@@ -133,20 +138,16 @@ impl TransactionShard {
         if version < EPOCH_BUMP_VERSION {
             return Ok(metadata.fenced_and_prepared(now.wall_ms));
         }
-        Ok(metadata.prepared(
-            false,
-            version,
-            self.producer_id_after(metadata)?,
-            false,
-            now.wall_ms,
-        ))
+
+        let next_producer_id = self.producer_id_after(metadata)?;
+        Ok(metadata.prepared(false, version, next_producer_id, false, now.wall_ms))
     }
 
     /// Records when each open transaction began on the monotonic clock. The wall clock may jump, so
     /// a record's start time is read once and its age capped at the time since the last check.
     pub(super) fn track_open_transactions(&mut self, now: Now) {
         let now_ms = i64::try_from(now.monotonic_ms).unwrap_or(i64::MAX);
-        let most_ms = self
+        let max_age_ms = self
             .last_check_ms
             .map_or(i64::MAX, |last_ms| now_ms - last_ms);
         let open = self
@@ -155,19 +156,21 @@ impl TransactionShard {
             .filter(|(_, metadata)| metadata.state == TransactionState::Ongoing);
 
         let open = open.map(|(id, metadata)| {
-            let start_ms = metadata.start_timestamp_ms;
-            let age_ms = now.wall_ms.saturating_sub(start_ms).clamp(0, most_ms);
-            let known = self
-                .open
-                .get(id)
-                .filter(|(known_ms, _)| *known_ms == start_ms)
-                .copied();
-            (
-                id.clone(),
-                known.unwrap_or((start_ms, now_ms.saturating_sub(age_ms))),
-            )
+            let wall_ms = metadata.start_timestamp_ms;
+            let start = match self.start_times.get(id) {
+                Some(&known) if known.wall_ms == wall_ms => known,
+                _ => {
+                    let age_ms = now.wall_ms.saturating_sub(wall_ms).clamp(0, max_age_ms);
+                    let monotonic_ms = now_ms.saturating_sub(age_ms);
+                    StartTime {
+                        wall_ms,
+                        monotonic_ms,
+                    }
+                }
+            };
+            (id.clone(), start)
         });
-        self.open = open.collect_map();
+        self.start_times = open.collect_map();
         self.last_check_ms = Some(now_ms);
     }
 
@@ -177,11 +180,12 @@ impl TransactionShard {
     pub(super) fn abort_timed_out(&mut self, now: Now) -> Effects {
         self.track_open_transactions(now);
         let now_ms = i64::try_from(now.monotonic_ms).unwrap_or(i64::MAX);
-        let timed_out = |id: &str, metadata: &TransactionMetadata| {
+        let has_timed_out = |id: &str, metadata: &TransactionMetadata| {
             metadata.state == TransactionState::Ongoing
                 && !metadata.is_two_phase_commit()
-                && self.open.get(id).is_some_and(|(_, since_ms)| {
-                    since_ms.saturating_add(i64::from(metadata.timeout_ms)) < now_ms
+                && self.start_times.get(id).is_some_and(|start| {
+                    let timeout_ms = i64::from(metadata.timeout_ms);
+                    start.monotonic_ms.saturating_add(timeout_ms) < now_ms
                 })
         };
 
@@ -191,13 +195,11 @@ impl TransactionShard {
             ..Effects::default()
         };
         let mut aborted = Vec::new();
-
-        for (id, metadata) in self
+        let timed_out = self
             .transactions
             .iter()
-            .filter(|(id, metadata)| timed_out(id, metadata))
-            .take(IDS_PER_SWEEP)
-        {
+            .filter(|(id, metadata)| has_timed_out(id, metadata));
+        for (id, metadata) in timed_out.take(IDS_PER_SWEEP) {
             match self.fenced(metadata, now) {
                 Ok(next) => {
                     tracing::info!(
@@ -209,18 +211,22 @@ impl TransactionShard {
                     aborted.push(id.clone());
                 }
                 Err(error) => {
-                    tracing::warn!(transactional_id = id, %error, "a transaction that timed out cannot be aborted yet")
+                    tracing::warn!(
+                        transactional_id = id,
+                        %error,
+                        "a transaction that timed out cannot be aborted yet"
+                    )
                 }
             }
         }
 
-        let again_ms = if aborted.len() == IDS_PER_SWEEP {
+        let next_sweep_ms = if aborted.len() == IDS_PER_SWEEP {
             0
         } else {
             self.config.abort_timed_out_interval_ms
         };
         self.timers
-            .schedule(now, TimerKey::AbortTimedOut, again_ms, ());
+            .schedule(now, TimerKey::AbortTimedOut, next_sweep_ms, ());
         effects.after_commit = (!aborted.is_empty()).then_some(AfterCommit::SendMarkers(aborted));
         effects
     }
@@ -232,22 +238,18 @@ fn end_with_same_epoch(
     now: Now,
     request: &EndTransaction,
 ) -> Result<(ProducerIdAndEpoch, Option<TransactionMetadata>), ErrorCode> {
-    if metadata.producer_id != request.producer.producer_id {
-        return Err(ErrorCode::InvalidProducerIdMapping);
-    }
-    if metadata.producer_epoch != request.producer.producer_epoch {
-        return Err(ErrorCode::ProducerFenced);
-    }
+    check_producer(metadata, request.producer)?;
 
+    // The response has no producer id and epoch in these versions.
     let none = ProducerIdAndEpoch::NONE;
     match metadata.state {
         TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
             Err(ErrorCode::ConcurrentTransactions)
         }
-        TransactionState::Ongoing => Ok((
-            none,
-            Some(metadata.prepared(request.commit, 0, NO_PRODUCER_ID, false, now.wall_ms)),
-        )),
+        TransactionState::Ongoing => {
+            let next = metadata.prepared(request.commit, 0, NO_PRODUCER_ID, false, now.wall_ms);
+            Ok((none, Some(next)))
+        }
         TransactionState::CompleteCommit if request.commit => Ok((none, None)),
         TransactionState::CompleteAbort if !request.commit => Ok((none, None)),
         TransactionState::CompleteCommit

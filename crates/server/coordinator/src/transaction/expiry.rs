@@ -14,6 +14,7 @@ impl TransactionShard {
         let is_expired = |metadata: &TransactionMetadata| {
             metadata.state.is_expiration_allowed() && metadata.last_update_timestamp_ms <= oldest_ms
         };
+
         let expired = self
             .transactions
             .iter()
@@ -24,13 +25,13 @@ impl TransactionShard {
             tracing::info!("{} transactional ids have expired", records.len());
         }
 
-        let again_ms = if records.len() == IDS_PER_SWEEP {
+        let next_sweep_ms = if records.len() == IDS_PER_SWEEP {
             0
         } else {
             self.config.remove_expired_interval_ms
         };
         self.timers
-            .schedule(now, TimerKey::RemoveExpired, again_ms, ());
+            .schedule(now, TimerKey::RemoveExpired, next_sweep_ms, ());
         Effects {
             records,
             replay: true,

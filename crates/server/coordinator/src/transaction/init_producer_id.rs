@@ -59,16 +59,13 @@ impl TransactionShard {
         } else {
             request.timeout_ms
         };
-        let created;
 
+        let created;
         let metadata = match self.transactions.get(id) {
             Some(metadata) => metadata,
             None => {
-                created = TransactionMetadata::new(
-                    self.environment.next_producer_id()?,
-                    timeout_ms,
-                    now.wall_ms,
-                );
+                let producer_id = self.environment.next_producer_id()?;
+                created = TransactionMetadata::new(producer_id, timeout_ms, now.wall_ms);
                 &created
             }
         };
@@ -87,27 +84,20 @@ impl TransactionShard {
 
         if metadata.state == TransactionState::Ongoing {
             let aborted = self.fenced(metadata, now)?;
-            return Ok((
-                Err(ErrorCode::ConcurrentTransactions),
-                self.step(id, aborted),
-            ));
+            let effects = self.write_transition(id, aborted);
+            return Ok((Err(ErrorCode::ConcurrentTransactions), effects));
         }
 
         let expected_epoch = request.expected.map(|expected| expected.producer_epoch);
-        let next = if metadata.is_epoch_exhausted()
-            && expected_epoch.is_none_or(|epoch| epoch == metadata.producer_epoch)
-        {
+        let next = if metadata.is_epoch_exhausted() {
+            // As in Kafka, fail if the producer's epoch is not the latest.
+            if expected_epoch.is_some_and(|epoch| epoch != metadata.producer_epoch) {
+                return Err(ErrorCode::UnknownServerError);
+            }
+
             let producer_id = self.environment.next_producer_id()?;
-            metadata.with_new_producer_id(
-                producer_id,
-                timeout_ms,
-                expected_epoch.is_some(),
-                now.wall_ms,
-            )
-        } else if metadata.is_epoch_exhausted() {
-            // As in Kafka, fail if the epochs are exhausted and the producer's epoch is not the
-            // latest.
-            return Err(ErrorCode::UnknownServerError);
+            let keep_last_epoch = expected_epoch.is_some();
+            metadata.with_new_producer_id(producer_id, timeout_ms, keep_last_epoch, now.wall_ms)
         } else {
             let mut next = metadata
                 .with_next_epoch(timeout_ms, expected_epoch, now.wall_ms)
@@ -119,15 +109,17 @@ impl TransactionShard {
             next
         };
 
-        Ok((Ok(next.producer()), self.step(id, next)))
+        Ok((Ok(next.producer()), self.write_transition(id, next)))
     }
 }
 
 /// Validates the producer id of a re-initializing producer. The epoch is validated when bumped.
 fn is_valid_producer_id(metadata: &TransactionMetadata, expected: ProducerIdAndEpoch) -> bool {
     // The transactional id expired and was recreated, so its producer may get a new id.
-    metadata.producer_epoch == NO_PRODUCER_EPOCH
-        || expected.producer_id == metadata.producer_id
-        // A retry of the request that rotated the producer id after its epochs were exhausted.
-        || (expected.producer_id == metadata.previous_producer_id && is_epoch_exhausted(expected.producer_epoch))
+    let is_recreated = metadata.producer_epoch == NO_PRODUCER_EPOCH;
+    // A retry of the request that rotated the producer id after its epochs were exhausted.
+    let is_retry_after_rotation = expected.producer_id == metadata.previous_producer_id
+        && is_epoch_exhausted(expected.producer_epoch);
+
+    expected.producer_id == metadata.producer_id || is_recreated || is_retry_after_rotation
 }

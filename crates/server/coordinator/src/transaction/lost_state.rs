@@ -172,7 +172,9 @@ impl TransactionShard {
                 *loaded = LoadedProducer::Retired(current.producer_id);
             }
             // The id has expired, or a transaction has used up the epochs.
-            _ => drop(self.loaded.remove(transactional_id)),
+            _ => {
+                self.loaded.remove(transactional_id);
+            }
         }
     }
 
@@ -185,17 +187,15 @@ impl TransactionShard {
     ) -> (Vec<PartitionProducer>, i32) {
         let mut tracked = Vec::new();
         for metadata in self.transactions.values() {
-            if is_wanted(metadata.producer_id) {
-                tracked.extend(
-                    metadata
-                        .partitions
-                        .iter()
-                        .map(|partition| PartitionProducer {
-                            partition: partition.clone(),
-                            producer: metadata.producer(),
-                            is_in_transaction: true,
-                        }),
-                );
+            if !is_wanted(metadata.producer_id) {
+                continue;
+            }
+            for partition in &metadata.partitions {
+                tracked.push(PartitionProducer {
+                    partition: partition.clone(),
+                    producer: metadata.producer(),
+                    is_in_transaction: true,
+                });
             }
         }
         (tracked, self.leader_epoch)

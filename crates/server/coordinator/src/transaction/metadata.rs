@@ -170,7 +170,7 @@ impl TransactionMetadata {
         self.timeout_ms == i32::MAX
     }
 
-    fn step_to(&self, state: TransactionState) -> TransactionMetadata {
+    fn with_state(&self, state: TransactionState) -> TransactionMetadata {
         TransactionMetadata {
             state,
             previous_producer_id: self.producer_id,
@@ -208,7 +208,7 @@ impl TransactionMetadata {
             partitions: BTreeSet::new(),
             start_timestamp_ms: -1,
             last_update_timestamp_ms: now_ms,
-            ..self.step_to(TransactionState::Empty)
+            ..self.with_state(TransactionState::Empty)
         })
     }
 
@@ -232,7 +232,7 @@ impl TransactionMetadata {
             partitions: BTreeSet::new(),
             start_timestamp_ms: -1,
             last_update_timestamp_ms: now_ms,
-            ..self.step_to(TransactionState::Empty)
+            ..self.with_state(TransactionState::Empty)
         }
     }
 
@@ -243,17 +243,17 @@ impl TransactionMetadata {
         client_version: i16,
         now_ms: i64,
     ) -> TransactionMetadata {
-        let begins = self.state != TransactionState::Ongoing;
+        let begins_now = self.state != TransactionState::Ongoing;
         TransactionMetadata {
             partitions: self.partitions.union(added).cloned().collect(),
-            start_timestamp_ms: if begins {
+            start_timestamp_ms: if begins_now {
                 now_ms
             } else {
                 self.start_timestamp_ms
             },
             last_update_timestamp_ms: now_ms,
             client_transaction_version: client_version,
-            ..self.step_to(TransactionState::Ongoing)
+            ..self.with_state(TransactionState::Ongoing)
         }
     }
 
@@ -291,7 +291,7 @@ impl TransactionMetadata {
             },
             last_update_timestamp_ms: now_ms,
             client_transaction_version: client_version,
-            ..self.step_to(state)
+            ..self.with_state(state)
         }
     }
 
@@ -324,7 +324,7 @@ impl TransactionMetadata {
             next_producer_id: NO_PRODUCER_ID,
             partitions: BTreeSet::new(),
             last_update_timestamp_ms: now_ms,
-            ..self.step_to(state)
+            ..self.with_state(state)
         }
     }
 }

@@ -98,6 +98,13 @@ const RESUME_BACKOFF_MS: i64 = 100;
 /// The maximum number of transactional ids changed per sweep. Reaching it triggers another sweep.
 const IDS_PER_SWEEP: usize = 1000;
 
+#[derive(Clone, Copy)]
+struct StartTime {
+    /// The time in the transaction's record, which identifies the transaction.
+    wall_ms: i64,
+    monotonic_ms: i64,
+}
+
 /// The transactional ids of one partition of `__transaction_state`.
 pub struct TransactionShard {
     config: TransactionCoordinatorConfig,
@@ -107,9 +114,8 @@ pub struct TransactionShard {
     transactions: BTreeMap<String, TransactionMetadata>,
     /// For each prepared transaction, the partitions that have not acknowledged their marker.
     awaiting_markers: BTreeMap<String, BTreeSet<TopicPartition>>,
-    /// The start time in ms of each open transaction, as (wall clock, monotonic). The wall-clock
-    /// time identifies the transaction.
-    open: BTreeMap<String, (i64, i64)>,
+    /// When each open transaction began.
+    start_times: BTreeMap<String, StartTime>,
     /// When open transactions were last checked, in monotonic milliseconds.
     last_check_ms: Option<i64>,
     /// Whether the election of this coordinator may have lost records.
@@ -131,7 +137,7 @@ impl TransactionShard {
             leader_epoch: -1,
             transactions: BTreeMap::new(),
             awaiting_markers: BTreeMap::new(),
-            open: BTreeMap::new(),
+            start_times: BTreeMap::new(),
             last_check_ms: None,
             may_have_lost_records: false,
             loaded: BTreeMap::new(),
@@ -150,11 +156,11 @@ impl TransactionShard {
     }
 
     /// Returns the effects that write a transactional id's new state.
-    fn step(&self, transactional_id: &str, metadata: TransactionMetadata) -> Effects {
-        let after_commit = match metadata.state.is_prepared() {
-            true => Some(AfterCommit::SendMarkers(vec![transactional_id.to_owned()])),
-            false => None,
-        };
+    fn write_transition(&self, transactional_id: &str, metadata: TransactionMetadata) -> Effects {
+        let after_commit = metadata
+            .state
+            .is_prepared()
+            .then(|| AfterCommit::SendMarkers(vec![transactional_id.to_owned()]));
         Effects {
             records: vec![self.record(transactional_id, Some(metadata))],
             replay: true,
@@ -168,11 +174,11 @@ impl TransactionShard {
         transactional_id: &str,
         metadata: Option<TransactionMetadata>,
     ) -> TransactionRecord {
-        let value_version = i16::from(self.environment.transaction_version() >= 1);
+        let has_tagged_fields = self.environment.transaction_version() >= 1;
         TransactionRecord {
             transactional_id: transactional_id.to_owned(),
             metadata,
-            value_version,
+            value_version: if has_tagged_fields { 1 } else { 0 },
         }
     }
 
@@ -211,14 +217,12 @@ impl Shard for TransactionShard {
     }
 
     fn replay(&mut self, _offset: i64, record: TransactionRecord) {
-        self.track_producer_id(&record.transactional_id, record.metadata.as_ref());
-        if !record
-            .metadata
-            .as_ref()
-            .is_some_and(|metadata| metadata.state.is_prepared())
-        {
+        let next = record.metadata.as_ref();
+        self.track_producer_id(&record.transactional_id, next);
+        if !next.is_some_and(|next| next.state.is_prepared()) {
             self.awaiting_markers.remove(&record.transactional_id);
         }
+
         match record.metadata {
             Some(metadata) => self.transactions.insert(record.transactional_id, metadata),
             None => self.transactions.remove(&record.transactional_id),
@@ -239,7 +243,11 @@ impl Shard for TransactionShard {
                 "skipping a transaction log record of an unknown type or version"
             ),
             Err(error) => {
-                tracing::warn!(offset, %error, "skipping a transaction log record that cannot be read")
+                tracing::warn!(
+                    offset,
+                    %error,
+                    "skipping a transaction log record that cannot be read"
+                )
             }
         }
     }
@@ -263,13 +271,14 @@ impl Shard for TransactionShard {
             self.config.remove_expired_interval_ms,
             (),
         );
-        let decided = self
+
+        let prepared = self
             .transactions
             .iter()
             .filter(|(_, metadata)| metadata.state.is_prepared());
-        let decided: Vec<String> = decided.map(|(id, _)| id.clone()).collect();
+        let prepared: Vec<String> = prepared.map(|(id, _)| id.clone()).collect();
         Effects {
-            after_commit: (!decided.is_empty()).then_some(AfterCommit::SendMarkers(decided)),
+            after_commit: (!prepared.is_empty()).then_some(AfterCommit::SendMarkers(prepared)),
             ..Effects::default()
         }
     }
@@ -300,41 +309,25 @@ impl Shard for TransactionShard {
         now: Now,
     ) -> Effects {
         match (after, result) {
-            (AfterCommit::SendMarkers(ids), Ok(())) => {
-                let mut effects = Effects::default();
-                for id in &ids {
-                    effects.records.extend(self.send_markers(now, id));
-                }
-
-                // Transactions without partitions are complete at once.
-                effects.replay = true;
-                effects.divisible = true;
-
-                effects.after_commit = match effects.records.as_slice() {
-                    [] => None,
-                    [record] => Some(AfterCommit::Complete(record.transactional_id.clone())),
-                    // Each transaction is checked again later, in case this append fails.
-                    records => {
-                        let ids: Vec<String> = records
-                            .iter()
-                            .map(|record| record.transactional_id.clone())
-                            .collect();
-                        ids.into_iter().for_each(|id| self.resume_later(now, id));
-                        None
-                    }
-                };
-
-                effects
-            }
+            (AfterCommit::SendMarkers(ids), Ok(())) => self.on_prepare_committed(now, &ids),
             (AfterCommit::SendMarkers(ids), Err(error)) => {
-                tracing::warn!(%error, "failed to confirm that the outcome of {} transactions was \
-                                        persisted", ids.len());
-                ids.into_iter().for_each(|id| self.resume_later(now, id));
+                tracing::warn!(
+                    %error,
+                    "failed to confirm that the outcome of {} transactions was persisted",
+                    ids.len()
+                );
+                for id in ids {
+                    self.resume_later(now, id);
+                }
                 Effects::default()
             }
             (AfterCommit::Complete(_), Ok(())) => Effects::default(),
             (AfterCommit::Complete(id), Err(error)) => {
-                tracing::warn!(transactional_id = id, %error, "failed to write the transaction's completion record");
+                tracing::warn!(
+                    transactional_id = id,
+                    %error,
+                    "failed to write the transaction's completion record"
+                );
                 self.resume_later(now, id);
                 Effects::default()
             }

@@ -39,10 +39,9 @@ impl TransactionRecord {
             }
             encode_with_prefix(self.value_version, &value, self.value_version)
         });
-        Ok((
-            encode_with_prefix(TRANSACTION_LOG, &key, 0)?,
-            value.transpose()?,
-        ))
+
+        let key = encode_with_prefix(TRANSACTION_LOG, &key, 0)?;
+        Ok((key, value.transpose()?))
     }
 
     /// Decodes a log record. Returns `None` for unknown types and versions from a newer Kafka.

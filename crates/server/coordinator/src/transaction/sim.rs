@@ -75,7 +75,7 @@ struct PartitionLog {
 impl PartitionLog {
     fn check_epoch(&self, producer: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
         let known = self.producers.get(&producer.producer_id);
-        if known.is_some_and(|it| producer.producer_epoch < it.epoch) {
+        if known.is_some_and(|state| producer.producer_epoch < state.epoch) {
             Err(ErrorCode::InvalidProducerEpoch)
         } else {
             Ok(())
@@ -85,7 +85,9 @@ impl PartitionLog {
     fn is_open(&self, producer: ProducerIdAndEpoch) -> bool {
         self.producers
             .get(&producer.producer_id)
-            .is_some_and(|it| it.open_since.is_some() && it.epoch == producer.producer_epoch)
+            .is_some_and(|state| {
+                state.open_since.is_some() && state.epoch == producer.producer_epoch
+            })
     }
 
     fn begin_verification(
@@ -100,7 +102,7 @@ impl PartitionLog {
         if let Some(guard) = self
             .guards
             .get(&producer.producer_id)
-            .filter(|it| producer.producer_epoch <= it.epoch)
+            .filter(|guard| producer.producer_epoch <= guard.epoch)
         {
             return Ok(Some(guard.number));
         }
@@ -123,7 +125,7 @@ impl PartitionLog {
         self.check_epoch(producer)?;
         let producer_id = producer.producer_id;
         let is_verified =
-            guard.is_some() && self.guards.get(&producer_id).map(|it| it.number) == guard;
+            guard.is_some() && self.guards.get(&producer_id).map(|known| known.number) == guard;
         if !self.is_open(producer) && !is_verified {
             return Err(ErrorCode::InvalidTxnState);
         }
@@ -168,7 +170,7 @@ impl PartitionLog {
         if self
             .guards
             .get(&producer_id)
-            .is_some_and(|it| !it.bumps_epoch || it.epoch != marker.producer_epoch)
+            .is_some_and(|guard| !guard.bumps_epoch || guard.epoch != marker.producer_epoch)
         {
             self.guards.remove(&producer_id);
         }
@@ -183,7 +185,7 @@ impl PartitionLog {
     fn last_stable_offset(&self) -> usize {
         self.producers
             .values()
-            .filter_map(|it| it.open_since)
+            .filter_map(|state| state.open_since)
             .min()
             .unwrap_or(self.entries.len())
     }
@@ -230,13 +232,13 @@ impl Reader {
         let mut aborted: Vec<_> = log
             .aborted
             .iter()
-            .filter(|it| it.marker_offset >= self.position && it.first_offset < end)
+            .filter(|aborted| aborted.marker_offset >= self.position && aborted.first_offset < end)
             .collect();
-        aborted.shared_sort_by_key(|it| std::cmp::Reverse(it.first_offset));
+        aborted.shared_sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
 
         let mut aborting = BTreeSet::new();
         for offset in self.position..end {
-            while let Some(begun) = aborted.pop_if(|it| it.first_offset <= offset) {
+            while let Some(begun) = aborted.pop_if(|aborted| aborted.first_offset <= offset) {
                 aborting.insert(begun.producer_id);
             }
 
@@ -315,7 +317,7 @@ enum WriteStage {
 struct Sim {
     seed: u64,
     random: Random,
-    h: Harness,
+    harness: Harness,
     level: i16,
     logs: BTreeMap<TopicPartition, PartitionLog>,
     readers: BTreeMap<TopicPartition, Reader>,
@@ -342,20 +344,20 @@ impl Sim {
     fn new(seed: u64) -> Sim {
         let mut random = Random::new(seed);
         let level = [0, 1, 2, 2][random.below(4) as usize];
-        let mut h = Harness::new(level);
+        let mut harness = Harness::new(level);
         if random.one_in(2) {
             // Start close to epoch exhaustion.
             for n in 0..2 {
                 let metadata = TransactionMetadata {
                     producer_epoch: i16::MAX - 1 - random.below(6) as i16,
-                    ..TransactionMetadata::new(50 + n, 60_000, h.now.wall_ms)
+                    ..TransactionMetadata::new(50 + n, 60_000, harness.now.wall_ms)
                 };
                 let record = TransactionRecord {
                     transactional_id: format!("id{n}"),
                     metadata: Some(metadata),
                     value_version: 1,
                 };
-                h.apply(Effects {
+                harness.apply(Effects {
                     records: vec![record],
                     replay: true,
                     ..Effects::default()
@@ -381,7 +383,7 @@ impl Sim {
             seed,
             producers: producers.collect(),
             random,
-            h,
+            harness,
             level,
             logs: (0..PARTITIONS)
                 .map(|n| (partition(n), PartitionLog::default()))
@@ -414,19 +416,19 @@ impl Sim {
                 let max = 1 + self.random.below(6) as usize;
                 self.fetch(&at, max);
             }
-            1 => self.h.held = Some(self.h.held.take().unwrap_or_default()),
+            1 => self.harness.held = Some(self.harness.held.take().unwrap_or_default()),
             2..=4 => self.release(),
             5 => {
-                self.h.refuse = if self.h.refuse.is_some() {
+                self.harness.refuse = if self.harness.refuse.is_some() {
                     None
                 } else {
                     Some(ErrorCode::NotEnoughReplicas)
                 }
             }
-            6 => self.h.refuse = None,
+            6 => self.harness.refuse = None,
             7 => {
                 let is_out = self.random.one_in(4);
-                self.h
+                self.harness
                     .environment
                     .is_out_of_ids
                     .store(is_out, Ordering::Relaxed);
@@ -435,14 +437,14 @@ impl Sim {
                 let at = self.random.below(PRODUCERS as u64) as usize;
                 self.crash_producer(at);
             }
-            8 => self.h.continue_in_next_epoch(),
+            8 => self.harness.continue_in_next_epoch(),
             9 => {
                 let ms = self.random.below(30_000);
-                self.h.advance(ms);
+                self.harness.advance(ms);
             }
             10..=12 => {
                 let ms = self.random.below(300);
-                self.h.advance(ms);
+                self.harness.advance(ms);
             }
             13..=24 => self.deliver_marker(),
             25..=39 => self.progress_write(),
@@ -471,27 +473,31 @@ impl Sim {
 
     /// Drains the requested markers, asserting that each has a committed Prepare record.
     fn take_decided_markers(&self) -> Vec<TransactionMarkers> {
-        let taken = self.h.take_markers();
+        let taken = self.harness.take_markers();
         for markers in &taken {
-            let decided = self.h.log[..self.h.committed]
-                .iter()
-                .rev()
-                .any(|(key, value)| {
-                    let record = TransactionRecord::decode(key.clone(), value.clone())
-                        .expect("readable")
-                        .expect("of a known type");
-                    let state = if markers.marker.commit {
-                        TransactionState::PrepareCommit
-                    } else {
-                        TransactionState::PrepareAbort
-                    };
-                    record.transactional_id == markers.transactional_id
-                        && record.metadata.is_some_and(|it| {
-                            it.state == state
-                                && (it.producer_id, it.producer_epoch)
-                                    == (markers.marker.producer_id, markers.marker.producer_epoch)
-                        })
-                });
+            let decided =
+                self.harness.log[..self.harness.committed]
+                    .iter()
+                    .rev()
+                    .any(|(key, value)| {
+                        let record = TransactionRecord::decode(key.clone(), value.clone())
+                            .expect("readable")
+                            .expect("of a known type");
+                        let state = if markers.marker.commit {
+                            TransactionState::PrepareCommit
+                        } else {
+                            TransactionState::PrepareAbort
+                        };
+                        record.transactional_id == markers.transactional_id
+                            && record.metadata.is_some_and(|metadata| {
+                                metadata.state == state
+                                    && (metadata.producer_id, metadata.producer_epoch)
+                                        == (
+                                            markers.marker.producer_id,
+                                            markers.marker.producer_epoch,
+                                        )
+                            })
+                    });
 
             assert!(
                 decided,
@@ -508,14 +514,15 @@ impl Sim {
         // Uncommitted records may be lost in the crash.
         let lost = self
             .random
-            .below((self.h.log.len() - self.h.committed) as u64 + 1) as usize;
-        self.h.log.truncate(self.h.log.len() - lost);
+            .below((self.harness.log.len() - self.harness.committed) as u64 + 1)
+            as usize;
+        self.harness.log.truncate(self.harness.log.len() - lost);
         for (at, incarnation, _) in std::mem::take(&mut self.held) {
             if self.producers[at].incarnation == incarnation {
                 self.producers[at].is_waiting = false;
             }
         }
-        self.h.restart();
+        self.harness.restart();
     }
 
     fn release(&mut self) {
@@ -524,7 +531,7 @@ impl Sim {
         } else {
             Ok(())
         };
-        self.h.release(result);
+        self.harness.release(result);
         for (at, incarnation, answer) in std::mem::take(&mut self.held) {
             let answer = if result.is_ok() {
                 answer
@@ -557,7 +564,11 @@ impl Sim {
                     expected,
                 };
 
-                match self.h.shard.init_producer_id(self.h.now, &request) {
+                match self
+                    .harness
+                    .shard
+                    .init_producer_id(self.harness.now, &request)
+                {
                     Ok((Ok(identity), effects)) => {
                         self.reply(at, Response::Identity(identity), effects)
                     }
@@ -594,8 +605,8 @@ impl Sim {
                 match self.random.below(9) {
                     0 | 1 if producer.version == 0 && !added.contains(&target) => {
                         let wanted: BTreeSet<_> = [target].into();
-                        match self.h.shard.add_partitions(
-                            self.h.now,
+                        match self.harness.shard.add_partitions(
+                            self.harness.now,
                             &producer.transactional_id,
                             identity,
                             &wanted,
@@ -649,7 +660,11 @@ impl Sim {
                     commit,
                     client_version: producer.version,
                 };
-                match self.h.shard.end_transaction(self.h.now, &request) {
+                match self
+                    .harness
+                    .shard
+                    .end_transaction(self.harness.now, &request)
+                {
                     Ok((next, effects)) => self.reply(at, Response::Ended(next), effects),
                     Err(error) => self.reply_error(at, error),
                 }
@@ -660,7 +675,7 @@ impl Sim {
 
     fn reply(&mut self, at: usize, answer: Response, effects: Effects) {
         let incarnation = self.producers[at].incarnation;
-        match self.h.apply(effects) {
+        match self.harness.apply(effects) {
             AppendResult::Committed => self.answer(at, incarnation, answer),
             AppendResult::Held => {
                 self.producers[at].is_waiting = true;
@@ -692,7 +707,7 @@ impl Sim {
                 .insert(producer.transactional_id.clone(), incarnation);
             let before = self.given.insert(identity, incarnation);
             assert!(
-                before.is_none_or(|it| it == incarnation),
+                before.is_none_or(|earlier| earlier == incarnation),
                 "seed {}: {identity:?} was allocated twice",
                 self.seed
             );
@@ -765,23 +780,24 @@ impl Sim {
             WriteStage::Verifying(guard) => {
                 let wanted: BTreeSet<_> = [write.partition.clone()].into();
                 let is_verified = if version == 2 {
-                    match self.h.shard.add_partitions(
-                        self.h.now,
+                    match self.harness.shard.add_partitions(
+                        self.harness.now,
                         &transactional_id,
                         write.identity,
                         &wanted,
                         2,
                     ) {
                         // While commits are delayed, the broker's request would time out.
-                        Ok(((), effects)) => self.h.apply(effects) == AppendResult::Committed,
+                        Ok(((), effects)) => self.harness.apply(effects) == AppendResult::Committed,
                         Err(_) => false,
                     }
                 } else {
-                    let verified =
-                        self.h
-                            .shard
-                            .verify_partitions(&transactional_id, write.identity, &wanted);
-                    self.h.held.is_none()
+                    let verified = self.harness.shard.verify_partitions(
+                        &transactional_id,
+                        write.identity,
+                        &wanted,
+                    );
+                    self.harness.held.is_none()
                         && verified.iter().all(|(_, error)| *error == ErrorCode::None)
                 };
                 if !is_verified {
@@ -865,15 +881,15 @@ impl Sim {
             results.push((partition, error));
         }
 
-        let effects = self.h.shard.markers_written(
-            self.h.now,
+        let effects = self.harness.shard.markers_written(
+            self.harness.now,
             &MarkersWritten {
                 transactional_id,
                 marker,
                 results,
             },
         );
-        self.h.apply(effects);
+        self.harness.apply(effects);
     }
 
     fn check(&self) {
@@ -959,18 +975,18 @@ impl Sim {
     /// Invariant: replaying the log reproduces the live state, except for `last_producer_epoch`.
     fn replay_equals_live(&self) {
         let forget = |shard: &TransactionShard| -> Vec<(String, TransactionMetadata)> {
-            let transactions = shard.transactions().map(|(id, it)| {
+            let transactions = shard.transactions().map(|(id, metadata)| {
                 (
                     id.to_owned(),
                     TransactionMetadata {
                         last_producer_epoch: -1,
-                        ..it.clone()
+                        ..metadata.clone()
                     },
                 )
             });
 
             transactions
-                .map(|(id, it)| match self.level {
+                .map(|(id, metadata)| match self.level {
                     // Version 0 records do not store these fields.
                     0 => (
                         id,
@@ -978,17 +994,17 @@ impl Sim {
                             previous_producer_id: -1,
                             next_producer_id: -1,
                             client_transaction_version: 0,
-                            ..it
+                            ..metadata
                         },
                     ),
-                    _ => (id, it),
+                    _ => (id, metadata),
                 })
                 .collect()
         };
 
         assert_eq!(
-            forget(&self.h.shard),
-            forget(&self.h.loaded()),
+            forget(&self.harness.shard),
+            forget(&self.harness.loaded()),
             "seed {}",
             self.seed
         );
@@ -997,15 +1013,15 @@ impl Sim {
     /// Without further failures and new transactions, every open transaction ends.
     fn every_transaction_ends(&mut self) {
         self.writes.clear();
-        self.h.refuse = None;
-        self.h
+        self.harness.refuse = None;
+        self.harness
             .environment
             .is_out_of_ids
             .store(false, Ordering::Relaxed);
-        self.h.release(Ok(()));
+        self.harness.release(Ok(()));
 
         for _ in 0..200 {
-            self.h.advance(1_000);
+            self.harness.advance(1_000);
             self.markers.extend(self.take_decided_markers());
 
             for TransactionMarkers {
@@ -1026,20 +1042,20 @@ impl Sim {
                     ));
                 }
 
-                let effects = self.h.shard.markers_written(
-                    self.h.now,
+                let effects = self.harness.shard.markers_written(
+                    self.harness.now,
                     &MarkersWritten {
                         transactional_id,
                         marker,
                         results,
                     },
                 );
-                self.h.apply(effects);
+                self.harness.apply(effects);
             }
         }
 
         self.check();
-        for (id, metadata) in self.h.shard.transactions() {
+        for (id, metadata) in self.harness.shard.transactions() {
             assert!(
                 metadata.state.is_expiration_allowed(),
                 "seed {}: transaction {id} never completed: {metadata:?}",

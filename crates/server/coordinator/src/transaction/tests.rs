@@ -301,15 +301,15 @@ fn identity(producer_id: i64, producer_epoch: i16) -> ProducerIdAndEpoch {
 
 #[test]
 fn transaction_goes_from_empty_to_complete() {
-    let mut h = Harness::new(1);
-    let producer = h.init(None).expect("an identity");
+    let mut harness = Harness::new(1);
+    let producer = harness.init(None).expect("an identity");
     assert_eq!(producer, identity(100, 0));
-    h.add(producer, &["a", "b"], 0).expect("added");
-    assert_eq!(h.state(), TransactionState::Ongoing);
-    assert_eq!(h.end(producer, true, 0), Ok(ProducerIdAndEpoch::NONE));
-    assert_eq!(h.state(), TransactionState::PrepareCommit);
+    harness.add(producer, &["a", "b"], 0).expect("added");
+    assert_eq!(harness.state(), TransactionState::Ongoing);
+    assert_eq!(harness.end(producer, true, 0), Ok(ProducerIdAndEpoch::NONE));
+    assert_eq!(harness.state(), TransactionState::PrepareCommit);
 
-    let markers = h.take_markers();
+    let markers = harness.take_markers();
     assert_eq!(markers.len(), 1);
     assert_eq!(markers[0].partitions, partitions(&["a", "b"]));
     let marker = markers[0].marker;
@@ -322,33 +322,38 @@ fn transaction_goes_from_empty_to_complete() {
             ) == (100, 0, 1)
     );
 
-    h.report(&markers[0], ErrorCode::None);
-    assert_eq!(h.state(), TransactionState::CompleteCommit);
+    harness.report(&markers[0], ErrorCode::None);
+    assert_eq!(harness.state(), TransactionState::CompleteCommit);
     assert_eq!(
-        h.end(producer, true, 0),
+        harness.end(producer, true, 0),
         Ok(ProducerIdAndEpoch::NONE),
         "asked again"
     );
-    assert_eq!(h.end(producer, false, 0), Err(ErrorCode::InvalidTxnState));
+    assert_eq!(
+        harness.end(producer, false, 0),
+        Err(ErrorCode::InvalidTxnState)
+    );
 
-    h.add(producer, &["c"], 0).expect("the next transaction");
-    assert_eq!(h.metadata().partitions, partitions(&["c"]));
+    harness
+        .add(producer, &["c"], 0)
+        .expect("the next transaction");
+    assert_eq!(harness.metadata().partitions, partitions(&["c"]));
 }
 
 #[test]
 fn with_epoch_bumps_each_transaction_has_its_own_epoch() {
-    let mut h = Harness::new(2);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["a"], 2).expect("added");
-    let next = h.end(producer, true, 2).expect("decided");
+    let mut harness = Harness::new(2);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a"], 2).expect("added");
+    let next = harness.end(producer, true, 2).expect("decided");
     assert_eq!(next, identity(100, 1));
     assert_eq!(
-        h.end(producer, true, 2),
+        harness.end(producer, true, 2),
         Err(ErrorCode::ConcurrentTransactions),
         "asked again too early"
     );
 
-    let markers = h.take_markers();
+    let markers = harness.take_markers();
     assert_eq!(
         (
             markers[0].marker.producer_epoch,
@@ -357,11 +362,17 @@ fn with_epoch_bumps_each_transaction_has_its_own_epoch() {
         (1, 2)
     );
 
-    h.report(&markers[0], ErrorCode::None);
-    assert_eq!(h.end(producer, true, 2), Ok(next), "asked again");
-    assert_eq!(h.end(producer, false, 2), Err(ErrorCode::InvalidTxnState));
-    assert_eq!(h.add(producer, &["a"], 2), Err(ErrorCode::ProducerFenced));
-    h.add(next, &["a"], 2).expect("the next transaction");
+    harness.report(&markers[0], ErrorCode::None);
+    assert_eq!(harness.end(producer, true, 2), Ok(next), "asked again");
+    assert_eq!(
+        harness.end(producer, false, 2),
+        Err(ErrorCode::InvalidTxnState)
+    );
+    assert_eq!(
+        harness.add(producer, &["a"], 2),
+        Err(ErrorCode::ProducerFenced)
+    );
+    harness.add(next, &["a"], 2).expect("the next transaction");
 }
 
 #[test]
@@ -370,16 +381,16 @@ fn end_txn_without_open_transaction_matches_kafka() {
     let fenced = Err(ErrorCode::ProducerFenced);
     let wrong = Err(ErrorCode::InvalidTxnState);
 
-    let after = |h: &mut Harness, state: &str| {
-        let producer = h.init(None).expect("an identity");
+    let after = |harness: &mut Harness, state: &str| {
+        let producer = harness.init(None).expect("an identity");
         if state == "Empty" {
-            return h.init(None).expect("another epoch");
+            return harness.init(None).expect("another epoch");
         }
-        h.add(producer, &["a"], 2).expect("added");
-        let next = h
+        harness.add(producer, &["a"], 2).expect("added");
+        let next = harness
             .end(producer, state == "CompleteCommit", 2)
             .expect("decided");
-        h.finish_markers();
+        harness.finish_markers();
         next
     };
 
@@ -391,16 +402,16 @@ fn end_txn_without_open_transaction_matches_kafka() {
         ("CompleteCommit", false, wrong, None),
         ("CompleteCommit", true, Ok(0), Some(wrong)),
     ] {
-        let mut h = Harness::new(2);
-        let now = after(&mut h, state);
+        let mut harness = Harness::new(2);
+        let now = after(&mut harness, state);
         let before = identity(now.producer_id, now.producer_epoch - 1);
         assert_eq!(
-            h.end(before, commit, 2),
+            harness.end(before, commit, 2),
             again.map(|_: i32| now),
             "{state}, commit {commit}, asked again"
         );
 
-        let answer = h.end(now, commit, 2);
+        let answer = harness.end(now, commit, 2);
         match current {
             Some(expected) => assert_eq!(answer, expected.map(|_| now), "{state}, commit {commit}"),
             None => {
@@ -410,7 +421,7 @@ fn end_txn_without_open_transaction_matches_kafka() {
                     "{state}, commit {commit}"
                 );
                 assert_eq!(
-                    h.state(),
+                    harness.state(),
                     TransactionState::CompleteAbort,
                     "without partitions it is complete at once"
                 );
@@ -422,32 +433,32 @@ fn end_txn_without_open_transaction_matches_kafka() {
 #[test]
 fn a_new_producer_aborts_the_open_transaction_and_fences_the_one_before() {
     for version in [1, 2] {
-        let mut h = Harness::new(version);
-        let producer = h.init(None).expect("an identity");
-        h.add(producer, &["a"], version).expect("added");
-        assert_eq!(h.init(None), Err(ErrorCode::ConcurrentTransactions));
-        assert_eq!(h.state(), TransactionState::PrepareAbort);
+        let mut harness = Harness::new(version);
+        let producer = harness.init(None).expect("an identity");
+        harness.add(producer, &["a"], version).expect("added");
+        assert_eq!(harness.init(None), Err(ErrorCode::ConcurrentTransactions));
+        assert_eq!(harness.state(), TransactionState::PrepareAbort);
         assert_eq!(
-            h.init(None),
+            harness.init(None),
             Err(ErrorCode::ConcurrentTransactions),
             "until the markers are written"
         );
 
-        let markers = h.take_markers();
+        let markers = harness.take_markers();
         assert!(!markers[0].marker.commit);
         assert_eq!(
             markers[0].marker.producer_epoch, 1,
             "above that of the data"
         );
 
-        h.report(&markers[0], ErrorCode::None);
-        assert_eq!(h.init(None), Ok(identity(100, 2)));
+        harness.report(&markers[0], ErrorCode::None);
+        assert_eq!(harness.init(None), Ok(identity(100, 2)));
         assert_eq!(
-            h.add(producer, &["a"], version),
+            harness.add(producer, &["a"], version),
             Err(ErrorCode::ProducerFenced)
         );
         assert_eq!(
-            h.end(producer, true, version),
+            harness.end(producer, true, version),
             Err(ErrorCode::ProducerFenced)
         );
     }
@@ -455,21 +466,21 @@ fn a_new_producer_aborts_the_open_transaction_and_fences_the_one_before() {
 
 #[test]
 fn init_with_current_id_and_epoch_bumps_the_epoch() {
-    let mut h = Harness::new(2);
-    let first = h.init(None).expect("an identity");
-    let second = h.init(Some(first)).expect("the next epoch");
+    let mut harness = Harness::new(2);
+    let first = harness.init(None).expect("an identity");
+    let second = harness.init(Some(first)).expect("the next epoch");
     assert_eq!(second, identity(100, 1));
-    assert_eq!(h.init(Some(first)), Ok(second), "asked again");
-    let other = h.init(None).expect("another producer");
-    assert_eq!(h.init(Some(second)), Err(ErrorCode::ProducerFenced));
+    assert_eq!(harness.init(Some(first)), Ok(second), "asked again");
+    let other = harness.init(None).expect("another producer");
+    assert_eq!(harness.init(Some(second)), Err(ErrorCode::ProducerFenced));
     assert_eq!(
-        h.init(Some(identity(99, 0))),
+        harness.init(Some(identity(99, 0))),
         Err(ErrorCode::ProducerFenced)
     );
-    assert_eq!(h.init(Some(other)), Ok(identity(100, 3)));
-    let mut h = Harness::new(2);
+    assert_eq!(harness.init(Some(other)), Ok(identity(100, 3)));
+    let mut harness = Harness::new(2);
     assert_eq!(
-        h.init(Some(identity(7, 5))),
+        harness.init(Some(identity(7, 5))),
         Ok(identity(100, 0)),
         "its id was forgotten"
     );
@@ -477,22 +488,26 @@ fn init_with_current_id_and_epoch_bumps_the_epoch() {
 
 #[test]
 fn epoch_exhaustion_allocates_a_new_producer_id() {
-    let mut h = Harness::new(2);
-    h.init(None).expect("an identity");
-    h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
+    let mut harness = Harness::new(2);
+    harness.init(None).expect("an identity");
+    harness.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
     let last = identity(100, i16::MAX - 1);
-    let next = h.init(Some(last)).expect("a new producer id");
+    let next = harness.init(Some(last)).expect("a new producer id");
     assert_eq!(next, identity(101, 0));
-    assert_eq!(h.init(Some(last)), Ok(identity(101, 0)), "asked again");
+    assert_eq!(
+        harness.init(Some(last)),
+        Ok(identity(101, 0)),
+        "asked again"
+    );
 
     // Epoch exhaustion also rotates the producer id on EndTxn.
-    h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
+    harness.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
     let last = identity(101, i16::MAX - 1);
-    h.add(last, &["a"], 2).expect("added");
-    let next = h.end(last, true, 2).expect("decided");
+    harness.add(last, &["a"], 2).expect("added");
+    let next = harness.end(last, true, 2).expect("decided");
     assert_eq!(next, identity(102, 0));
 
-    let markers = h.take_markers();
+    let markers = harness.take_markers();
     assert_eq!(
         (
             markers[0].marker.producer_id,
@@ -501,86 +516,92 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
         (101, i16::MAX)
     );
 
-    h.report(&markers[0], ErrorCode::None);
-    assert_eq!(h.end(last, true, 2), Ok(next), "asked again");
-    h.add(next, &["a"], 2).expect("added");
+    harness.report(&markers[0], ErrorCode::None);
+    assert_eq!(harness.end(last, true, 2), Ok(next), "asked again");
+    harness.add(next, &["a"], 2).expect("added");
 
     // If no new producer id is available, the state is unchanged.
-    h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
-    h.environment.is_out_of_ids.store(true, Ordering::Relaxed);
+    harness.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
+    harness
+        .environment
+        .is_out_of_ids
+        .store(true, Ordering::Relaxed);
     assert_eq!(
-        h.end(identity(102, i16::MAX - 1), true, 2),
+        harness.end(identity(102, i16::MAX - 1), true, 2),
         Err(ErrorCode::CoordinatorLoadInProgress)
     );
-    assert_eq!(h.state(), TransactionState::Ongoing);
+    assert_eq!(harness.state(), TransactionState::Ongoing);
 }
 
 #[test]
 fn only_the_current_producer_adds_partitions() {
-    let mut h = Harness::new(1);
-    let producer = h.init(None).expect("an identity");
+    let mut harness = Harness::new(1);
+    let producer = harness.init(None).expect("an identity");
     assert_eq!(
-        h.add(identity(5, 0), &["a"], 0),
+        harness.add(identity(5, 0), &["a"], 0),
         Err(ErrorCode::InvalidProducerIdMapping)
     );
     assert_eq!(
-        h.add(identity(100, 1), &["a"], 0),
+        harness.add(identity(100, 1), &["a"], 0),
         Err(ErrorCode::ProducerFenced)
     );
 
-    let unknown = h
-        .shard
-        .add_partitions(h.now, "other", producer, &partitions(&["a"]), 0);
+    let unknown =
+        harness
+            .shard
+            .add_partitions(harness.now, "other", producer, &partitions(&["a"]), 0);
     assert_eq!(unknown.err(), Some(ErrorCode::InvalidProducerIdMapping));
     assert_eq!(
-        h.shard
-            .add_partitions(h.now, "", producer, &partitions(&["a"]), 0)
+        harness
+            .shard
+            .add_partitions(harness.now, "", producer, &partitions(&["a"]), 0)
             .err(),
         Some(ErrorCode::InvalidRequest)
     );
 
-    h.add(producer, &["a"], 0).expect("added");
-    let records = h.log.len();
-    h.add(producer, &["a"], 0).expect("there already");
-    assert_eq!(h.log.len(), records);
+    harness.add(producer, &["a"], 0).expect("added");
+    let records = harness.log.len();
+    harness.add(producer, &["a"], 0).expect("there already");
+    assert_eq!(harness.log.len(), records);
 }
 
 #[test]
 fn a_partitions_leader_is_told_whether_it_is_in_the_transaction() {
-    let mut h = Harness::new(1);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["a"], 0).expect("added");
-    let errors = |h: &Harness, producer| {
-        h.shard
+    let mut harness = Harness::new(1);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a"], 0).expect("added");
+    let errors = |harness: &Harness, producer| {
+        harness
+            .shard
             .verify_partitions("id", producer, &partitions(&["a", "b"]))
             .into_iter()
-            .map(|(_, e)| e)
+            .map(|(_, error)| error)
     };
-    assert!(errors(&h, producer).eq([ErrorCode::None, ErrorCode::TransactionAbortable]));
-    assert!(errors(&h, identity(100, 1)).eq([ErrorCode::ProducerFenced; 2]));
-    assert!(errors(&h, identity(1, 0)).eq([ErrorCode::InvalidProducerIdMapping; 2]));
-    h.end(producer, true, 0).expect("decided");
-    assert!(errors(&h, producer).eq([ErrorCode::ConcurrentTransactions; 2]));
+    assert!(errors(&harness, producer).eq([ErrorCode::None, ErrorCode::TransactionAbortable]));
+    assert!(errors(&harness, identity(100, 1)).eq([ErrorCode::ProducerFenced; 2]));
+    assert!(errors(&harness, identity(1, 0)).eq([ErrorCode::InvalidProducerIdMapping; 2]));
+    harness.end(producer, true, 0).expect("decided");
+    assert!(errors(&harness, producer).eq([ErrorCode::ConcurrentTransactions; 2]));
 }
 
 #[test]
 fn a_transaction_that_is_open_too_long_is_aborted() {
     for version in [1, 2] {
-        let mut h = Harness::new(version);
-        let producer = h.init(None).expect("an identity");
-        h.add(producer, &["a"], version).expect("added");
-        h.advance(60_000);
-        assert_eq!(h.state(), TransactionState::Ongoing);
-        h.advance(10_000);
-        assert_eq!(h.state(), TransactionState::PrepareAbort);
-        h.finish_markers();
-        assert_eq!(h.state(), TransactionState::CompleteAbort);
+        let mut harness = Harness::new(version);
+        let producer = harness.init(None).expect("an identity");
+        harness.add(producer, &["a"], version).expect("added");
+        harness.advance(60_000);
+        assert_eq!(harness.state(), TransactionState::Ongoing);
+        harness.advance(10_000);
+        assert_eq!(harness.state(), TransactionState::PrepareAbort);
+        harness.finish_markers();
+        assert_eq!(harness.state(), TransactionState::CompleteAbort);
         let expected = if version == 2 {
             Err(ErrorCode::InvalidTxnState)
         } else {
             Err(ErrorCode::ProducerFenced)
         };
-        assert_eq!(h.end(producer, true, version), expected);
+        assert_eq!(harness.end(producer, true, version), expected);
     }
 }
 
@@ -589,23 +610,23 @@ fn wall_clock_jumps_do_not_affect_transaction_timeouts() {
     const HOURS: i64 = 6 * 60 * 60 * 1000;
 
     for (jump_ms, before_ms) in [(HOURS, 0), (HOURS, 15_000), (-HOURS, 0), (-HOURS, 15_000)] {
-        let mut h = Harness::new(2);
-        let producer = h.init(None).expect("an identity");
-        h.add(producer, &["a"], 2).expect("added");
-        h.advance(before_ms);
-        h.now.wall_ms += jump_ms;
+        let mut harness = Harness::new(2);
+        let producer = harness.init(None).expect("an identity");
+        harness.add(producer, &["a"], 2).expect("added");
+        harness.advance(before_ms);
+        harness.now.wall_ms += jump_ms;
 
         // If the clock jumps before the first check, only the time since then counts.
-        h.advance(49_000 - before_ms);
+        harness.advance(49_000 - before_ms);
         assert_eq!(
-            h.state(),
+            harness.state(),
             TransactionState::Ongoing,
             "{jump_ms} after {before_ms}"
         );
 
-        h.advance(32_000);
+        harness.advance(32_000);
         assert_ne!(
-            h.state(),
+            harness.state(),
             TransactionState::Ongoing,
             "{jump_ms} after {before_ms}"
         );
@@ -614,7 +635,7 @@ fn wall_clock_jumps_do_not_affect_transaction_timeouts() {
 
 #[test]
 fn a_two_phase_commit_does_not_time_out() {
-    let mut h = Harness::with_config(
+    let mut harness = Harness::with_config(
         TransactionCoordinatorConfig {
             two_phase_commit_enable: true,
             ..Default::default()
@@ -629,14 +650,18 @@ fn a_two_phase_commit_does_not_time_out() {
         keep_prepared_transaction: false,
         expected: None,
     };
-    assert_eq!(validate_init_producer_id(&h.config, &request), Ok(()));
+    assert_eq!(validate_init_producer_id(&harness.config, &request), Ok(()));
 
-    let (answer, effects) = h.shard.init_producer_id(h.now, &request).expect("no error");
-    h.apply(effects);
-    h.add(answer.expect("an identity"), &["a"], 2)
+    let (answer, effects) = harness
+        .shard
+        .init_producer_id(harness.now, &request)
+        .expect("no error");
+    harness.apply(effects);
+    harness
+        .add(answer.expect("an identity"), &["a"], 2)
         .expect("added");
-    h.advance(i32::MAX as u64 + 20_000);
-    assert_eq!(h.state(), TransactionState::Ongoing);
+    harness.advance(i32::MAX as u64 + 20_000);
+    assert_eq!(harness.state(), TransactionState::Ongoing);
 
     let default = TransactionCoordinatorConfig::default();
     assert_eq!(
@@ -665,87 +690,87 @@ fn a_two_phase_commit_does_not_time_out() {
 
 #[test]
 fn new_coordinator_completes_prepared_transactions() {
-    let mut h = Harness::new(2);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["a", "b"], 2).expect("added");
-    h.end(producer, true, 2).expect("decided");
-    let late = h.take_markers();
-    h.restart();
-    let markers = h.take_markers();
+    let mut harness = Harness::new(2);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a", "b"], 2).expect("added");
+    harness.end(producer, true, 2).expect("decided");
+    let late = harness.take_markers();
+    harness.restart();
+    let markers = harness.take_markers();
     assert_eq!(markers[0].partitions, partitions(&["a", "b"]));
     assert_eq!(markers[0].marker.coordinator_epoch, 2);
-    h.report(&late[0], ErrorCode::None);
+    harness.report(&late[0], ErrorCode::None);
     assert_eq!(
-        h.state(),
+        harness.state(),
         TransactionState::PrepareCommit,
         "what the one before hears is not for this one"
     );
-    h.report(&markers[0], ErrorCode::None);
-    assert_eq!(h.state(), TransactionState::CompleteCommit);
+    harness.report(&markers[0], ErrorCode::None);
+    assert_eq!(harness.state(), TransactionState::CompleteCommit);
 }
 
 #[test]
 fn markers_are_resent_in_a_new_coordinator_epoch() {
-    let mut h = Harness::new(2);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["a"], 2).expect("added");
-    h.end(producer, true, 2).expect("decided");
-    let before = h.take_markers();
-    h.continue_in_next_epoch();
+    let mut harness = Harness::new(2);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a"], 2).expect("added");
+    harness.end(producer, true, 2).expect("decided");
+    let before = harness.take_markers();
+    harness.continue_in_next_epoch();
 
-    let after = h.take_markers();
+    let after = harness.take_markers();
     assert_eq!(
         after[0].marker,
         TransactionMarker {
-            coordinator_epoch: h.leader_epoch,
+            coordinator_epoch: harness.leader_epoch,
             ..before[0].marker
         }
     );
 
-    h.report(&before[0], ErrorCode::None);
+    harness.report(&before[0], ErrorCode::None);
     assert_eq!(
-        h.state(),
+        harness.state(),
         TransactionState::PrepareCommit,
         "the report is of another epoch"
     );
 
-    h.report(&after[0], ErrorCode::NotLeaderOrFollower);
-    h.continue_in_next_epoch();
+    harness.report(&after[0], ErrorCode::NotLeaderOrFollower);
+    harness.continue_in_next_epoch();
     assert_eq!(
-        h.take_markers(),
+        harness.take_markers(),
         [],
         "they are requested when their timer expires"
     );
 
-    h.advance(1_000);
-    h.finish_markers();
-    assert_eq!(h.state(), TransactionState::CompleteCommit);
+    harness.advance(1_000);
+    harness.finish_markers();
+    assert_eq!(harness.state(), TransactionState::CompleteCommit);
 }
 
 #[test]
 fn markers_wait_for_the_decision_to_be_committed() {
-    let mut h = Harness::new(2);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["a"], 2).expect("added");
-    h.held = Some(Vec::new());
-    h.end(producer, true, 2).expect("decided");
-    assert_eq!(h.take_markers(), []);
+    let mut harness = Harness::new(2);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a"], 2).expect("added");
+    harness.held = Some(Vec::new());
+    harness.end(producer, true, 2).expect("decided");
+    assert_eq!(harness.take_markers(), []);
     // The Prepare record's commit times out, so the record is rewritten.
-    h.release(Err(ErrorCode::RequestTimedOut));
-    assert_eq!(h.take_markers(), []);
-    let records = h.log.len();
-    h.advance(RESUME_BACKOFF_MS as u64);
-    assert_eq!(h.log.len(), records + 1);
-    assert_eq!(h.take_markers().len(), 1);
+    harness.release(Err(ErrorCode::RequestTimedOut));
+    assert_eq!(harness.take_markers(), []);
+    let records = harness.log.len();
+    harness.advance(RESUME_BACKOFF_MS as u64);
+    assert_eq!(harness.log.len(), records + 1);
+    assert_eq!(harness.take_markers().len(), 1);
 }
 
 #[test]
 fn markers_are_retried_only_for_failed_partitions() {
-    let mut h = Harness::new(1);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["a", "b", "c"], 0).expect("added");
-    h.end(producer, false, 0).expect("decided");
-    let markers = h.take_markers().remove(0);
+    let mut harness = Harness::new(1);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a", "b", "c"], 0).expect("added");
+    harness.end(producer, false, 0).expect("decided");
+    let markers = harness.take_markers().remove(0);
     let results = ["a", "b", "c"]
         .map(|name| TopicPartition::new(name, 0))
         .into_iter();
@@ -762,10 +787,10 @@ fn markers_are_retried_only_for_failed_partitions() {
         marker: markers.marker,
         results,
     };
-    let effects = h.shard.markers_written(h.now, &report);
-    h.apply(effects);
+    let effects = harness.shard.markers_written(harness.now, &report);
+    harness.apply(effects);
 
-    let described = h.shard.describe_transaction("id");
+    let described = harness.shard.describe_transaction("id");
     assert_eq!(
         described
             .topics
@@ -775,76 +800,80 @@ fn markers_are_retried_only_for_failed_partitions() {
         ["b", "c"]
     );
 
-    h.advance(RESUME_BACKOFF_MS as u64);
-    let again = h.take_markers().remove(0);
+    harness.advance(RESUME_BACKOFF_MS as u64);
+    let again = harness.take_markers().remove(0);
     assert_eq!(again.partitions, partitions(&["b", "c"]));
-    h.refuse = Some(ErrorCode::NotEnoughReplicas);
-    h.report(&again, ErrorCode::None);
+    harness.refuse = Some(ErrorCode::NotEnoughReplicas);
+    harness.report(&again, ErrorCode::None);
     assert_eq!(
-        h.state(),
+        harness.state(),
         TransactionState::PrepareAbort,
         "its completion could not be written"
     );
 
-    h.refuse = None;
-    h.advance(RESUME_BACKOFF_MS as u64);
-    assert_eq!(h.state(), TransactionState::CompleteAbort);
+    harness.refuse = None;
+    harness.advance(RESUME_BACKOFF_MS as u64);
+    assert_eq!(harness.state(), TransactionState::CompleteAbort);
 }
 
 #[test]
 fn a_coordinator_that_is_fenced_sends_no_more_markers() {
-    let mut h = Harness::new(1);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["a"], 0).expect("added");
-    h.end(producer, true, 0).expect("decided");
-    let markers = h.take_markers().remove(0);
-    h.report(&markers, ErrorCode::TransactionCoordinatorFenced);
-    h.advance(10_000);
+    let mut harness = Harness::new(1);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a"], 0).expect("added");
+    harness.end(producer, true, 0).expect("decided");
+    let markers = harness.take_markers().remove(0);
+    harness.report(&markers, ErrorCode::TransactionCoordinatorFenced);
+    harness.advance(10_000);
     assert_eq!(
-        (h.take_markers(), h.state()),
+        (harness.take_markers(), harness.state()),
         (vec![], TransactionState::PrepareCommit)
     );
 }
 
 #[test]
 fn transactional_ids_that_nobody_uses_are_forgotten() {
-    let mut h = Harness::new(2);
-    let producer = h.init(None).expect("an identity");
+    let mut harness = Harness::new(2);
+    let producer = harness.init(None).expect("an identity");
     let week_ms = 7 * 24 * 3_600_000;
-    h.add(producer, &["a"], 2).expect("added");
-    h.set(|metadata| metadata.timeout_ms = i32::MAX);
-    h.advance(week_ms + 3_600_000);
+    harness.add(producer, &["a"], 2).expect("added");
+    harness.set(|metadata| metadata.timeout_ms = i32::MAX);
+    harness.advance(week_ms + 3_600_000);
     assert_eq!(
-        h.state(),
+        harness.state(),
         TransactionState::Ongoing,
         "an open transaction is in use"
     );
 
-    h.end(producer, true, 2).expect("decided");
-    h.finish_markers();
-    h.advance(week_ms - 3_600_000);
-    assert!(h.shard.transaction("id").is_some());
+    harness.end(producer, true, 2).expect("decided");
+    harness.finish_markers();
+    harness.advance(week_ms - 3_600_000);
+    assert!(harness.shard.transaction("id").is_some());
 
-    h.advance(2 * 3_600_000);
-    assert!(h.shard.transaction("id").is_none());
+    harness.advance(2 * 3_600_000);
+    assert!(harness.shard.transaction("id").is_none());
     assert!(
-        h.loaded().transaction("id").is_none(),
+        harness.loaded().transaction("id").is_none(),
         "a tombstone says so"
     );
     assert_eq!(
-        h.end(producer, true, 2),
+        harness.end(producer, true, 2),
         Err(ErrorCode::InvalidProducerIdMapping)
     );
 }
 
 #[test]
 fn list_transactions_applies_filters() {
-    let mut h = Harness::new(2);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["b", "a"], 2).expect("added");
-    h.advance(5_000);
-    let listed =
-        |filter: TransactionFilter| h.shard.list_transactions(&filter, h.now.wall_ms).len();
+    let mut harness = Harness::new(2);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["b", "a"], 2).expect("added");
+    harness.advance(5_000);
+    let listed = |filter: TransactionFilter| {
+        harness
+            .shard
+            .list_transactions(&filter, harness.now.wall_ms)
+            .len()
+    };
     let all = || TransactionFilter {
         duration_ms: -1,
         ..TransactionFilter::default()
@@ -887,14 +916,14 @@ fn list_transactions_applies_filters() {
         0
     );
 
-    let described = h.shard.describe_transaction("id");
+    let described = harness.shard.describe_transaction("id");
     assert_eq!(
         (described.transaction_state.as_str(), described.producer_id),
         ("Ongoing", 100)
     );
     assert_eq!(described.topics.len(), 2);
 
-    let unknown = h.shard.describe_transaction("other");
+    let unknown = harness.shard.describe_transaction("other");
     assert_eq!(
         unknown.error_code,
         ErrorCode::TransactionalIdNotFound.code()
@@ -905,34 +934,37 @@ fn list_transactions_applies_filters() {
 
 #[test]
 fn a_marker_that_a_later_epoch_has_fenced_completes_the_transaction() {
-    let mut h = Harness::new(1);
-    let producer = h.init(None).expect("an identity");
-    h.add(producer, &["a"], 0).expect("added");
-    h.end(producer, false, 0).expect("decided");
-    let markers = h.take_markers().remove(0);
+    let mut harness = Harness::new(1);
+    let producer = harness.init(None).expect("an identity");
+    harness.add(producer, &["a"], 0).expect("added");
+    harness.end(producer, false, 0).expect("decided");
+    let markers = harness.take_markers().remove(0);
 
-    h.report(&markers, ErrorCode::InvalidProducerEpoch);
-    assert_eq!(h.state(), TransactionState::CompleteAbort);
-    assert_eq!(h.add(producer, &["a"], 0), Err(ErrorCode::ProducerFenced));
+    harness.report(&markers, ErrorCode::InvalidProducerEpoch);
+    assert_eq!(harness.state(), TransactionState::CompleteAbort);
+    assert_eq!(
+        harness.add(producer, &["a"], 0),
+        Err(ErrorCode::ProducerFenced)
+    );
 
-    let next = h.init(None).expect("an identity");
+    let next = harness.init(None).expect("an identity");
     assert_ne!(next.producer_id, producer.producer_id);
-    h.add(next, &["a"], 0).expect("added");
+    harness.add(next, &["a"], 0).expect("added");
 }
 
 #[test]
 fn after_a_possible_loss_the_producer_id_is_replaced_once_and_the_request_can_be_retried() {
     for version in [1, 2] {
-        let mut h = Harness::new(version);
-        let old = h.init(None).expect("an identity");
-        h.restart();
-        h.shard.suspect_loss();
+        let mut harness = Harness::new(version);
+        let old = harness.init(None).expect("an identity");
+        harness.restart();
+        harness.shard.suspect_loss();
 
-        let new = h.init(Some(old)).expect("an identity");
+        let new = harness.init(Some(old)).expect("an identity");
         assert_ne!(new.producer_id, old.producer_id);
         assert_eq!(new.producer_epoch, old.producer_epoch + 1);
         for _ in 0..2 {
-            assert_eq!(h.init(Some(old)), Ok(new));
+            assert_eq!(harness.init(Some(old)), Ok(new));
         }
 
         let forgotten = ProducerIdAndEpoch {
@@ -941,17 +973,20 @@ fn after_a_possible_loss_the_producer_id_is_replaced_once_and_the_request_can_be
         };
         for zombie in [old, forgotten] {
             assert_eq!(
-                h.add(zombie, &["a"], version),
+                harness.add(zombie, &["a"], version),
                 Err(ErrorCode::ProducerFenced)
             );
             assert_eq!(
-                h.end(zombie, false, version),
+                harness.end(zombie, false, version),
                 Err(ErrorCode::ProducerFenced)
             );
         }
-        assert_eq!(h.init(Some(forgotten)), Err(ErrorCode::ProducerFenced));
         assert_eq!(
-            h.init(None).map(|next| next.producer_id),
+            harness.init(Some(forgotten)),
+            Err(ErrorCode::ProducerFenced)
+        );
+        assert_eq!(
+            harness.init(None).map(|next| next.producer_id),
             Ok(new.producer_id)
         );
     }
@@ -961,13 +996,13 @@ fn after_a_possible_loss_the_producer_id_is_replaced_once_and_the_request_can_be
 fn after_a_clean_election_the_producer_id_stays_only_if_all_partitions_agree() {
     for (epochs_ahead, is_complete, stays) in [(0, true, true), (1, true, false), (0, false, false)]
     {
-        let mut h = Harness::new(2);
-        let old = h.init(None).expect("an identity");
-        h.restart();
-        let to_check = |h: &Harness, request| h.shard.producer_to_check("id", request);
-        assert_eq!(to_check(&h, CheckedRequest::EndTxn), None);
+        let mut harness = Harness::new(2);
+        let old = harness.init(None).expect("an identity");
+        harness.restart();
+        let to_check = |harness: &Harness, request| harness.shard.producer_to_check("id", request);
+        assert_eq!(to_check(&harness, CheckedRequest::EndTxn), None);
         assert_eq!(
-            to_check(&h, CheckedRequest::InitProducerId),
+            to_check(&harness, CheckedRequest::InitProducerId),
             Some(old.producer_id)
         );
 
@@ -979,10 +1014,12 @@ fn after_a_clean_election_the_producer_id_stays_only_if_all_partitions_agree() {
             },
             is_in_transaction: false,
         };
-        h.shard.compare_with_partitions("id", &[found], is_complete);
+        harness
+            .shard
+            .compare_with_partitions("id", &[found], is_complete);
 
-        assert_eq!(to_check(&h, CheckedRequest::InitProducerId), None);
-        let new = h.init(None).expect("an identity");
+        assert_eq!(to_check(&harness, CheckedRequest::InitProducerId), None);
+        let new = harness.init(None).expect("an identity");
         assert_eq!(new.producer_id == old.producer_id, stays);
     }
 }

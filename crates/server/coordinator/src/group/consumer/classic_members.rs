@@ -8,7 +8,10 @@ use std::collections::BTreeSet;
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
+use ottla_wire::protocol::messages::consumer_group_member_metadata_value::{
+    ClassicMemberMetadata, ClassicProtocol,
+};
+use ottla_wire::protocol::messages::leave_group_request::MemberIdentity;
 use ottla_wire::protocol::messages::leave_group_response::MemberResponse;
 use ottla_wire::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
@@ -19,13 +22,12 @@ use super::heartbeat::{
     MemberUpdate, known_static_member, resolve_dynamic_member, resolve_static_member,
 };
 use super::member::without_epochs;
-use super::migration::to_classic_protocol;
 use super::{ConsumerGroup, ConsumerGroupMember};
 use crate::group::modern::{MemberState, TopicPartitions};
 use crate::group::{
     AfterCommit, CONSUMER_PROTOCOL_TYPE, ClassicMemberJoined, ClientContext, Completed, Effects,
-    GroupError, GroupShard, MemberProtocol, ParkedResponse, TimerAction, TimerKey, WaiterId,
-    classic_group, subscription,
+    GroupError, GroupShard, ParkedResponse, TimerAction, TimerKey, WaiterId, classic_group,
+    subscription,
 };
 use crate::timers::Now;
 
@@ -38,38 +40,27 @@ impl GroupShard {
         request: JoinGroupRequest,
         waiter: WaiterId,
     ) -> Effects {
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
+        let mut effects = Effects::replaying(Vec::new());
         let group_id = request.group_id.clone();
-
-        let result = self.detach_group(&group_id).and_then(|mut held| {
+        let result = self.detach_group(&group_id).and_then(|mut detached| {
             let result = self.apply_classic_join(
                 now,
                 client,
                 request,
                 waiter,
-                &mut held.group,
+                &mut detached.group,
                 &mut effects,
             );
-            self.release(now, held, result.is_ok(), &mut effects);
+            self.reattach_group(now, detached, result.is_ok(), &mut effects);
             result
         });
 
-        result.err().map_or(effects, |error| {
-            let response = JoinGroupResponse {
-                error_code: error.error.code(),
-                ..JoinGroupResponse::default()
-            };
-            Effects {
-                completed: vec![Completed {
-                    waiter,
-                    response: ParkedResponse::Join(response),
-                }],
-                ..Effects::default()
+        match result {
+            Ok(()) => effects,
+            Err(error) => {
+                classic_group::join_effects(waiter, classic_group::join_error("", error.error))
             }
-        })
+        }
     }
 
     fn apply_classic_join(
@@ -82,16 +73,18 @@ impl GroupShard {
         effects: &mut Effects,
     ) -> Result<(), GroupError> {
         let is_unknown_member = request.member_id.is_empty();
-        let member_id = match is_unknown_member {
-            true => Uuid::random(&mut self.random).to_string(),
-            false => request.member_id.clone(),
+        let member_id = if is_unknown_member {
+            Uuid::random(&mut self.random).to_string()
+        } else {
+            request.member_id.clone()
         };
         self.check_consumer_group_size(group, &member_id)?;
 
-        if !group.supports_classic_protocols(
-            &request.protocol_type,
-            request.protocols.iter().map(|p| p.name.as_str()),
-        ) {
+        let protocol_names = request
+            .protocols
+            .iter()
+            .map(|protocol| protocol.name.as_str());
+        if !group.supports_classic_protocols(&request.protocol_type, protocol_names) {
             let message = format!("Member {member_id}'s protocols are not supported.");
             return Err(GroupError::new(
                 ErrorCode::InconsistentGroupProtocol,
@@ -99,7 +92,8 @@ impl GroupShard {
             ));
         }
 
-        let instance = request.group_instance_id.clone();
+        // KIP-394: a new dynamic member must join again with the id that it gets here.
+        let instance = request.group_instance_id.as_deref();
         if client.api_version >= 4 && is_unknown_member && instance.is_none() {
             let response = classic_group::join_error(&member_id, ErrorCode::MemberIdRequired);
             effects.completed.push(Completed {
@@ -109,7 +103,7 @@ impl GroupShard {
             return Ok(());
         }
 
-        let member = match instance.as_deref() {
+        let member = match instance {
             None => resolve_dynamic_member(group, &member_id, None, true)?,
             Some(instance) => resolve_static_member(
                 group,
@@ -121,22 +115,64 @@ impl GroupShard {
             )?,
         };
 
-        let replaced = instance
-            .as_deref()
+        // The group becomes classic if this member replaces the last one of the consumer protocol.
+        let last_consumer_member_id = instance
             .and_then(|instance| group.static_member(instance))
-            .cloned();
-        let downgrade = replaced
-            .as_ref()
-            .is_some_and(|replaced| self.may_downgrade_replacing(group, replaced));
+            .filter(|replaced| self.may_downgrade_replacing(group, replaced))
+            .map(|replaced| replaced.member_id.clone());
 
-        let malformed = || {
-            GroupError::new(
+        let mut update = self.classic_member_update(now, client, &request, &member)?;
+        let group_update = self.update_group(group, &update, effects)?;
+
+        let mut conversion = None;
+        if let Some(replaced_id) = last_consumer_member_id {
+            let epoch = group.common.assignment_epoch();
+            let needs_rebalance = epoch < group_update.group_epoch;
+            if !needs_rebalance {
+                let target = group.common.target_assignment(&replaced_id);
+                update.new =
+                    self.reconcile(group, &update, &group_update, epoch, &target, effects)?;
+            }
+
+            let joining = Some(&update.new);
+            let converted = self.downgrade(now, group, &[], joining, needs_rebalance, effects)?;
+            conversion = Some(Box::new(converted));
+        } else {
+            let (epoch, target) =
+                self.update_target_assignment(group, &update, &group_update, effects)?;
+            update.new = self.reconcile(group, &update, &group_update, epoch, &target, effects)?;
+        }
+
+        let joined = ClassicMemberJoined {
+            group_id: request.group_id,
+            response: join_response(update.new),
+            waiter,
+            session_timeout_ms: request.session_timeout_ms,
+            rebalance_timeout_ms: request.rebalance_timeout_ms,
+            conversion,
+        };
+        effects.after_commit = Some(AfterCommit::ClassicMemberJoined(Box::new(joined)));
+        Ok(())
+    }
+
+    /// Returns the changes that a JoinGroup makes to `member`. The subscription and the owned
+    /// partitions come from the metadata of its first protocol.
+    fn classic_member_update<'a>(
+        &self,
+        now: Now,
+        client: &ClientContext,
+        request: &JoinGroupRequest,
+        member: &'a ConsumerGroupMember,
+    ) -> Result<MemberUpdate<'a>, GroupError> {
+        let first_protocol = request.protocols.first();
+        let Some(subscription) =
+            first_protocol.and_then(|protocol| subscription::subscription(&protocol.metadata))
+        else {
+            return Err(GroupError::new(
                 ErrorCode::InconsistentGroupProtocol,
                 "Malformed embedded consumer protocol.",
-            )
+            ));
         };
-        let first = request.protocols.first().ok_or_else(malformed)?;
-        let subscription = subscription::subscription(&first.metadata).ok_or_else(malformed)?;
 
         let mut owned = TopicPartitions::new();
         for topic in subscription.owned_partitions {
@@ -146,7 +182,7 @@ impl GroupShard {
         }
 
         let mut updated = member.clone();
-        updated.instance_id = instance.or(updated.instance_id);
+        updated.instance_id = request.group_instance_id.clone().or(updated.instance_id);
         updated.rack_id = subscription
             .rack_id
             .filter(|rack| !rack.is_empty())
@@ -154,18 +190,16 @@ impl GroupShard {
         if request.rebalance_timeout_ms != -1 {
             updated.rebalance_timeout_ms = request.rebalance_timeout_ms;
         }
-
         updated.subscribed_topic_names = subscription.topics.into_iter().collect();
-
         // Classic members resolve regex subscriptions on the client side.
         updated.subscribed_topic_regex = Some(String::new());
         updated.client_id.clone_from(&client.client_id);
         updated.client_host.clone_from(&client.client_host);
-        let protocols = request.protocols.into_iter().map(|p| {
-            to_classic_protocol(&MemberProtocol {
-                name: p.name,
-                metadata: p.metadata,
-            })
+
+        let protocols = request.protocols.iter().map(|protocol| ClassicProtocol {
+            name: protocol.name.clone(),
+            metadata: protocol.metadata.clone(),
+            ..ClassicProtocol::default()
         });
         updated.classic = Some(ClassicMemberMetadata {
             session_timeout_ms: request.session_timeout_ms,
@@ -173,68 +207,13 @@ impl GroupShard {
             ..ClassicMemberMetadata::default()
         });
 
-        let mut update = MemberUpdate {
+        Ok(MemberUpdate {
             now,
-            old: &member,
+            old: member,
             new: updated,
             owned: Some(owned),
             is_classic: true,
-        };
-
-        let group_update = self.update_group(group, &update, effects)?;
-        if group_update.is_refreshed {
-            group
-                .common
-                .metadata_refreshed(now.wall_ms, group_update.group_epoch);
-        }
-
-        let mut conversion = None;
-        if downgrade {
-            let rebalance = group.common.assignment_epoch() < group_update.group_epoch;
-            if !rebalance && let Some(replaced) = &replaced {
-                let target = group.common.target_assignment(&replaced.member_id);
-                let epoch = group.common.assignment_epoch();
-                update.new =
-                    self.reconcile(group, &update, &group_update, epoch, &target, effects)?;
-            }
-
-            conversion = Some(Box::new(self.downgrade(
-                now,
-                group,
-                &[],
-                Some(&update.new),
-                rebalance,
-                effects,
-            )?));
-        } else {
-            let (epoch, target) =
-                self.update_target_assignment(group, &update, &group_update, effects)?;
-            update.new = self.reconcile(group, &update, &group_update, epoch, &target, effects)?;
-        }
-
-        let member = update.new;
-        let response = JoinGroupResponse {
-            generation_id: member.member_epoch,
-            protocol_type: Some(CONSUMER_PROTOCOL_TYPE.to_owned()),
-            protocol_name: member
-                .classic_protocol()
-                .map(|protocol| protocol.name.clone()),
-            member_id: member.member_id,
-            ..JoinGroupResponse::default()
-        };
-
-        effects.after_commit = Some(AfterCommit::ClassicMemberJoined(Box::new(
-            ClassicMemberJoined {
-                group_id: request.group_id,
-                response,
-                waiter,
-                session_timeout_ms: request.session_timeout_ms,
-                rebalance_timeout_ms: request.rebalance_timeout_ms,
-                conversion,
-            },
-        )));
-
-        Ok(())
+        })
     }
 
     /// Completes a classic member's JoinGroup once its records are committed or have failed.
@@ -254,25 +233,21 @@ impl GroupShard {
         } = joined;
 
         let member_id = response.member_id.clone();
-        let mut effects = Effects::default();
         let is_converted = conversion.is_some();
-        if let Some(conversion) = conversion {
-            effects = self.converted_to_classic(now, *conversion);
-        }
+        let mut effects = match conversion {
+            Some(conversion) => self.converted_to_classic(now, *conversion),
+            None => Effects::default(),
+        };
 
         match result {
-            Err(error) => {
-                response = JoinGroupResponse {
-                    error_code: error.code(),
-                    ..JoinGroupResponse::default()
-                }
-            }
+            Err(error) => response = classic_group::join_error("", error),
             Ok(()) => {
                 self.timers.cancel(&TimerKey::ClassicJoin {
                     group_id: group_id.clone(),
                     member_id: member_id.clone(),
                 });
 
+                // A group that became classic has its own timers.
                 if !is_converted {
                     self.schedule_session(now, &group_id, &member_id, session_timeout_ms);
                     let key = TimerKey::ClassicSync {
@@ -320,13 +295,14 @@ impl GroupShard {
             request.group_instance_id.as_deref(),
             request.generation_id,
         )?;
-        let protocol = member.classic_protocol();
-        let is_other = |said: &Option<String>, known: Option<&str>| {
-            said.as_deref().is_some_and(|said| Some(said) != known)
-        };
 
-        if is_other(&request.protocol_type, Some(CONSUMER_PROTOCOL_TYPE))
-            || is_other(&request.protocol_name, protocol.map(|p| p.name.as_str()))
+        let protocol = member.classic_protocol();
+        let protocol_name = protocol.map(|protocol| protocol.name.as_str());
+        let differs = |sent: &Option<String>, known: Option<&str>| {
+            sent.as_deref().is_some_and(|sent| Some(sent) != known)
+        };
+        if differs(&request.protocol_type, Some(CONSUMER_PROTOCOL_TYPE))
+            || differs(&request.protocol_name, protocol_name)
         {
             let message = format!(
                 "The protocol of member {} does not match the group's.",
@@ -338,11 +314,7 @@ impl GroupShard {
             ));
         }
 
-        let session_timeout_ms = member
-            .classic
-            .as_ref()
-            .map_or(0, |classic| classic.session_timeout_ms);
-
+        // A member that is revoking partitions rejoins by itself once it has done so.
         if group.common.assignment_epoch() > member.member_epoch
             && member.state != MemberState::UnrevokedPartitions
         {
@@ -370,6 +342,8 @@ impl GroupShard {
             assignment: subscription::encode_assignment(&assignment, version),
             ..SyncGroupResponse::default()
         };
+
+        let session_timeout_ms = member.classic_session_timeout_ms();
         let group_id = request.group_id.clone();
         let member_id = request.member_id.clone();
         self.schedule_session(now, &group_id, &member_id, session_timeout_ms);
@@ -380,6 +354,7 @@ impl GroupShard {
         Ok(response)
     }
 
+    /// Starts the timeout for a classic member to rejoin, unless it is already running.
     fn schedule_classic_join(
         &mut self,
         now: Now,
@@ -406,48 +381,37 @@ impl GroupShard {
         now: Now,
         request: &HeartbeatRequest,
     ) -> Result<(), ErrorCode> {
-        let beat = |shard: &mut GroupShard| {
-            let group = shard.consumer_group(&request.group_id)?;
-            let member = classic_member(
-                group,
-                &request.member_id,
-                request.group_instance_id.as_deref(),
-                request.generation_id,
-            )?;
-            let is_behind = member.member_epoch < group.common.assignment_epoch()
-                || member.state == MemberState::UnrevokedPartitions
-                || (member.state == MemberState::UnreleasedPartitions
-                    && !group.waits_for_unreleased_partition(member));
-            let session_timeout_ms = member
-                .classic
-                .as_ref()
-                .map_or(0, |classic| classic.session_timeout_ms);
+        let instance = request.group_instance_id.as_deref();
+        let group = self
+            .consumer_group(&request.group_id)
+            .map_err(|error| error.error)?;
+        let member = classic_member(group, &request.member_id, instance, request.generation_id)
+            .map_err(|error| error.error)?;
 
-            let rebalance_timeout_ms = member.rebalance_timeout_ms;
-            shard.schedule_session(
+        // A classic member learns of a new epoch or new partitions only by rejoining.
+        let must_rejoin = member.member_epoch < group.common.assignment_epoch()
+            || member.state == MemberState::UnrevokedPartitions
+            || (member.state == MemberState::UnreleasedPartitions
+                && !group.waits_for_unreleased_partition(member));
+        let session_timeout_ms = member.classic_session_timeout_ms();
+        let rebalance_timeout_ms = member.rebalance_timeout_ms;
+
+        self.schedule_session(
+            now,
+            &request.group_id,
+            &request.member_id,
+            session_timeout_ms,
+        );
+        if must_rejoin {
+            self.schedule_classic_join(
                 now,
                 &request.group_id,
                 &request.member_id,
-                session_timeout_ms,
+                rebalance_timeout_ms,
             );
-
-            if is_behind {
-                shard.schedule_classic_join(
-                    now,
-                    &request.group_id,
-                    &request.member_id,
-                    rebalance_timeout_ms,
-                );
-                return Err(GroupError::new(
-                    ErrorCode::RebalanceInProgress,
-                    "The member must rejoin to catch up with the group's rebalance.",
-                ));
-            }
-
-            Ok(())
-        };
-
-        beat(self).map_err(|error: GroupError| error.error)
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        Ok(())
     }
 
     /// Handles a LeaveGroup for a consumer group, with members of either protocol.
@@ -459,21 +423,9 @@ impl GroupShard {
         let mut leaving = BTreeSet::new();
         let mut members = Vec::with_capacity(request.members.len());
         for identity in &request.members {
-            let found = self.consumer_group(&request.group_id).and_then(|group| {
-                match identity.group_instance_id.as_deref() {
-                    None => group.known_member(&identity.member_id),
-                    Some(instance) if identity.member_id.is_empty() => {
-                        group.static_member(instance).ok_or_else(|| {
-                            GroupError::new(
-                                ErrorCode::UnknownMemberId,
-                                format!("Instance id {instance} is unknown."),
-                            )
-                        })
-                    }
-                    Some(instance) => known_static_member(group, &identity.member_id, instance),
-                }
-            });
-
+            let found = self
+                .consumer_group(&request.group_id)
+                .and_then(|group| leaving_member(group, identity));
             let error = match found {
                 Ok(member) => {
                     let reason = identity.reason.as_deref().unwrap_or("not provided");
@@ -498,22 +450,42 @@ impl GroupShard {
         }
 
         let leaving: Vec<String> = leaving.into_iter().collect();
+        let mut response = LeaveGroupResponse::default();
         match self.fence_consumer_members(now, &request.group_id, &leaving) {
-            Ok(effects) => (
-                LeaveGroupResponse {
-                    members,
-                    ..LeaveGroupResponse::default()
-                },
-                effects,
-            ),
-            Err(error) => (
-                LeaveGroupResponse {
-                    error_code: error.error.code(),
-                    ..LeaveGroupResponse::default()
-                },
-                Effects::default(),
-            ),
+            Ok(effects) => {
+                response.members = members;
+                (response, effects)
+            }
+            Err(error) => {
+                response.error_code = error.error.code();
+                (response, Effects::default())
+            }
         }
+    }
+}
+
+/// Builds the JoinGroup response. It names no leader, because the coordinator assigns partitions.
+fn join_response(member: ConsumerGroupMember) -> JoinGroupResponse {
+    JoinGroupResponse {
+        generation_id: member.member_epoch,
+        protocol_type: Some(CONSUMER_PROTOCOL_TYPE.to_owned()),
+        protocol_name: member
+            .classic_protocol()
+            .map(|protocol| protocol.name.clone()),
+        member_id: member.member_id,
+        ..JoinGroupResponse::default()
+    }
+}
+
+/// Looks up a member of a LeaveGroup. An operator may name a static one by its instance id alone.
+fn leaving_member<'a>(
+    group: &'a ConsumerGroup,
+    identity: &MemberIdentity,
+) -> Result<&'a ConsumerGroupMember, GroupError> {
+    match identity.group_instance_id.as_deref() {
+        None => group.known_member(&identity.member_id),
+        Some(instance) if identity.member_id.is_empty() => group.known_instance(instance),
+        Some(instance) => known_static_member(group, &identity.member_id, instance),
     }
 }
 
@@ -528,12 +500,14 @@ fn classic_member<'a>(
         None => group.known_member(member_id)?,
         Some(instance) => known_static_member(group, member_id, instance)?,
     };
+
     if !member.uses_classic_protocol() {
         return Err(GroupError::new(
             ErrorCode::UnknownMemberId,
             format!("Member {member_id} does not use the classic protocol."),
         ));
     }
+
     if member.member_epoch != generation_id {
         let message = format!(
             "The request generation id {generation_id} is not equal to the member epoch {} of \

@@ -45,11 +45,11 @@ impl Reconciliation<'_> {
             MemberState::UnrevokedPartitions
                 if self.owns_any(&member.partitions_pending_revocation) =>
             {
-                Ok(if self.has_subscription_changed {
-                    self.drop_unsubscribed(member)
+                if self.has_subscription_changed {
+                    Ok(self.drop_unsubscribed(member))
                 } else {
-                    member.clone()
-                })
+                    Ok(member.clone())
+                }
             }
             MemberState::UnrevokedPartitions | MemberState::UnreleasedPartitions => {
                 Ok(self.advance(member, member.member_epoch))
@@ -88,12 +88,10 @@ impl Reconciliation<'_> {
         }
 
         let mut pending = member.partitions_pending_revocation.clone();
-        for (topic, epochs) in member
-            .assigned_partitions
-            .iter()
-            .filter(|(topic, _)| !self.subscribed_topics.contains(topic))
-        {
-            pending.entry(*topic).or_default().extend(epochs);
+        for (topic, epochs) in &member.assigned_partitions {
+            if !self.subscribed_topics.contains(topic) {
+                pending.entry(*topic).or_default().extend(epochs);
+            }
         }
 
         next.set_epoch(member.member_epoch);
@@ -110,14 +108,14 @@ impl Reconciliation<'_> {
         let mut assigned = PartitionEpochs::new();
         let mut to_revoke = PartitionEpochs::new();
         let mut to_assign = TopicPartitions::new();
-        let mut waits = false;
+        let mut has_unreleased = false;
+
         let topics: BTreeSet<Uuid> = self
             .target
             .keys()
             .chain(member.assigned_partitions.keys())
             .copied()
             .collect_set();
-
         for topic in topics {
             let target = self
                 .target
@@ -127,26 +125,30 @@ impl Reconciliation<'_> {
 
             for (&partition, &epoch) in current.into_iter().flatten() {
                 let kept = target.is_some_and(|target| target.contains(&partition));
-                let side = if kept { &mut assigned } else { &mut to_revoke };
-                side.entry(topic).or_default().insert(partition, epoch);
+                let destination = if kept { &mut assigned } else { &mut to_revoke };
+                destination
+                    .entry(topic)
+                    .or_default()
+                    .insert(partition, epoch);
             }
 
             for &partition in target.into_iter().flatten() {
                 if current.is_some_and(|current| current.contains_key(&partition)) {
                     continue;
                 }
-                let is_own = member
+                let is_revoked_by_member = member
                     .partitions_pending_revocation
                     .get(&topic)
-                    .is_some_and(|own| own.contains_key(&partition));
-                if is_own || self.group.partition_epoch(topic, partition).is_none() {
+                    .is_some_and(|pending| pending.contains_key(&partition));
+                if is_revoked_by_member || self.group.partition_epoch(topic, partition).is_none() {
                     to_assign.entry(topic).or_default().insert(partition);
                 } else {
-                    waits = true;
+                    has_unreleased = true;
                 }
             }
         }
 
+        // The member gets no new partitions until it has revoked the old ones.
         let mut next = member.clone();
         if !to_revoke.is_empty() && self.owns_any(&to_revoke) {
             next.state = MemberState::UnrevokedPartitions;
@@ -157,14 +159,13 @@ impl Reconciliation<'_> {
         }
 
         for (topic, partitions) in to_assign {
-            assigned.entry(topic).or_default().extend(
-                partitions
-                    .into_iter()
-                    .map(|partition| (partition, self.target_epoch)),
-            );
+            let epochs = assigned.entry(topic).or_default();
+            for partition in partitions {
+                epochs.insert(partition, self.target_epoch);
+            }
         }
 
-        next.state = if waits {
+        next.state = if has_unreleased {
             MemberState::UnreleasedPartitions
         } else {
             MemberState::Stable

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, Member, TopicPartitions as ResponseTopicPartitions,
 };
@@ -59,6 +60,7 @@ fn describe_member(group: &ConsumerGroup, member: &ConsumerGroupMember, topics: 
     for (topic, pending) in without_epochs(&member.partitions_pending_revocation) {
         partitions.entry(topic).or_default().extend(pending);
     }
+    let target = group.common.target().get(&member.member_id);
 
     Member {
         member_id: member.member_id.clone(),
@@ -70,14 +72,7 @@ fn describe_member(group: &ConsumerGroup, member: &ConsumerGroupMember, topics: 
         subscribed_topic_names: member.subscribed_topic_names.iter().cloned().collect(),
         subscribed_topic_regex: member.subscribed_topic_regex.clone(),
         assignment: describe_assignment(&partitions, topics),
-        target_assignment: describe_assignment(
-            group
-                .common
-                .target()
-                .get(&member.member_id)
-                .unwrap_or(&BTreeMap::new()),
-            topics,
-        ),
+        target_assignment: describe_assignment(target.unwrap_or(&BTreeMap::new()), topics),
         member_type: if member.uses_classic_protocol() {
             CLASSIC_MEMBER
         } else {
@@ -89,7 +84,7 @@ fn describe_member(group: &ConsumerGroup, member: &ConsumerGroupMember, topics: 
 
 /// Converts partitions to the response format, omitting deleted topics.
 fn describe_assignment(partitions: &TopicPartitions, topics: &Topics) -> Assignment {
-    let topic = |(&topic_id, partitions): (&ottla_wire::common::uuid::Uuid, &BTreeSet<i32>)| {
+    let topic = |(&topic_id, partitions): (&Uuid, &BTreeSet<i32>)| {
         Some(ResponseTopicPartitions {
             topic_id,
             topic_name: topics.topic_by_id(topic_id)?.name.clone(),

@@ -3,7 +3,7 @@
 //! `consumerGroupFenceMembers` of `GroupMetadataManager`.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -12,6 +12,7 @@ use ottla_wire::protocol::messages::consumer_group_heartbeat_response::{
 };
 use ottla_wire::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+    consumer_group_heartbeat_request as heartbeat_request,
 };
 
 use super::current_assignment::Reconciliation;
@@ -29,7 +30,9 @@ use crate::group::modern::{
     assignor,
 };
 use crate::group::records::GroupRecord;
-use crate::group::{ClientContext, Effects, Group, GroupError, GroupShard, TimerAction, TimerKey};
+use crate::group::{
+    ClientContext, Effects, Group, GroupError, GroupShard, GroupTimers, TimerAction, TimerKey,
+};
 use crate::timers::Now;
 
 /// From this version on members generate their own ids.
@@ -43,6 +46,7 @@ pub fn validate_consumer_group_heartbeat(
 ) -> Result<(), GroupError> {
     let invalid = |message: &str| Err(GroupError::new(ErrorCode::InvalidRequest, message));
     let is_blank = |text: &str| text.trim().is_empty();
+
     let needs_member_id = api_version >= CONSUMER_GENERATED_MEMBER_ID_REQUIRED_VERSION
         || request.member_epoch > 0
         || request.member_epoch == LEAVE_GROUP_MEMBER_EPOCH;
@@ -52,7 +56,6 @@ pub fn validate_consumer_group_heartbeat(
     if is_blank(&request.group_id) {
         return invalid("GroupId can't be empty.");
     }
-
     if request.instance_id.as_deref().is_some_and(is_blank) {
         return invalid("InstanceId can't be empty.");
     }
@@ -60,20 +63,17 @@ pub fn validate_consumer_group_heartbeat(
         return invalid("RackId can't be empty.");
     }
 
+    let has_empty_partitions = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
+    let has_subscription =
+        request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     match request.member_epoch {
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
         }
-        0 if request
-            .topic_partitions
-            .as_ref()
-            .is_none_or(|owned| !owned.is_empty()) =>
-        {
+        0 if !has_empty_partitions => {
             return invalid("TopicPartitions must be empty when (re-)joining.");
         }
-        0 if request.subscribed_topic_names.is_none()
-            && request.subscribed_topic_regex.is_none() =>
-        {
+        0 if !has_subscription => {
             return invalid(
                 "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when \
                  (re-)joining.",
@@ -89,10 +89,7 @@ pub fn validate_consumer_group_heartbeat(
     }
 
     if let Some(name) = &request.server_assignor
-        && !config
-            .consumer_assignors
-            .iter()
-            .any(|assignor| assignor == name)
+        && !config.consumer_assignors.contains(name)
     {
         let message = format!(
             "ServerAssignor {name} is not supported. Supported assignors: {}.",
@@ -118,8 +115,6 @@ pub(super) struct GroupUpdate {
     pub(super) group_epoch: i32,
     pub(super) subscription_type: SubscriptionType,
     pub(super) has_subscription_changed: bool,
-    /// Whether the update refreshed the subscribed topics' metadata.
-    pub(super) is_refreshed: bool,
 }
 
 impl GroupShard {
@@ -154,18 +149,12 @@ impl GroupShard {
         client: &ClientContext,
         request: ConsumerGroupHeartbeatRequest,
     ) -> Result<(ConsumerGroupHeartbeatResponse, Effects), GroupError> {
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
-        let group_id = request.group_id.clone();
-        let mut held = self.detach_or_create_group(
-            &group_id,
-            request.member_epoch == 0,
-            &mut effects.records,
-        )?;
-        let result = self.apply_heartbeat(now, client, request, &mut held.group, &mut effects);
-        self.release(now, held, result.is_ok(), &mut effects);
+        let mut effects = Effects::replaying(Vec::new());
+        let is_joining = request.member_epoch == 0;
+        let mut detached =
+            self.detach_or_create_group(&request.group_id, is_joining, &mut effects.records)?;
+        let result = self.apply_heartbeat(now, client, request, &mut detached.group, &mut effects);
+        self.reattach_group(now, detached, result.is_ok(), &mut effects);
         Ok((result?, effects))
     }
 
@@ -180,52 +169,46 @@ impl GroupShard {
         let is_joining = request.member_epoch == 0;
         self.check_consumer_group_size(group, &request.member_id)?;
 
-        let member_id = match request.member_id.is_empty() {
-            true => Uuid::random(&mut self.random).to_string(),
-            false => request.member_id,
+        // In version 0 the coordinator generates the member id.
+        let member_id = if request.member_id.is_empty() {
+            Uuid::random(&mut self.random).to_string()
+        } else {
+            request.member_id
         };
-        let owned: Option<TopicPartitions> = request.topic_partitions.map(|topics| {
-            topics
-                .into_iter()
-                .map(|t| (t.topic_id, t.partitions.into_iter().collect()))
-                .collect()
+        let owned = request.topic_partitions.map(owned_partitions);
+        let reported = Some(ReportedState {
+            epoch: request.member_epoch,
+            owned: owned.as_ref(),
         });
         let member = match request.instance_id.as_deref() {
-            None => resolve_dynamic_member(
+            None => resolve_dynamic_member(group, &member_id, reported, is_joining)?,
+            Some(instance) => resolve_static_member(
                 group,
                 &member_id,
-                Some((request.member_epoch, owned.as_ref())),
+                reported,
+                instance,
                 is_joining,
+                &mut effects.records,
             )?,
-            Some(instance) => {
-                let epoch = Some((request.member_epoch, owned.as_ref()));
-                resolve_static_member(
-                    group,
-                    &member_id,
-                    epoch,
-                    instance,
-                    is_joining,
-                    &mut effects.records,
-                )?
-            }
         };
 
+        // A member sends all fields after an error, and then needs its assignment again.
+        let is_full_request = request.rebalance_timeout_ms != -1
+            && (request.subscribed_topic_names.is_some()
+                || request.subscribed_topic_regex.is_some())
+            && owned.is_some();
+
+        // A field that the request omits is unchanged.
         let mut updated = member.clone();
         updated.instance_id = request.instance_id.or(updated.instance_id);
         updated.rack_id = request.rack_id.or(updated.rack_id);
         if request.rebalance_timeout_ms != -1 {
             updated.rebalance_timeout_ms = request.rebalance_timeout_ms;
         }
-
         updated.server_assignor = request.server_assignor.or(updated.server_assignor);
-        let is_full = request.rebalance_timeout_ms != -1
-            && (request.subscribed_topic_names.is_some()
-                || request.subscribed_topic_regex.is_some())
-            && owned.is_some();
         if let Some(names) = request.subscribed_topic_names {
             updated.subscribed_topic_names = names.into_iter().collect();
         }
-
         updated.subscribed_topic_regex = request
             .subscribed_topic_regex
             .or(updated.subscribed_topic_regex);
@@ -240,37 +223,24 @@ impl GroupShard {
             owned,
             is_classic: false,
         };
-
         let group_update = self.update_group(group, &update, effects)?;
-        if group_update.is_refreshed {
-            group
-                .common
-                .metadata_refreshed(now.wall_ms, group_update.group_epoch);
-        }
 
-        let (target_epoch, target) =
+        let (epoch, target) =
             self.update_target_assignment(group, &update, &group_update, effects)?;
-        update.new = self.reconcile(
-            group,
-            &update,
-            &group_update,
-            target_epoch,
-            &target,
-            effects,
-        )?;
+        update.new = self.reconcile(group, &update, &group_update, epoch, &target, effects)?;
 
         let updated = update.new;
-
+        let session_timeout_ms = self.consumer_session_timeout_ms(&request.group_id);
         self.schedule_session(
             now,
             &request.group_id,
             &updated.member_id,
-            self.consumer_session_timeout_ms(&request.group_id),
+            session_timeout_ms,
         );
 
         let has_changed = member.assigned_partitions != updated.assigned_partitions;
         Ok(ConsumerGroupHeartbeatResponse {
-            assignment: (is_joining || is_full || has_changed)
+            assignment: (is_joining || is_full_request || has_changed)
                 .then(|| response_assignment(&updated.assigned_partitions)),
             member_id: Some(updated.member_id),
             member_epoch: updated.member_epoch,
@@ -290,6 +260,7 @@ impl GroupShard {
         {
             return Ok(());
         }
+
         let message =
             format!("The consumer group has reached its maximum capacity of {max_size} members.");
         Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message))
@@ -299,14 +270,13 @@ impl GroupShard {
     /// subscriptions, topics or assignor have changed.
     pub(super) fn update_group(
         &mut self,
-        group: &ConsumerGroup,
+        group: &mut ConsumerGroup,
         update: &MemberUpdate<'_>,
         effects: &mut Effects,
     ) -> Result<GroupUpdate, GroupError> {
         let group_id = group.group_id();
         let old = update.old;
         let new = &update.new;
-        let names_changed = old != new && old.subscribed_topic_names != new.subscribed_topic_names;
 
         if old != new {
             effects
@@ -314,22 +284,28 @@ impl GroupShard {
                 .push(records::member_metadata(group_id, new));
         }
 
-        let regex = self.update_regexes(update.now, group, old, new, &mut effects.records)?;
-        let regex_bumps = match regex {
+        let names_changed = old.subscribed_topic_names != new.subscribed_topic_names;
+        let regex_update =
+            self.update_regexes(update.now, group, old, new, &mut effects.records)?;
+        let regex_changes_topics = match regex_update {
             RegexUpdate::Unchanged => false,
             // With the consumer protocol, a new regex bumps the epoch only once resolved.
             RegexUpdate::Updated => update.is_classic,
             RegexUpdate::UpdatedAndResolved => true,
         };
-        let mut bump = names_changed
-            || regex_bumps
+        let mut needs_new_epoch = names_changed
+            || regex_changes_topics
             || (!update.is_classic && self.changes_assignor(group, old, new));
-        let is_known = group.member(&new.member_id).is_some()
+
+        let is_existing_member = group.member(&new.member_id).is_some()
             || new
                 .instance_id
                 .as_ref()
                 .is_some_and(|instance| group.static_members.contains_key(instance));
-        let members = group.common.members().len() + usize::from(!is_known);
+        let mut member_count = group.common.members().len();
+        if !is_existing_member {
+            member_count += 1;
+        }
 
         // Differs: Kafka ignores a member that joins without a subscription, or with one that is
         // not resolved yet, because it does not increase the epoch. If a new target assignment is
@@ -340,21 +316,20 @@ impl GroupShard {
             subscription_type: consumer_subscription_type(
                 &regexes,
                 group.common.subscribed_topics(),
-                members,
+                member_count,
             ),
-            has_subscription_changed: names_changed || regex != RegexUpdate::Unchanged,
-            is_refreshed: false,
+            has_subscription_changed: names_changed || regex_update != RegexUpdate::Unchanged,
         };
-        if !bump && !group.common.has_metadata_expired(update.now.wall_ms) {
+        if !needs_new_epoch && !group.common.has_metadata_expired(update.now.wall_ms) {
             return Ok(group_update);
         }
 
         let topics = group.subscribed_topics_after(old, new);
         let hash = self.topics.group_hash(topics.names());
-        group_update.subscription_type = consumer_subscription_type(&regexes, &topics, members);
-        bump |= hash != group.common.metadata_hash();
-
-        if bump {
+        group_update.subscription_type =
+            consumer_subscription_type(&regexes, &topics, member_count);
+        needs_new_epoch |= hash != group.common.metadata_hash();
+        if needs_new_epoch {
             group_update.group_epoch += 1;
             effects.records.push(records::group_epoch(
                 group_id,
@@ -369,13 +344,15 @@ impl GroupShard {
             );
         }
 
-        group_update.is_refreshed = true;
         if group.has_subscription_metadata_record {
             effects
                 .records
                 .push(records::partition_metadata_tombstone(group_id));
         }
 
+        group
+            .common
+            .metadata_refreshed(update.now.wall_ms, group_update.group_epoch);
         Ok(group_update)
     }
 
@@ -408,10 +385,8 @@ impl GroupShard {
             .common
             .is_target_assignment_due(group_update.group_epoch, interval_ms, update.now)
         {
-            return Ok((
-                group.common.assignment_epoch(),
-                member_target_assignment(group, new),
-            ));
+            let target = member_target_assignment(group, new);
+            return Ok((group.common.assignment_epoch(), target));
         }
 
         let name = group.preferred_assignor_after(update.old, new);
@@ -436,7 +411,7 @@ impl GroupShard {
             .as_deref()
             .and_then(|instance| group.static_members.get(instance));
 
-        let computed = TargetAssignment {
+        let input = TargetAssignment {
             group: &group.common,
             assignor,
             subscription_type: group_update.subscription_type,
@@ -447,8 +422,7 @@ impl GroupShard {
                 .map(String::as_str),
             assignable: None,
         };
-
-        let computed = computed
+        let mut computed = input
             .compute(|member| Cow::Owned(group.topics_of(member).into_owned()))
             .map_err(|error| failed(error.to_string()))?;
         tracing::info!(
@@ -457,24 +431,20 @@ impl GroupShard {
             assignor = name,
             "new target assignment"
         );
-        effects.records.extend(
-            computed
-                .changed
-                .iter()
-                .map(|(id, partitions)| records::target_assignment(group_id, id, partitions)),
-        );
 
+        for (member_id, partitions) in &computed.changed {
+            effects
+                .records
+                .push(records::target_assignment(group_id, member_id, partitions));
+        }
         effects.records.push(records::target_assignment_metadata(
             group_id,
             group_update.group_epoch,
             update.now.wall_ms,
         ));
 
-        let mut all = computed.all;
-        Ok((
-            group_update.group_epoch,
-            all.remove(&new.member_id).unwrap_or_default(),
-        ))
+        let target = computed.all.remove(&new.member_id).unwrap_or_default();
+        Ok((group_update.group_epoch, target))
     }
 
     /// Moves the member one step closer to its target assignment.
@@ -492,42 +462,26 @@ impl GroupShard {
             return Ok(member.clone());
         }
 
-        let next = Reconciliation {
+        let reconciliation = Reconciliation {
             group,
             target_epoch,
             target,
             subscribed_topics: self.topics.ids(group.topics_of(member).iter()),
             has_subscription_changed: group_update.has_subscription_changed,
             owned: update.owned.as_ref(),
-        }
-        .next(member)?;
-
-        if next != *member {
-            effects
-                .records
-                .push(records::current_assignment(group.group_id(), &next));
-
-            if !next.uses_classic_protocol() {
-                let key = TimerKey::Rebalance {
-                    group_id: group.group_id().to_owned(),
-                    member_id: next.member_id.clone(),
-                };
-                if next.state == MemberState::UnrevokedPartitions {
-                    let action = TimerAction::FenceIfInEpoch {
-                        member_epoch: next.member_epoch,
-                    };
-                    self.timers.schedule(
-                        update.now,
-                        key,
-                        i64::from(next.rebalance_timeout_ms),
-                        action,
-                    );
-                } else {
-                    self.timers.cancel(&key);
-                }
-            }
+        };
+        let next = reconciliation.next(member)?;
+        if next == *member {
+            return Ok(next);
         }
 
+        effects
+            .records
+            .push(records::current_assignment(group.group_id(), &next));
+        // Classic members have their own timeouts for joining and syncing.
+        if !next.uses_classic_protocol() {
+            update_rebalance_timeout(&mut self.timers, update.now, group.group_id(), &next);
+        }
         Ok(next)
     }
 
@@ -542,6 +496,7 @@ impl GroupShard {
             member_epoch: request.member_epoch,
             ..ConsumerGroupHeartbeatResponse::default()
         };
+
         let member = match request.instance_id.as_deref() {
             None => group.known_member(&request.member_id)?,
             Some(instance) => known_static_member(group, &request.member_id, instance)?,
@@ -560,21 +515,12 @@ impl GroupShard {
             let mut leaving = member.clone();
             leaving.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
             leaving.partitions_pending_revocation = PartitionEpochs::new();
-            leaving
-                .assigned_partitions
-                .values_mut()
-                .flat_map(|epochs| epochs.values_mut())
-                .for_each(|epoch| *epoch = 0);
+            for epochs in leaving.assigned_partitions.values_mut() {
+                epochs.values_mut().for_each(|epoch| *epoch = 0);
+            }
 
             let records = vec![records::current_assignment(&request.group_id, &leaving)];
-            return Ok((
-                response,
-                Effects {
-                    records,
-                    replay: true,
-                    ..Effects::default()
-                },
-            ));
+            return Ok((response, Effects::replaying(records)));
         }
 
         let effects = self.fence_consumer_members(now, &request.group_id, &[member_id])?;
@@ -588,16 +534,15 @@ impl GroupShard {
         group_id: &str,
         member_ids: &[String],
     ) -> Result<Effects, GroupError> {
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
-        let held = self.detach_group(group_id)?;
-        let result = self.fence_members(now, &held.group, member_ids, &mut effects);
-        self.release(now, held, true, &mut effects);
+        let mut effects = Effects::replaying(Vec::new());
+        let detached = self.detach_group(group_id)?;
+        let result = self.fence_members(now, &detached.group, member_ids, &mut effects);
+        self.reattach_group(now, detached, true, &mut effects);
         result.map(|()| effects)
     }
 
+    /// Adds the records that remove members. Their timers stay scheduled: if the write fails, the
+    /// members still exist, and otherwise the timers have no effect.
     fn fence_members(
         &mut self,
         now: Now,
@@ -616,42 +561,43 @@ impl GroupShard {
 
         if self.may_downgrade_without(group, &members) {
             self.downgrade(now, group, &members, None, true, effects)?;
-        } else {
-            members.iter().for_each(|member| {
-                records::remove_member(group_id, &member.member_id, &mut effects.records)
-            });
+            return Ok(());
+        }
 
-            let mut gone_regexes = BTreeSet::new();
-            for regex in members.iter().filter_map(|member| member.regex()) {
-                let leaving = members
-                    .iter()
-                    .filter(|member| member.regex() == Some(regex))
-                    .count();
-                if group.regex_subscribers(regex) == leaving
-                    && gone_regexes.insert(regex.to_owned())
-                {
-                    effects
-                        .records
-                        .push(records::regular_expression_tombstone(group_id, regex));
-                }
-            }
+        for member in &members {
+            records::remove_member(group_id, &member.member_id, &mut effects.records);
+        }
 
-            let topics = group.subscribed_topics_without(&members, &gone_regexes);
-            let hash = self.topics.group_hash(topics.names());
-            let epoch = group.common.group_epoch() + 1;
-            effects
-                .records
-                .push(records::group_epoch(group_id, epoch, hash));
-
-            if members.len() == group.common.members().len() {
-                // Timestamp 0 lets the next member to join skip the assignment interval.
-                let target = records::target_assignment_metadata(group_id, epoch, 0);
-                effects.records.push(empty_since::add(target, now.wall_ms));
+        // Remove the regexes that lose all of their subscribers.
+        let mut unused_regexes = BTreeSet::new();
+        for regex in members.iter().filter_map(|member| member.regex()) {
+            let leaving_subscribers = members
+                .iter()
+                .filter(|member| member.regex() == Some(regex))
+                .count();
+            if group.regex_subscribers(regex) == leaving_subscribers
+                && !unused_regexes.contains(regex)
+            {
+                unused_regexes.insert(regex.to_owned());
+                effects
+                    .records
+                    .push(records::regular_expression_tombstone(group_id, regex));
             }
         }
 
-        // The members' timers stay scheduled. If the write fails, the members still exist;
-        // otherwise the timers are no-ops.
+        let topics = group.subscribed_topics_without(&members, &unused_regexes);
+        let hash = self.topics.group_hash(topics.names());
+        let epoch = group.common.group_epoch() + 1;
+        effects
+            .records
+            .push(records::group_epoch(group_id, epoch, hash));
+
+        if members.len() == group.common.members().len() {
+            // Timestamp 0 lets the next member to join skip the assignment interval.
+            let target = records::target_assignment_metadata(group_id, epoch, 0);
+            effects.records.push(empty_since::add(target, now.wall_ms));
+        }
+
         Ok(())
     }
 
@@ -686,11 +632,8 @@ impl GroupShard {
         member_id: &str,
         member_epoch: i32,
     ) -> Effects {
-        match self
-            .consumer_group(group_id)
-            .ok()
-            .and_then(|group| group.member(member_id))
-        {
+        let group = self.consumer_group(group_id).ok();
+        match group.and_then(|group| group.member(member_id)) {
             Some(member) if member.member_epoch == member_epoch => self.fence_consumer_member(
                 now,
                 group_id,
@@ -717,17 +660,30 @@ impl GroupShard {
                 .schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
 
             if member.state == MemberState::UnrevokedPartitions {
-                let key = TimerKey::Rebalance {
-                    group_id: group_id.to_owned(),
-                    member_id: member.member_id.clone(),
-                };
-                let action = TimerAction::FenceIfInEpoch {
-                    member_epoch: member.member_epoch,
-                };
-                self.timers
-                    .schedule(now, key, i64::from(member.rebalance_timeout_ms), action);
+                update_rebalance_timeout(&mut self.timers, now, group_id, member);
             }
         }
+    }
+}
+
+/// Starts the rebalance timeout if the member must revoke partitions, and otherwise cancels it.
+fn update_rebalance_timeout(
+    timers: &mut GroupTimers,
+    now: Now,
+    group_id: &str,
+    member: &ConsumerGroupMember,
+) {
+    let key = TimerKey::Rebalance {
+        group_id: group_id.to_owned(),
+        member_id: member.member_id.clone(),
+    };
+    if member.state == MemberState::UnrevokedPartitions {
+        let action = TimerAction::FenceIfInEpoch {
+            member_epoch: member.member_epoch,
+        };
+        timers.schedule(now, key, i64::from(member.rebalance_timeout_ms), action);
+    } else {
+        timers.cancel(&key);
     }
 }
 
@@ -746,46 +702,50 @@ fn member_target_assignment(
     }
 }
 
-/// The epoch and the partitions that a member reports, or `None` for classic members, whose
-/// generation is checked elsewhere.
-type ReportedEpoch<'a> = Option<(i32, Option<&'a TopicPartitions>)>;
+/// The epoch and the partitions that a member of the consumer protocol reports. Classic members
+/// have none, and their generation is checked elsewhere.
+pub(super) struct ReportedState<'a> {
+    epoch: i32,
+    owned: Option<&'a TopicPartitions>,
+}
 
+/// Returns the member that sent a request, or a new one if it is joining.
 pub(super) fn resolve_dynamic_member(
     group: &ConsumerGroup,
     member_id: &str,
-    epoch: ReportedEpoch<'_>,
+    reported: Option<ReportedState<'_>>,
     is_joining: bool,
 ) -> Result<ConsumerGroupMember, GroupError> {
     let member = match group.member(member_id) {
         None if is_joining => ConsumerGroupMember::new(member_id),
         _ => group.known_member(member_id)?.clone(),
     };
-    check_epoch(&member, epoch)?;
+    check_epoch(&member, reported)?;
     Ok(member)
 }
 
+/// Like [`resolve_dynamic_member`], but a joining member takes over the partitions of the previous
+/// member with its instance id. That adds records.
 pub(super) fn resolve_static_member(
     group: &ConsumerGroup,
     member_id: &str,
-    epoch: ReportedEpoch<'_>,
+    reported: Option<ReportedState<'_>>,
     instance: &str,
     is_joining: bool,
-    effects: &mut Vec<GroupRecord>,
+    records: &mut Vec<GroupRecord>,
 ) -> Result<ConsumerGroupMember, GroupError> {
-    let uses_classic_protocol = epoch.is_none();
+    let uses_classic_protocol = reported.is_none();
     if !is_joining {
         let member = known_static_member(group, member_id, instance)?;
-        check_epoch(member, epoch)?;
+        check_epoch(member, reported)?;
         return Ok(member.clone());
     }
 
     let Some(existing) = group.static_member(instance) else {
-        return Ok(group
-            .member(member_id)
-            .cloned()
-            .unwrap_or_else(|| ConsumerGroupMember::new(member_id)));
+        return Ok(group.member_or_new(member_id));
     };
 
+    // Classic members do not release their instance id, so they may replace and be replaced.
     let has_left = existing.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH;
     if !uses_classic_protocol && !existing.uses_classic_protocol() && !has_left {
         let message = format!(
@@ -800,15 +760,16 @@ pub(super) fn resolve_static_member(
     member.member_id = member_id.to_owned();
     member.member_epoch = 0;
     member.previous_member_epoch = 0;
+
     let group_id = group.group_id();
-    records::remove_member(group_id, &existing.member_id, effects);
-    effects.push(records::member_metadata(group_id, &member));
-    effects.push(records::target_assignment(
+    records::remove_member(group_id, &existing.member_id, records);
+    records.push(records::member_metadata(group_id, &member));
+    records.push(records::target_assignment(
         group_id,
         member_id,
         &group.common.target_assignment(&existing.member_id),
     ));
-    effects.push(records::current_assignment(group_id, &member));
+    records.push(records::current_assignment(group_id, &member));
     tracing::info!(
         group = group_id,
         instance,
@@ -826,13 +787,7 @@ pub(super) fn known_static_member<'a>(
     member_id: &str,
     instance: &str,
 ) -> Result<&'a ConsumerGroupMember, GroupError> {
-    let unknown = || {
-        GroupError::new(
-            ErrorCode::UnknownMemberId,
-            format!("Instance id {instance} is unknown."),
-        )
-    };
-    let member = group.static_member(instance).ok_or_else(unknown)?;
+    let member = group.known_instance(instance)?;
     if member.member_id != member_id {
         let message = format!(
             "Static member {member_id} with instance id {instance} was fenced by member {}.",
@@ -845,10 +800,17 @@ pub(super) fn known_static_member<'a>(
 
 /// Validates a member epoch. To tolerate a lost response, the previous epoch is also accepted if
 /// the member owns only partitions in its current assignment.
-fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result<(), GroupError> {
-    let Some((epoch, owned)) = epoch else {
+fn check_epoch(
+    member: &ConsumerGroupMember,
+    reported: Option<ReportedState<'_>>,
+) -> Result<(), GroupError> {
+    let Some(ReportedState { epoch, owned }) = reported else {
         return Ok(());
     };
+    if epoch == 0 || epoch == member.member_epoch {
+        return Ok(());
+    }
+
     let owns_only_assigned = || {
         owned.is_some_and(|owned| {
             let assigned = without_epochs(&member.assigned_partitions);
@@ -859,15 +821,12 @@ fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result
             })
         })
     };
+    let is_behind = epoch < member.member_epoch;
+    if is_behind && epoch == member.previous_member_epoch && owns_only_assigned() {
+        return Ok(());
+    }
 
-    let comparison = match epoch {
-        0 => return Ok(()),
-        _ if epoch == member.member_epoch => return Ok(()),
-        _ if epoch > member.member_epoch => "greater",
-        _ if epoch == member.previous_member_epoch && owns_only_assigned() => return Ok(()),
-        _ => "smaller",
-    };
-
+    let comparison = if is_behind { "smaller" } else { "greater" };
     let message = format!(
         "The consumer group member has a {comparison} member epoch ({epoch}) than the one known by \
          the group coordinator ({}). The member must abandon all its partitions and rejoin.",
@@ -876,13 +835,18 @@ fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result
     Err(GroupError::new(ErrorCode::FencedMemberEpoch, message))
 }
 
+fn owned_partitions(topics: Vec<heartbeat_request::TopicPartitions>) -> TopicPartitions {
+    topics
+        .into_iter()
+        .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
+        .collect()
+}
+
 fn response_assignment(partitions: &PartitionEpochs) -> Assignment {
-    let topic = |(&topic_id, epochs): (&Uuid, &std::collections::BTreeMap<i32, i32>)| {
-        ResponseTopicPartitions {
-            topic_id,
-            partitions: epochs.keys().copied().collect(),
-            ..ResponseTopicPartitions::default()
-        }
+    let topic = |(&topic_id, epochs): (&Uuid, &BTreeMap<i32, i32>)| ResponseTopicPartitions {
+        topic_id,
+        partitions: epochs.keys().copied().collect(),
+        ..ResponseTopicPartitions::default()
     };
     Assignment {
         topic_partitions: partitions.iter().map(topic).collect(),

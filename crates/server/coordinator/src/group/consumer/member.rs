@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::messages::consumer_group_current_member_assignment_value::TopicPartitions as RecordTopicPartitions;
-use ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicMemberMetadata;
+use ottla_wire::protocol::messages::consumer_group_member_metadata_value::{
+    ClassicMemberMetadata, ClassicProtocol,
+};
 use ottla_wire::protocol::messages::{
     ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue,
 };
@@ -70,17 +72,27 @@ impl ConsumerGroupMember {
     }
 
     /// Returns the protocol name for a classic member, which is the first one that it supports.
-    pub(super) fn classic_protocol(
-        &self,
-    ) -> Option<
-        &ottla_wire::protocol::messages::consumer_group_member_metadata_value::ClassicProtocol,
-    > {
+    pub(super) fn classic_protocol(&self) -> Option<&ClassicProtocol> {
         self.classic.as_ref()?.supported_protocols.first()
+    }
+
+    /// Returns a classic member's own session timeout, or 0 for a member of the consumer protocol.
+    pub(super) fn classic_session_timeout_ms(&self) -> i32 {
+        self.classic
+            .as_ref()
+            .map_or(0, |classic| classic.session_timeout_ms)
     }
 
     pub(super) fn set_epoch(&mut self, member_epoch: i32) {
         self.previous_member_epoch = self.member_epoch;
         self.member_epoch = member_epoch;
+    }
+
+    /// Returns the partitions that are assigned or pending revocation, by topic.
+    pub(super) fn owned_partitions(&self) -> impl Iterator<Item = (&Uuid, &BTreeMap<i32, i32>)> {
+        self.assigned_partitions
+            .iter()
+            .chain(&self.partitions_pending_revocation)
     }
 
     /// Returns the assignment epoch of a partition that is assigned or pending revocation.
@@ -141,10 +153,8 @@ fn from_record(topics: Vec<RecordTopicPartitions>, member_epoch: i32) -> Partiti
             .assignment_epochs
             .filter(|epochs| epochs.len() == topic.partitions.len());
         let epochs = epochs.unwrap_or_else(|| vec![default_epoch; topic.partitions.len()]);
-        (
-            topic.topic_id,
-            topic.partitions.into_iter().zip(epochs).collect(),
-        )
+        let partitions = topic.partitions.into_iter().zip(epochs).collect();
+        (topic.topic_id, partitions)
     };
     topics.into_iter().map(topic).collect()
 }
@@ -164,13 +174,8 @@ pub(super) fn with_epoch(partitions: &TopicPartitions, epoch: i32) -> PartitionE
     partitions
         .iter()
         .map(|(&topic, partitions)| {
-            (
-                topic,
-                partitions
-                    .iter()
-                    .map(|&partition| (partition, epoch))
-                    .collect(),
-            )
+            let epochs = partitions.iter().map(|&partition| (partition, epoch));
+            (topic, epochs.collect())
         })
         .collect()
 }

@@ -8,23 +8,24 @@
 //! In both directions a single batch of records removes the old group and writes the new one.
 //! Replaying them makes the change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::messages::ConsumerProtocolAssignment;
 use ottla_wire::protocol::messages::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol,
 };
 use ottla_wire::protocol::messages::consumer_protocol_assignment::TopicPartition;
-use ottla_wire::protocol::messages::{ConsumerProtocolAssignment, SyncGroupResponse};
 
 use super::member::with_epoch;
 use super::{ConsumerGroup, ConsumerGroupMember, records};
+use crate::group::modern::topics::Topics;
 use crate::group::modern::{MemberState, TopicPartitions};
 use crate::group::records::{GroupRecord, group_metadata_record, group_metadata_tombstone};
 use crate::group::{
     AfterCommit, CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupMember, ClassicGroupState,
-    ConversionToClassic, Effects, Group, GroupError, GroupShard, MemberProtocol, TimerAction,
-    TimerKey, classic_group, subscription,
+    ConversionToClassic, Effects, Group, GroupError, GroupShard, MemberProtocol, subscription,
 };
 use crate::timers::Now;
 
@@ -83,14 +84,11 @@ impl GroupShard {
             }
             Some(Group::Classic(group)) if create => {
                 self.check_upgrade(group)?;
-                let Some(Group::Classic(group)) = self.groups.get(group_id) else {
-                    return Ok(new(GroupOrigin::New));
-                };
 
                 let mut upgraded = to_consumer_group(group, &self.topics)?;
-                upgraded.common.metadata_hash = self
-                    .topics
-                    .group_hash(upgraded.common.subscribed_topics().names());
+                let topics = upgraded.common.subscribed_topics().names();
+                upgraded.common.metadata_hash = self.topics.group_hash(topics);
+
                 records.push(group_metadata_tombstone(group_id));
                 records::add_group_records(&upgraded, records);
                 Ok(DetachedGroup {
@@ -104,54 +102,35 @@ impl GroupShard {
         }
     }
 
-    /// Releases a group from [`GroupShard::detach_group`]. `done` means its records will be
-    /// written.
-    pub(super) fn release(
+    /// Ends an operation on a detached group. If it `succeeded`, its records will be written.
+    pub(super) fn reattach_group(
         &mut self,
         now: Now,
-        held: DetachedGroup,
-        done: bool,
+        detached: DetachedGroup,
+        succeeded: bool,
         effects: &mut Effects,
     ) {
-        let group_id = held.group.group_id().to_owned();
-        match held.origin {
+        let group_id = detached.group.group_id().to_owned();
+        match detached.origin {
             GroupOrigin::Shard => {
-                self.groups.insert(group_id, Group::Consumer(held.group));
+                self.groups
+                    .insert(group_id, Group::Consumer(detached.group));
             }
-            GroupOrigin::ClassicGroup if done => {
+            GroupOrigin::ClassicGroup if succeeded => {
                 tracing::info!(
                     group = group_id,
                     "upgrading classic group to a consumer group"
                 );
-                self.fail_parked_requests(&group_id, ErrorCode::RebalanceInProgress, effects);
-                for member in held.group.members() {
-                    let session_timeout_ms = member
-                        .classic
-                        .as_ref()
-                        .map_or(0, |classic| classic.session_timeout_ms);
+                if let Some(Group::Classic(classic)) = self.groups.get_mut(&group_id) {
+                    classic.fail_parked_requests(ErrorCode::RebalanceInProgress, effects);
+                }
+
+                for member in detached.group.members() {
+                    let session_timeout_ms = member.classic_session_timeout_ms();
                     self.schedule_session(now, &group_id, &member.member_id, session_timeout_ms);
                 }
             }
             GroupOrigin::ClassicGroup | GroupOrigin::New => {}
-        }
-    }
-
-    /// Fails all parked JoinGroup and SyncGroup requests, so that their members rejoin.
-    fn fail_parked_requests(&mut self, group_id: &str, error: ErrorCode, effects: &mut Effects) {
-        let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else {
-            return;
-        };
-        for member_id in group.member_ids() {
-            group.complete_join(
-                &member_id,
-                classic_group::join_error(&member_id, error),
-                effects,
-            );
-            let response = SyncGroupResponse {
-                error_code: error.code(),
-                ..SyncGroupResponse::default()
-            };
-            group.complete_sync(&member_id, response, effects);
         }
     }
 
@@ -179,13 +158,14 @@ impl GroupShard {
         }
     }
 
+    /// Returns whether the group may downgrade once the `leaving` members have left.
     pub(super) fn may_downgrade_without(
         &self,
         group: &ConsumerGroup,
-        gone: &[&ConsumerGroupMember],
+        leaving: &[&ConsumerGroupMember],
     ) -> bool {
-        let remaining = group.common.members().len() - gone.len();
-        group.are_all_classic_except(gone)
+        let remaining = group.common.members().len() - leaving.len();
+        group.are_all_classic_except(leaving)
             && remaining > 0
             && self.may_downgrade_to(group, remaining)
     }
@@ -203,25 +183,25 @@ impl GroupShard {
     }
 
     fn may_downgrade_to(&self, group: &ConsumerGroup, members: usize) -> bool {
-        let may = self.config.consumer_migration_policy.allows_downgrade()
+        let is_allowed = self.config.consumer_migration_policy.allows_downgrade()
             && members <= self.config.max_size;
-        if !may {
+        if !is_allowed {
             tracing::info!(
                 group = group.group_id(),
                 members,
                 "cannot downgrade consumer group to a classic group"
             );
         }
-        may
+        is_allowed
     }
 
-    /// Converts the group to a classic one without the members in `gone`. `joining` is a static
+    /// Converts the group to a classic one without the members in `leaving`. `joining` is a static
     /// member that replaces another.
     pub(super) fn downgrade(
         &mut self,
         now: Now,
         group: &ConsumerGroup,
-        gone: &[&ConsumerGroupMember],
+        leaving: &[&ConsumerGroupMember],
         joining: Option<&ConsumerGroupMember>,
         rebalance: bool,
         effects: &mut Effects,
@@ -229,34 +209,33 @@ impl GroupShard {
         let group_id = group.group_id();
         let replaced =
             joining.and_then(|joining| group.static_member(joining.instance_id.as_deref()?));
-        let names = joining
+        let old_and_new_id = joining
             .zip(replaced)
             .map(|(joining, replaced)| (replaced.member_id.as_str(), joining.member_id.as_str()));
-        records::group_tombstones(group, names, &mut effects.records);
+        records::group_tombstones(group, old_and_new_id, &mut effects.records);
 
         let mut classic = ClassicGroup::empty(group_id, Some(now.wall_ms));
         classic.state = ClassicGroupState::Stable;
         classic.generation_id = group.common.group_epoch();
         classic.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.to_owned());
 
-        let is_gone = |member: &ConsumerGroupMember| {
-            gone.iter()
+        let is_removed = |member: &ConsumerGroupMember| {
+            leaving
+                .iter()
                 .chain(&replaced)
-                .any(|gone| gone.member_id == member.member_id)
+                .any(|leaving| leaving.member_id == member.member_id)
         };
-        for member in group
-            .members()
-            .filter(|member| !is_gone(member))
-            .chain(joining)
-        {
+        let remaining = group.members().filter(|member| !is_removed(member));
+        for member in remaining.chain(joining) {
             classic.add(to_classic_member(member));
         }
-
         classic.protocol_name = classic.select_protocol();
+
+        // Encode each member's target assignment in the version of its own subscription.
         let protocol = classic.protocol_name.clone().unwrap_or_default();
         let mut assignments = BTreeMap::new();
         for member in classic.members() {
-            let target = match names {
+            let target = match old_and_new_id {
                 Some((old, new)) if new == member.member_id => group.common.target_assignment(old),
                 _ => group.common.target_assignment(&member.member_id),
             };
@@ -271,21 +250,18 @@ impl GroupShard {
                     ))
                 })?;
 
-            assignments.insert(
-                member.member_id.clone(),
-                subscription::encode_assignment(&self.protocol_assignment(&target), version),
-            );
+            let encoded =
+                subscription::encode_assignment(&self.protocol_assignment(&target), version);
+            assignments.insert(member.member_id.clone(), encoded);
         }
 
-        effects
-            .records
-            .push(group_metadata_record(&classic, |member| {
-                assignments
-                    .get(&member.member_id)
-                    .cloned()
-                    .unwrap_or_default()
-            }));
-
+        let record = group_metadata_record(&classic, |member| {
+            assignments
+                .get(&member.member_id)
+                .cloned()
+                .unwrap_or_default()
+        });
+        effects.records.push(record);
         tracing::info!(
             group = group_id,
             generation = classic.generation_id,
@@ -327,7 +303,8 @@ impl GroupShard {
             self.cancel_member_timers(&group_id, member_id);
         }
 
-        self.with_group(now, &group_id, |group, step| {
+        self.with_group(now, &group_id, |group, context| {
+            // The record stores only the selected protocol. A member with more has rejoined since.
             for (member_id, protocols) in protocols {
                 let Some(member) = group
                     .member(&member_id)
@@ -337,23 +314,21 @@ impl GroupShard {
                     continue;
                 };
 
-                let rebalance_timeout_ms = member.rebalance_timeout_ms;
-                let session_timeout_ms = member.session_timeout_ms;
                 group.update_member(
                     &member_id,
                     protocols,
-                    rebalance_timeout_ms,
-                    session_timeout_ms,
+                    member.rebalance_timeout_ms,
+                    member.session_timeout_ms,
                     member.awaiting_join,
                 );
             }
 
             for member_id in group.member_ids() {
-                group.renew_session(&member_id, step);
+                group.renew_session(&member_id, context);
             }
 
             if rebalance && group.is_in(ClassicGroupState::Stable) {
-                group.prepare_rebalance("downgrade from a consumer group", step);
+                group.prepare_rebalance("downgrade from a consumer group", context);
             }
         })
     }
@@ -363,10 +338,7 @@ impl GroupShard {
         &self,
         partitions: &TopicPartitions,
     ) -> ConsumerProtocolAssignment {
-        let topic = |(&id, partitions): (
-            &ottla_wire::common::uuid::Uuid,
-            &std::collections::BTreeSet<i32>,
-        )| {
+        let topic = |(&id, partitions): (&Uuid, &BTreeSet<i32>)| {
             Some(TopicPartition {
                 topic: self.topics.topic_by_id(id)?.name.clone(),
                 partitions: partitions.iter().copied().collect(),
@@ -377,21 +349,6 @@ impl GroupShard {
             assigned_partitions: partitions.iter().filter_map(topic).collect(),
             ..Default::default()
         }
-    }
-
-    pub(super) fn schedule_session(
-        &mut self,
-        now: Now,
-        group_id: &str,
-        member_id: &str,
-        session_timeout_ms: i32,
-    ) {
-        let key = TimerKey::Session {
-            group_id: group_id.to_owned(),
-            member_id: member_id.to_owned(),
-        };
-        self.timers
-            .schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
     }
 }
 
@@ -424,10 +381,7 @@ fn to_classic_member(member: &ConsumerGroupMember) -> ClassicGroupMember {
 
 /// Converts a classic group to a consumer group. The members keep their partitions, and their
 /// generation becomes the epoch.
-fn to_consumer_group(
-    classic: &ClassicGroup,
-    topics: &crate::group::modern::topics::Topics,
-) -> Result<ConsumerGroup, GroupError> {
+fn to_consumer_group(classic: &ClassicGroup, topics: &Topics) -> Result<ConsumerGroup, GroupError> {
     let group_id = classic.group_id();
     let malformed = || {
         GroupError::not_found(format!(
@@ -435,6 +389,7 @@ fn to_consumer_group(
              consumer protocol is malformed."
         ))
     };
+
     let generation_id = classic.generation_id();
     let mut group = ConsumerGroup::new(group_id);
     group.common.group_epoch = generation_id;
@@ -465,33 +420,34 @@ fn to_consumer_group(
             .metadata(protocol)
             .and_then(subscription::subscription)
             .ok_or_else(malformed)?;
-        let mut new = ConsumerGroupMember::new(&member.member_id);
-        new.member_epoch = generation_id;
-        new.previous_member_epoch = generation_id;
-        new.state = MemberState::Stable;
-        new.instance_id.clone_from(&member.group_instance_id);
-        new.rack_id = subscription.rack_id.filter(|rack| !rack.is_empty());
-        new.rebalance_timeout_ms = member.rebalance_timeout_ms;
-        new.client_id.clone_from(&member.client_id);
-        new.client_host.clone_from(&member.client_host);
-        new.subscribed_topic_names = subscription.topics.into_iter().collect();
 
-        new.assigned_partitions = with_epoch(&assigned, generation_id);
-        new.classic = Some(ClassicMemberMetadata {
+        let mut converted = ConsumerGroupMember::new(&member.member_id);
+        converted.member_epoch = generation_id;
+        converted.previous_member_epoch = generation_id;
+        converted.state = MemberState::Stable;
+        converted.instance_id.clone_from(&member.group_instance_id);
+        converted.rack_id = subscription.rack_id.filter(|rack| !rack.is_empty());
+        converted.rebalance_timeout_ms = member.rebalance_timeout_ms;
+        converted.client_id.clone_from(&member.client_id);
+        converted.client_host.clone_from(&member.client_host);
+        converted.subscribed_topic_names = subscription.topics.into_iter().collect();
+        converted.assigned_partitions = with_epoch(&assigned, generation_id);
+        converted.classic = Some(ClassicMemberMetadata {
             session_timeout_ms: member.session_timeout_ms,
             supported_protocols: member.protocols.iter().map(to_classic_protocol).collect(),
             ..ClassicMemberMetadata::default()
         });
+
         group
             .common
             .put_target_assignment(&member.member_id, assigned);
-        group.put_member(new);
+        group.put_member(converted);
     }
 
     Ok(group)
 }
 
-pub(super) fn to_classic_protocol(protocol: &MemberProtocol) -> ClassicProtocol {
+fn to_classic_protocol(protocol: &MemberProtocol) -> ClassicProtocol {
     ClassicProtocol {
         name: protocol.name.clone(),
         metadata: protocol.metadata.clone(),

@@ -138,6 +138,20 @@ impl ConsumerGroup {
         })
     }
 
+    fn member_or_new(&self, member_id: &str) -> ConsumerGroupMember {
+        self.member(member_id)
+            .cloned()
+            .unwrap_or_else(|| ConsumerGroupMember::new(member_id))
+    }
+
+    /// Returns the static member with this instance id, or UNKNOWN_MEMBER_ID.
+    fn known_instance(&self, instance_id: &str) -> Result<&ConsumerGroupMember, GroupError> {
+        self.static_member(instance_id).ok_or_else(|| {
+            let message = format!("Instance id {instance_id} is unknown.");
+            GroupError::new(ErrorCode::UnknownMemberId, message)
+        })
+    }
+
     pub(super) fn static_member(&self, instance_id: &str) -> Option<&ConsumerGroupMember> {
         self.member(self.static_members.get(instance_id)?)
     }
@@ -172,7 +186,7 @@ impl ConsumerGroup {
         if let Some(old) = &old {
             self.remove_from_counts(old);
         }
-        self.count(&member);
+        self.add_to_counts(&member);
     }
 
     fn remove_member(&mut self, member_id: &str) {
@@ -181,26 +195,21 @@ impl ConsumerGroup {
         }
     }
 
-    fn count(&mut self, member: &ConsumerGroupMember) {
+    /// Adds a member to the counts and indexes that are derived from the members.
+    fn add_to_counts(&mut self, member: &ConsumerGroupMember) {
         if let Some(instance) = &member.instance_id {
             self.static_members
                 .insert(instance.clone(), member.member_id.clone());
         }
 
-        member
-            .server_assignor
-            .iter()
-            .for_each(|assignor| increment(&mut self.server_assignors, assignor));
-        member
-            .regex()
-            .into_iter()
-            .for_each(|regex| increment(&mut self.subscribed_regexes, regex));
+        if let Some(assignor) = &member.server_assignor {
+            increment(&mut self.server_assignors, assignor);
+        }
+        if let Some(regex) = member.regex() {
+            increment(&mut self.subscribed_regexes, regex);
+        }
 
-        for (&topic, partitions) in member
-            .assigned_partitions
-            .iter()
-            .chain(&member.partitions_pending_revocation)
-        {
+        for (&topic, partitions) in member.owned_partitions() {
             let epochs = self.partition_epochs.entry(topic).or_default();
             for &partition in partitions.keys() {
                 let epoch = epochs.entry(partition).or_insert(member.member_epoch);
@@ -210,10 +219,9 @@ impl ConsumerGroup {
 
         if let Some(classic) = &member.classic {
             self.classic_members += 1;
-            classic
-                .supported_protocols
-                .iter()
-                .for_each(|protocol| increment(&mut self.classic_protocols, &protocol.name));
+            for protocol in &classic.supported_protocols {
+                increment(&mut self.classic_protocols, &protocol.name);
+            }
         }
     }
 
@@ -224,20 +232,14 @@ impl ConsumerGroup {
             self.static_members.remove(instance);
         }
 
-        member
-            .server_assignor
-            .iter()
-            .for_each(|assignor| decrement(&mut self.server_assignors, assignor));
-        member
-            .regex()
-            .into_iter()
-            .for_each(|regex| decrement(&mut self.subscribed_regexes, regex));
+        if let Some(assignor) = &member.server_assignor {
+            decrement(&mut self.server_assignors, assignor);
+        }
+        if let Some(regex) = member.regex() {
+            decrement(&mut self.subscribed_regexes, regex);
+        }
 
-        for (topic, partitions) in member
-            .assigned_partitions
-            .iter()
-            .chain(&member.partitions_pending_revocation)
-        {
+        for (topic, partitions) in member.owned_partitions() {
             let Some(epochs) = self.partition_epochs.get_mut(topic) else {
                 continue;
             };
@@ -255,10 +257,9 @@ impl ConsumerGroup {
 
         if let Some(classic) = &member.classic {
             self.classic_members -= 1;
-            classic
-                .supported_protocols
-                .iter()
-                .for_each(|protocol| decrement(&mut self.classic_protocols, &protocol.name));
+            for protocol in &classic.supported_protocols {
+                decrement(&mut self.classic_protocols, &protocol.name);
+            }
         }
     }
 
@@ -324,13 +325,14 @@ impl ConsumerGroup {
     /// Returns the subscribed topics that remain after removing the given members and regexes.
     fn subscribed_topics_without(
         &self,
-        gone: &[&ConsumerGroupMember],
-        gone_regexes: &BTreeSet<String>,
+        members: &[&ConsumerGroupMember],
+        regexes: &BTreeSet<String>,
     ) -> SubscribedTopics {
         let mut topics = self.common.subscribed_topics().clone();
-        gone.iter()
-            .for_each(|member| topics.remove_names(&member.subscribed_topic_names));
-        for regex in gone_regexes {
+        for member in members {
+            topics.remove_names(&member.subscribed_topic_names);
+        }
+        for regex in regexes {
             if let Some(resolved) = self.resolved_regexes.get(regex) {
                 topics.remove_regex(&resolved.topics);
             }
@@ -345,12 +347,12 @@ impl ConsumerGroup {
         new: &ConsumerGroupMember,
     ) -> BTreeMap<String, usize> {
         let mut regexes = self.subscribed_regexes.clone();
-        old.regex()
-            .into_iter()
-            .for_each(|regex| decrement(&mut regexes, regex));
-        new.regex()
-            .into_iter()
-            .for_each(|regex| increment(&mut regexes, regex));
+        if let Some(regex) = old.regex() {
+            decrement(&mut regexes, regex);
+        }
+        if let Some(regex) = new.regex() {
+            increment(&mut regexes, regex);
+        }
         regexes
     }
 
@@ -361,12 +363,12 @@ impl ConsumerGroup {
         new: &ConsumerGroupMember,
     ) -> Option<String> {
         let mut assignors = self.server_assignors.clone();
-        old.server_assignor
-            .iter()
-            .for_each(|assignor| decrement(&mut assignors, assignor));
-        new.server_assignor
-            .iter()
-            .for_each(|assignor| increment(&mut assignors, assignor));
+        if let Some(assignor) = &old.server_assignor {
+            decrement(&mut assignors, assignor);
+        }
+        if let Some(assignor) = &new.server_assignor {
+            increment(&mut assignors, assignor);
+        }
         most_requested_assignor(&assignors)
     }
 
@@ -395,13 +397,15 @@ impl ConsumerGroup {
         if self.is_empty() {
             return protocols.next().is_some();
         }
+        // One of the protocols must be supported by all classic members.
         protocols.any(|name| {
             self.classic_protocols.get(name).copied().unwrap_or(0) == self.classic_members
         })
     }
 
+    /// Returns whether another member still owns one of the member's target partitions.
     fn waits_for_unreleased_partition(&self, member: &ConsumerGroupMember) -> bool {
-        let has = |topic: &Uuid, partition: &i32| {
+        let is_assigned = |topic: &Uuid, partition: &i32| {
             member
                 .assigned_partitions
                 .get(topic)
@@ -411,7 +415,8 @@ impl ConsumerGroup {
         member.state == MemberState::UnreleasedPartitions
             && target.into_iter().flatten().any(|(topic, partitions)| {
                 partitions.iter().any(|partition| {
-                    !has(topic, partition) && self.partition_epoch(*topic, *partition).is_some()
+                    !is_assigned(topic, partition)
+                        && self.partition_epoch(*topic, *partition).is_some()
                 })
             })
     }
@@ -447,11 +452,11 @@ fn consumer_subscription_type(
     let Some(&subscribers) = regexes.values().next() else {
         return subscription_type(topics, members);
     };
-    let same = subscribers == members
+    let all_use_one_regex = subscribers == members
         && topics
             .counts()
             .all(|count| count.by_regex == 1 && count.by_name == 0);
-    if same {
+    if all_use_one_regex {
         SubscriptionType::Homogeneous
     } else {
         SubscriptionType::Heterogeneous

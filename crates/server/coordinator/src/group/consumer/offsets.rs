@@ -27,7 +27,7 @@ pub enum CommitPermission {
 
 impl CommitPermission {
     pub fn check(&self, topic: &str, topic_id: Uuid, partition: i32) -> Result<(), ErrorCode> {
-        let (since, member_epoch, error) = match self {
+        let (assignment_epoch, member_epoch, error) = match self {
             CommitPermission::Everything => return Ok(()),
             CommitPermission::SinceEpoch {
                 member,
@@ -41,15 +41,15 @@ impl CommitPermission {
                 since,
                 member_epoch,
             } => {
-                let since = since
+                let assignment_epoch = since
                     .get(topic)
                     .and_then(|partitions| partitions.get(&partition))
                     .copied();
-                (since, member_epoch, ErrorCode::StaleMemberEpoch)
+                (assignment_epoch, member_epoch, ErrorCode::StaleMemberEpoch)
             }
         };
 
-        if since.is_some_and(|since| *member_epoch >= since) {
+        if assignment_epoch.is_some_and(|epoch| *member_epoch >= epoch) {
             Ok(())
         } else {
             Err(error)
@@ -110,10 +110,12 @@ impl ConsumerGroup {
         member_id: Option<&str>,
         member_epoch: i32,
     ) -> Result<(), ErrorCode> {
-        let member_id = match member_id {
-            None if member_epoch < 0 => return Ok(()),
-            other => other.unwrap_or(""),
-        };
+        // Admin clients send neither a member id nor an epoch.
+        if member_id.is_none() && member_epoch < 0 {
+            return Ok(());
+        }
+
+        let member_id = member_id.unwrap_or("");
         let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
         if member.member_epoch == member_epoch {
             Ok(())

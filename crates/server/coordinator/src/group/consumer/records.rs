@@ -221,37 +221,28 @@ pub(in crate::group) fn group_tombstones(
     records: &mut Vec<GroupRecord>,
 ) {
     let group_id = group.group_id();
-    let now_called = |id: &'_ str| match replaced {
+    let current_id = |id: &'_ str| match replaced {
         Some((old, new)) if old == id => new.to_owned(),
         _ => id.to_owned(),
     };
     let members: Vec<String> = group
         .members()
-        .map(|member| now_called(&member.member_id))
+        .map(|member| current_id(&member.member_id))
         .collect();
-    records.extend(
-        members
-            .iter()
-            .map(|id| current_assignment_tombstone(group_id, id)),
-    );
-    records.extend(
-        members
-            .iter()
-            .map(|id| target_assignment_tombstone(group_id, id)),
-    );
 
+    for id in &members {
+        records.push(current_assignment_tombstone(group_id, id));
+    }
+    for id in &members {
+        records.push(target_assignment_tombstone(group_id, id));
+    }
     records.push(target_assignment_metadata_tombstone(group_id));
-    records.extend(
-        members
-            .iter()
-            .map(|id| member_metadata_tombstone(group_id, id)),
-    );
-    records.extend(
-        group
-            .resolved_regexes
-            .keys()
-            .map(|regex| regular_expression_tombstone(group_id, regex)),
-    );
+    for id in &members {
+        records.push(member_metadata_tombstone(group_id, id));
+    }
+    for regex in group.resolved_regexes.keys() {
+        records.push(regular_expression_tombstone(group_id, regex));
+    }
     records.push(partition_metadata_tombstone(group_id));
     records.push(group_epoch_tombstone(group_id));
 }
@@ -260,32 +251,27 @@ pub(in crate::group) fn group_tombstones(
 pub(super) fn add_group_records(group: &ConsumerGroup, records: &mut Vec<GroupRecord>) {
     let group_id = group.group_id();
     let common = group.common();
-    records.extend(
-        group
-            .members()
-            .map(|member| member_metadata(group_id, member)),
-    );
+
+    for member in group.members() {
+        records.push(member_metadata(group_id, member));
+    }
     records.push(group_epoch(
         group_id,
         common.group_epoch(),
         common.metadata_hash(),
     ));
-    records.extend(group.members().map(|member| {
-        target_assignment(
-            group_id,
-            &member.member_id,
-            &common.target_assignment(&member.member_id),
-        )
-    }));
 
+    for member in group.members() {
+        let target = common.target_assignment(&member.member_id);
+        records.push(target_assignment(group_id, &member.member_id, &target));
+    }
     records.push(target_assignment_metadata(
         group_id,
         common.assignment_epoch(),
         common.assignment_timestamp_ms,
     ));
-    records.extend(
-        group
-            .members()
-            .map(|member| current_assignment(group_id, member)),
-    );
+
+    for member in group.members() {
+        records.push(current_assignment(group_id, member));
+    }
 }

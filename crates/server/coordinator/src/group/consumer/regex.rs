@@ -67,46 +67,48 @@ fn compile(regex: &str) -> Result<regex::Regex, regex::Error> {
 
 fn validate_regex(regex: &str) -> Result<(), GroupError> {
     // Compile the bare regex first: the parentheses that `compile` adds could hide a syntax error.
-    let alone = regex::RegexBuilder::new(regex)
+    let bare = regex::RegexBuilder::new(regex)
         .size_limit(SIZE_LIMIT_BYTES)
         .build();
-    alone
-        .and_then(|_| compile(regex))
-        .map(drop)
-        .map_err(|error| {
-            let reason = match &error {
-                regex::Error::Syntax(text) => text
-                    .lines()
-                    .last()
-                    .unwrap_or("")
-                    .trim_start_matches("error: ")
-                    .to_owned(),
-                other => other.to_string(),
-            };
+    let Err(error) = bare.and_then(|_| compile(regex)) else {
+        return Ok(());
+    };
 
-            GroupError::new(
-                ErrorCode::InvalidRegularExpression,
-                format!(
-                    "SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}."
-                ),
-            )
-        })
+    let reason = match &error {
+        // A syntax error has several lines that quote the regex. The last one has the reason.
+        regex::Error::Syntax(text) => {
+            let last_line = text.lines().last().unwrap_or("");
+            last_line.trim_start_matches("error: ").to_owned()
+        }
+        other => other.to_string(),
+    };
+    let message =
+        format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}.");
+    Err(GroupError::new(
+        ErrorCode::InvalidRegularExpression,
+        message,
+    ))
 }
 
 /// Matches the regexes against all topic names. Can be slow.
 pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, ResolvedRegex> {
-    let resolved = |regex: &String| {
+    let resolve = |regex: &String| {
         let topics = match compile(regex) {
             Ok(compiled) => resolution
                 .image
                 .topics
                 .iter()
-                .filter(|t| compiled.is_match(&t.name))
-                .map(|t| t.name.clone())
+                .filter(|topic| compiled.is_match(&topic.name))
+                .map(|topic| topic.name.clone())
                 .collect(),
             // Another broker version may have accepted and stored this regex.
             Err(error) => {
-                tracing::error!(group = resolution.group_id, regex, %error, "cannot compile the subscription regex; it matches no topics");
+                tracing::error!(
+                    group = resolution.group_id,
+                    regex,
+                    %error,
+                    "cannot compile the subscription regex; it matches no topics"
+                );
                 BTreeSet::new()
             }
         };
@@ -119,7 +121,7 @@ pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, Resolve
         (regex.clone(), resolved)
     };
 
-    resolution.regexes.iter().map(resolved).collect_map()
+    resolution.regexes.iter().map(resolve).collect_map()
 }
 
 impl GroupShard {
@@ -135,24 +137,23 @@ impl GroupShard {
         group: &ConsumerGroup,
         old: &ConsumerGroupMember,
         new: &ConsumerGroupMember,
-        effects: &mut Vec<GroupRecord>,
+        records: &mut Vec<GroupRecord>,
     ) -> Result<RegexUpdate, GroupError> {
         let group_id = group.group_id();
         let mut update = RegexUpdate::Unchanged;
-        let mut due = false;
+        let mut has_new_regex = false;
         if old.subscribed_topic_regex != new.subscribed_topic_regex {
             update = RegexUpdate::Updated;
-            if let Some(regex) = old
-                .regex()
-                .filter(|regex| group.regex_subscribers(regex) == 1)
+            if let Some(regex) = old.regex()
+                && group.regex_subscribers(regex) == 1
             {
-                effects.push(records::regular_expression_tombstone(group_id, regex));
+                records.push(records::regular_expression_tombstone(group_id, regex));
             }
 
             match new.regex() {
                 Some(regex) if group.regex_subscribers(regex) == 0 => {
                     validate_regex(regex)?;
-                    due = true;
+                    has_new_regex = true;
                 }
                 Some(regex) if group.resolved_regexes.contains_key(regex) => {
                     update = RegexUpdate::UpdatedAndResolved
@@ -163,7 +164,8 @@ impl GroupShard {
             }
         }
 
-        if (!due && group.subscribed_regexes.is_empty()) || self.resolving.contains(group_id) {
+        let uses_regexes = has_new_regex || !group.subscribed_regexes.is_empty();
+        if !uses_regexes || self.resolving.contains(group_id) {
             return Ok(update);
         }
 
@@ -178,13 +180,14 @@ impl GroupShard {
             .into_keys()
             .collect_set();
         let refresh_interval_ms = self.config.consumer_regex_refresh_interval_ms;
-        due |= regexes.len() != group.resolved_regexes.len()
-            || last.map_or(0, |last| last.version) < self.topics.last_version_with_new_topics()
-            || last.is_none_or(|last| {
-                now.is_past(last.timestamp_ms, refresh_interval_ms.saturating_add(1))
-            });
+        let has_unresolved = has_new_regex || regexes.len() != group.resolved_regexes.len();
+        let has_new_topics =
+            last.map_or(0, |last| last.version) < self.topics.last_version_with_new_topics();
+        let has_expired = last.is_none_or(|last| {
+            now.is_past(last.timestamp_ms, refresh_interval_ms.saturating_add(1))
+        });
 
-        if due && !regexes.is_empty() {
+        if (has_unresolved || has_new_topics || has_expired) && !regexes.is_empty() {
             self.resolving.insert(group_id.to_owned());
             self.requested_resolutions.push(RegexResolution {
                 group_id: group_id.to_owned(),
@@ -205,18 +208,15 @@ impl GroupShard {
         resolved: Option<BTreeMap<String, ResolvedRegex>>,
     ) -> Effects {
         self.resolving.remove(group_id);
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
+        let mut effects = Effects::replaying(Vec::new());
         let Some(resolved) = resolved else {
             return effects;
         };
-        let Ok(mut held) = self.detach_group(group_id) else {
+        let Ok(mut detached) = self.detach_group(group_id) else {
             return effects;
         };
 
-        let group = &mut held.group;
+        let group = &mut detached.group;
         let mut topics: SubscribedTopics = group.common.subscribed_topics().clone();
         let mut changed = false;
         for (regex, resolved) in &resolved {
@@ -244,7 +244,7 @@ impl GroupShard {
             group.common.metadata_refreshed(now.wall_ms, group_epoch);
         }
 
-        self.release(now, held, true, &mut effects);
+        self.reattach_group(now, detached, true, &mut effects);
         effects
     }
 }

@@ -8,9 +8,7 @@ use std::collections::BTreeSet;
 
 use ottla_wire::internal::Collect;
 
-use super::{
-    ConsumerGroup, ConsumerGroupMember, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, ResolvedRegex,
-};
+use super::{ConsumerGroup, LEAVE_GROUP_MEMBER_EPOCH, PartitionEpochs, ResolvedRegex};
 use crate::group::modern::TopicPartitions;
 use crate::group::records::GroupRecord;
 use crate::group::{Group, GroupShard, GroupType, empty_since};
@@ -18,7 +16,7 @@ use crate::group::{Group, GroupShard, GroupType, empty_since};
 impl GroupShard {
     /// Applies a record of a consumer group, and ignores other records.
     pub(in crate::group) fn replay_consumer_group(&mut self, record: GroupRecord) {
-        let (group_id, creates) = match &record {
+        let (group_id, has_value) = match &record {
             GroupRecord::ConsumerGroupMetadata(key, value) => {
                 (key.group_id.clone(), value.is_some())
             }
@@ -43,17 +41,17 @@ impl GroupShard {
             _ => return,
         };
 
-        let new = |id: &str| Group::Consumer(Box::new(ConsumerGroup::new(id)));
+        let new_group = |id: &str| Group::Consumer(Box::new(ConsumerGroup::new(id)));
         let Some(Group::Consumer(group)) =
-            self.persisted_group(&group_id, GroupType::Consumer, creates, new)
+            self.persisted_group(&group_id, GroupType::Consumer, has_value, new_group)
         else {
             return;
         };
 
         if matches!(record, GroupRecord::ConsumerGroupMetadata(_, None)) {
-            let old = topic_names(group);
+            let old_topics = topic_names(group);
             self.groups.remove(&group_id);
-            self.subscriptions_changed(&group_id, &old, &BTreeSet::new());
+            self.subscriptions_changed(&group_id, &old_topics, &BTreeSet::new());
             return;
         }
 
@@ -62,7 +60,7 @@ impl GroupShard {
             GroupRecord::ConsumerGroupMemberMetadata(..)
                 | GroupRecord::ConsumerGroupRegularExpression(..)
         );
-        let old = if changes_topics {
+        let old_topics = if changes_topics {
             topic_names(group)
         } else {
             BTreeSet::new()
@@ -70,8 +68,8 @@ impl GroupShard {
         group.replay(record);
 
         if changes_topics {
-            let new = topic_names(group);
-            self.subscriptions_changed(&group_id, &old, &new);
+            let new_topics = topic_names(group);
+            self.subscriptions_changed(&group_id, &old_topics, &new_topics);
         }
     }
 }
@@ -96,10 +94,7 @@ impl ConsumerGroup {
                 self.has_subscription_metadata_record = value.is_some()
             }
             GroupRecord::ConsumerGroupMemberMetadata(key, Some(value)) => {
-                let mut member = self
-                    .member(&key.member_id)
-                    .cloned()
-                    .unwrap_or_else(|| ConsumerGroupMember::new(&key.member_id));
+                let mut member = self.member_or_new(&key.member_id);
                 member.update_metadata(value);
                 self.put_member(member);
             }
@@ -127,10 +122,7 @@ impl ConsumerGroup {
                 self.common.remove_target_assignment(&key.member_id)
             }
             GroupRecord::ConsumerGroupCurrentMemberAssignment(key, Some(value)) => {
-                let mut member = self
-                    .member(&key.member_id)
-                    .cloned()
-                    .unwrap_or_else(|| ConsumerGroupMember::new(&key.member_id));
+                let mut member = self.member_or_new(&key.member_id);
                 member.update_assignment(value);
                 self.put_member(member);
             }

@@ -165,9 +165,10 @@ pub enum SubscriptionType {
 
 /// Returns the subscription type of members that subscribe by name only.
 pub fn subscription_type(topics: &SubscribedTopics, members: usize) -> SubscriptionType {
-    match topics.counts().all(|count| count.by_name == members) {
-        true => SubscriptionType::Homogeneous,
-        false => SubscriptionType::Heterogeneous,
+    if topics.counts().all(|count| count.by_name == members) {
+        SubscriptionType::Homogeneous
+    } else {
+        SubscriptionType::Heterogeneous
     }
 }
 

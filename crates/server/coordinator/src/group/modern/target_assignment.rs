@@ -38,20 +38,17 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
         &self,
         topics_of: impl Fn(&M) -> Cow<'_, BTreeSet<String>>,
     ) -> Result<ComputedAssignment, PartitionAssignorError> {
+        // Most members have the same subscription, so each one is resolved to ids only once.
         let mut resolved: BTreeMap<BTreeSet<String>, Arc<BTreeSet<Uuid>>> = BTreeMap::new();
         let mut spec = |member: &M, assignment: TopicPartitions| {
-            let ids = |names: &BTreeSet<String>| {
-                names
-                    .iter()
-                    .filter_map(|name| Some(self.image.topics.topic(name)?.id))
-                    .collect()
-            };
             let names = topics_of(member);
-
             let subscribed_topics = match resolved.get(names.as_ref()) {
                 Some(ids) => Arc::clone(ids),
                 None => {
-                    let ids = Arc::new(ids(&names));
+                    let topics = names
+                        .iter()
+                        .filter_map(|name| self.image.topics.topic(name));
+                    let ids = Arc::new(topics.map(|topic| topic.id).collect());
                     resolved.insert(names.into_owned(), Arc::clone(&ids));
                     ids
                 }
@@ -67,9 +64,10 @@ impl<M: ModernMember> TargetAssignment<'_, M> {
 
         let mut members = BTreeMap::new();
         for (id, member) in self.group.members() {
-            if self.replaced != Some(id)
-                && self.updated.is_none_or(|updated| updated.member_id() != id)
-            {
+            let is_updated = self
+                .updated
+                .is_some_and(|updated| updated.member_id() == id);
+            if !is_updated && self.replaced != Some(id) {
                 members.insert(id.clone(), spec(member, self.group.target_assignment(id)));
             }
         }

@@ -63,16 +63,13 @@ impl Topics {
             self.last_version_with_new_topics = image.provenance.offset;
         }
         self.image = image;
+
         let mut groups = BTreeSet::new();
         for topic in &delta.changed {
             self.hashes.remove(topic);
-            groups.extend(
-                self.groups_by_topic
-                    .get(topic)
-                    .into_iter()
-                    .flatten()
-                    .cloned(),
-            );
+            if let Some(subscribers) = self.groups_by_topic.get(topic) {
+                groups.extend(subscribers.iter().cloned());
+            }
         }
         groups
     }
@@ -130,6 +127,7 @@ impl Topics {
                 Some(&hash) => hash,
                 None => {
                     let hash = topic_hash(topic, &self.image);
+                    // Only subscribed topics are cached, since the last group evicts the hash.
                     if self.groups_by_topic.contains_key(name) {
                         self.hashes.insert(name.to_owned(), hash);
                     }
@@ -154,6 +152,7 @@ pub fn topic_hash(topic: &TopicImage, image: &MetadataImage) -> i64 {
     bytes.extend_from_slice(&upper.to_le_bytes());
     bytes.extend_from_slice(&lower.to_le_bytes());
     put_string(&mut bytes, &topic.name);
+
     let partitions = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
     bytes.extend_from_slice(&partitions.to_le_bytes());
     for partition in 0..partitions {
@@ -176,7 +175,7 @@ pub fn partition_racks<'a>(
 ) -> Vec<&'a str> {
     let replicas = topic
         .partition(partition)
-        .map(|p| p.replicas.as_slice())
+        .map(|partition| partition.replicas.as_slice())
         .unwrap_or_default();
     replicas
         .iter()

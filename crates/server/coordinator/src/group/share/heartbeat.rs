@@ -36,12 +36,9 @@ pub fn validate_share_group_heartbeat(
         return invalid("RackId can't be empty.");
     }
 
+    let topics = request.subscribed_topic_names.as_ref();
     match request.member_epoch {
-        0 if request
-            .subscribed_topic_names
-            .as_ref()
-            .is_none_or(Vec::is_empty) =>
-        {
+        0 if topics.is_none_or(Vec::is_empty) => {
             invalid("SubscribedTopicNames must be set in first request.")
         }
         epoch if epoch < LEAVE_GROUP_MEMBER_EPOCH => invalid("MemberEpoch is invalid."),
@@ -51,6 +48,15 @@ pub fn validate_share_group_heartbeat(
 
 /// The heartbeat response, and the state initialization to send to the share coordinator, if any.
 type HeartbeatResult = (ShareGroupHeartbeatResponse, Option<StateInitialization>);
+
+/// The state of a group after a member's update, before the member's own assignment changes.
+struct GroupUpdate {
+    group_epoch: i32,
+    has_new_epoch: bool,
+    subscription_type: SubscriptionType,
+    /// The topics that any member subscribes to.
+    topics: Vec<String>,
+}
 
 impl GroupShard {
     /// Handles a ShareGroupHeartbeat that has passed [`validate_share_group_heartbeat`].
@@ -92,6 +98,7 @@ impl GroupShard {
                 )));
             }
             None if is_joining => {
+                // The shard gets the new group when the heartbeat's records are replayed.
                 let mut group = ShareGroup::new(&group_id);
                 return self.apply_share_heartbeat(now, client, request, &mut group);
             }
@@ -121,18 +128,17 @@ impl GroupShard {
         request: ShareGroupHeartbeatRequest,
         group: &mut ShareGroup,
     ) -> Result<(HeartbeatResult, Effects), GroupError> {
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
+        let mut effects = Effects::replaying(Vec::new());
         let is_joining = request.member_epoch == 0;
         let group_id = request.group_id;
+
         let max_size = self.config.share_max_size;
         if group.common.members().len() >= max_size && group.member(&request.member_id).is_none() {
             let message =
                 format!("The share group has reached its maximum capacity of {max_size} members.");
             return Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message));
         }
+
         let old = match group.member(&request.member_id) {
             Some(member) => member.clone(),
             None if is_joining => ShareGroupMember::new(&request.member_id),
@@ -140,7 +146,7 @@ impl GroupShard {
         };
         check_epoch(&old, request.member_epoch)?;
 
-        let is_full = request.subscribed_topic_names.is_some();
+        let is_full_request = request.subscribed_topic_names.is_some();
         let mut updated = old.clone();
         updated.rack_id = request.rack_id.or(updated.rack_id);
         if let Some(names) = request.subscribed_topic_names {
@@ -153,47 +159,18 @@ impl GroupShard {
                 .records
                 .push(records::member_metadata(&group_id, &updated));
         }
-        let mut bump = updated.subscribed_topic_names != old.subscribed_topic_names;
 
-        let mut group_epoch = group.common.group_epoch();
-        if group.common.assignment_epoch() >= group_epoch {
-            bump |= group.is_initialized_assignment_pending();
-        }
-        let mut topics = Cow::Borrowed(group.common.subscribed_topics());
-        let is_new = group.member(&updated.member_id).is_none();
-        let members = group.common.members().len() + usize::from(is_new);
-        let mut kind = subscription_type(&topics, members);
-        let refresh = bump || group.common.has_metadata_expired(now.wall_ms);
-        if refresh {
-            topics = Cow::Owned(
-                group
-                    .common
-                    .subscribed_topics_after(Some(&old), Some(&updated)),
-            );
-            let hash = self.topics.group_hash(topics.names());
-            kind = subscription_type(&topics, members);
-            bump |= hash != group.common.metadata_hash();
-            if bump {
-                group_epoch += 1;
-                effects
-                    .records
-                    .push(records::group_epoch(&group_id, group_epoch, hash));
-                tracing::info!(
-                    group = group_id,
-                    epoch = group_epoch,
-                    hash,
-                    "group epoch raised"
-                );
-            }
-        }
-        let topics: Vec<String> = topics.names().map(str::to_owned).collect();
-        if refresh {
-            group.common.metadata_refreshed(now.wall_ms, group_epoch);
-        }
-
-        let (target_epoch, target) =
-            self.update_share_target(now, group, group_epoch, &updated, kind, &mut effects)?;
-        let reconciled = self.reconcile_share_member(&updated, target_epoch, &target, bump);
+        let update = self.update_share_group(now, group, &old, &updated, &mut effects);
+        let (target_epoch, target) = self.update_share_target(
+            now,
+            group,
+            update.group_epoch,
+            &updated,
+            update.subscription_type,
+            &mut effects,
+        )?;
+        let reconciled =
+            self.reconcile_share_member(&updated, target_epoch, &target, update.has_new_epoch);
         if reconciled != updated {
             effects
                 .records
@@ -201,23 +178,15 @@ impl GroupShard {
         }
 
         let session_timeout_ms = self.share_session_timeout_ms(&group_id);
-        let key = TimerKey::Session {
-            group_id: group_id.clone(),
-            member_id: reconciled.member_id.clone(),
-        };
-        self.timers
-            .schedule(now, key, i64::from(session_timeout_ms), TimerAction::Fence);
+        self.schedule_session(now, &group_id, &reconciled.member_id, session_timeout_ms);
 
-        let initialization = self.initialize_subscribed(
-            now,
-            group,
-            group_epoch,
-            topics.iter().map(String::as_str),
-            &mut effects,
-        );
+        let topics = update.topics.iter().map(String::as_str);
+        let initialization =
+            self.initialize_subscribed(now, group, update.group_epoch, topics, &mut effects);
+
         let has_changed = reconciled.assigned_partitions != old.assigned_partitions;
         let response = ShareGroupHeartbeatResponse {
-            assignment: (is_joining || is_full || has_changed)
+            assignment: (is_joining || is_full_request || has_changed)
                 .then(|| response_assignment(&reconciled.assigned_partitions)),
             member_id: Some(reconciled.member_id),
             member_epoch: reconciled.member_epoch,
@@ -225,6 +194,60 @@ impl GroupShard {
             ..ShareGroupHeartbeatResponse::default()
         };
         Ok(((response, initialization), effects))
+    }
+
+    /// Adds the record of a new group epoch if the group's subscriptions, topics or initialized
+    /// partitions have changed.
+    fn update_share_group(
+        &mut self,
+        now: Now,
+        group: &mut ShareGroup,
+        old: &ShareGroupMember,
+        new: &ShareGroupMember,
+        effects: &mut Effects,
+    ) -> GroupUpdate {
+        let mut group_epoch = group.common.group_epoch();
+        let mut needs_new_epoch = new.subscribed_topic_names != old.subscribed_topic_names;
+        // If a new assignment is due anyway, it will include the initialized partitions.
+        if group.common.assignment_epoch() >= group_epoch {
+            needs_new_epoch |= group.is_initialized_assignment_pending();
+        }
+
+        let mut topics = Cow::Borrowed(group.common.subscribed_topics());
+        let needs_refresh = needs_new_epoch || group.common.has_metadata_expired(now.wall_ms);
+        if needs_refresh {
+            topics = Cow::Owned(group.common.subscribed_topics_after(Some(old), Some(new)));
+            let hash = self.topics.group_hash(topics.names());
+            needs_new_epoch |= hash != group.common.metadata_hash();
+            if needs_new_epoch {
+                group_epoch += 1;
+                effects
+                    .records
+                    .push(records::group_epoch(group.group_id(), group_epoch, hash));
+                tracing::info!(
+                    group = group.group_id(),
+                    epoch = group_epoch,
+                    hash,
+                    "group epoch raised"
+                );
+            }
+        }
+
+        let mut member_count = group.common.members().len();
+        if group.member(&new.member_id).is_none() {
+            member_count += 1;
+        }
+        let update = GroupUpdate {
+            group_epoch,
+            has_new_epoch: needs_new_epoch,
+            subscription_type: subscription_type(&topics, member_count),
+            topics: topics.names().map(str::to_owned).collect(),
+        };
+
+        if needs_refresh {
+            group.common.metadata_refreshed(now.wall_ms, group_epoch);
+        }
+        update
     }
 
     /// Returns the member's target assignment and its epoch, recomputing it if due.
@@ -253,7 +276,7 @@ impl GroupShard {
             .state_partitions()
             .map(super::StatePartitions::initialized_partitions)
             .unwrap_or_default();
-        let computed = TargetAssignment {
+        let input = TargetAssignment {
             group: &group.common,
             assignor: &SimpleAssignor,
             subscription_type,
@@ -262,8 +285,7 @@ impl GroupShard {
             replaced: None,
             assignable: Some(&assignable),
         };
-
-        let computed = computed
+        let mut computed = input
             .compute(|member| Cow::Borrowed(member.subscribed_topic_names()))
             .map_err(|error| {
                 let message = format!(
@@ -278,25 +300,23 @@ impl GroupShard {
             epoch = group_epoch,
             "new target assignment"
         );
-        effects.records.extend(
-            computed
-                .changed
-                .iter()
-                .map(|(id, partitions)| records::target_assignment(group_id, id, partitions)),
-        );
+
+        for (member_id, partitions) in &computed.changed {
+            effects
+                .records
+                .push(records::target_assignment(group_id, member_id, partitions));
+        }
         effects.records.push(records::target_assignment_metadata(
             group_id,
             group_epoch,
             now.wall_ms,
         ));
 
-        let mut all = computed.all;
-        Ok((
-            group_epoch,
-            all.remove(&updated.member_id).unwrap_or_default(),
-        ))
+        let target = computed.all.remove(&updated.member_id).unwrap_or_default();
+        Ok((group_epoch, target))
     }
 
+    /// Moves the member to its target assignment, without the topics that it no longer reads.
     fn reconcile_share_member(
         &self,
         member: &ShareGroupMember,
@@ -307,6 +327,7 @@ impl GroupShard {
         if !has_subscription_changed && member.is_reconciled_to(target_epoch) {
             return member.clone();
         }
+
         let mut next = member.clone();
         if target_epoch != member.member_epoch {
             next.state = MemberState::Stable;
@@ -315,11 +336,12 @@ impl GroupShard {
         } else if !has_subscription_changed {
             return next;
         }
-        let read = self.topics.ids(&member.subscribed_topic_names);
+
+        let subscribed = self.topics.ids(&member.subscribed_topic_names);
         next.assigned_partitions = target
             .iter()
-            .filter(|(id, _)| read.contains(id))
-            .map(|(&id, it)| (id, it.clone()))
+            .filter(|(id, _)| subscribed.contains(id))
+            .map(|(&id, partitions)| (id, partitions.clone()))
             .collect();
         next
     }
@@ -335,15 +357,14 @@ impl GroupShard {
             member = request.member_id,
             "member left"
         );
+
         let response = ShareGroupHeartbeatResponse {
             member_id: Some(request.member_id.clone()),
             member_epoch: request.member_epoch,
             ..ShareGroupHeartbeatResponse::default()
         };
-        Ok((
-            response,
-            self.remove_share_member(&request.group_id, &request.member_id),
-        ))
+        let effects = self.remove_share_member(&request.group_id, &request.member_id);
+        Ok((response, effects))
     }
 
     pub(in crate::group) fn fence_share_member(
@@ -371,17 +392,15 @@ impl GroupShard {
         let Ok(group) = self.share_group(group_id) else {
             return Effects::default();
         };
+
         let topics = group
             .common
             .subscribed_topics_after(group.member(member_id), None);
         let epoch = group.common.group_epoch() + 1;
         let is_last = group.common.members().len() == 1;
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
-        records::remove_member(group_id, member_id, &mut effects.records);
 
+        let mut effects = Effects::replaying(Vec::new());
+        records::remove_member(group_id, member_id, &mut effects.records);
         let hash = self.topics.group_hash(topics.names());
         effects
             .records

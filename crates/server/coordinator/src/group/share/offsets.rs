@@ -15,8 +15,7 @@ use ottla_wire::protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
 };
 
-use super::state_partitions::single_record_effects;
-use super::{InitTopic, ShareGroup, StateDeletion, StateInitialization, StatePartitions};
+use super::{InitTopic, ShareGroup, StateDeletion, StateInitialization};
 use crate::group::modern::TopicPartitions;
 use crate::group::{Effects, Group, GroupError, GroupShard};
 use crate::timers::Now;
@@ -26,6 +25,16 @@ use crate::timers::Now;
 pub struct OffsetDeletion {
     pub deletion: Option<StateDeletion>,
     pub errors: Vec<DeleteShareGroupOffsetsResponseTopic>,
+}
+
+fn check_is_empty(group: &ShareGroup) -> Result<(), GroupError> {
+    if group.is_empty() {
+        return Ok(());
+    }
+    Err(GroupError::new(
+        ErrorCode::NonEmptyGroup,
+        ErrorCode::NonEmptyGroup.message(),
+    ))
 }
 
 fn unknown_partition_response(partition_index: i32) -> AlterShareGroupOffsetsResponsePartition {
@@ -64,13 +73,7 @@ impl GroupShard {
             }
             None => ShareGroup::new(group_id),
         };
-
-        if !group.is_empty() {
-            return Err(GroupError::new(
-                ErrorCode::NonEmptyGroup,
-                ErrorCode::NonEmptyGroup.message(),
-            ));
-        }
+        check_is_empty(&group)?;
 
         let mut initializing: BTreeMap<Uuid, InitTopic> = BTreeMap::new();
         let mut offsets: BTreeMap<(Uuid, i32), i64> = BTreeMap::new();
@@ -91,7 +94,7 @@ impl GroupShard {
             };
 
             response.topic_id = image.id;
-            let known = initializing.entry(image.id).or_insert_with(|| InitTopic {
+            let init_topic = initializing.entry(image.id).or_insert_with(|| InitTopic {
                 name: image.name.clone(),
                 partitions: BTreeSet::new(),
             });
@@ -105,7 +108,7 @@ impl GroupShard {
                     continue;
                 }
 
-                known.partitions.insert(partition_index);
+                init_topic.partitions.insert(partition_index);
                 offsets.insert((image.id, partition_index), partition.start_offset);
                 response
                     .partitions
@@ -118,10 +121,7 @@ impl GroupShard {
             responses.push(response);
         }
 
-        let mut effects = Effects {
-            replay: true,
-            ..Effects::default()
-        };
+        let mut effects = Effects::replaying(Vec::new());
         self.add_initializing(now, &group, &initializing, &mut effects);
 
         let initialization = StateInitialization {
@@ -141,26 +141,16 @@ impl GroupShard {
         request: &DeleteShareGroupOffsetsRequest,
     ) -> Result<(OffsetDeletion, Effects), GroupError> {
         let group = self.share_group(&request.group_id)?;
-        if !group.is_empty() {
-            return Err(GroupError::new(
-                ErrorCode::NonEmptyGroup,
-                ErrorCode::NonEmptyGroup.message(),
-            ));
-        }
+        check_is_empty(group)?;
 
-        let Some(state) = group.state_partitions.clone() else {
+        let Some(mut state) = group.state_partitions.clone() else {
             return Ok((OffsetDeletion::default(), Effects::default()));
         };
-        let StatePartitions {
-            initializing,
-            mut initialized,
-            mut deleting,
-        } = state;
+
         let mut partitions = TopicPartitions::new();
         let mut errors = Vec::new();
-
         for topic in &request.topics {
-            let mut failed = |message: &str| {
+            let mut add_error = |message: &str| {
                 errors.push(DeleteShareGroupOffsetsResponseTopic {
                     topic_name: topic.topic_name.clone(),
                     error_code: ErrorCode::UnknownTopicOrPartition.code(),
@@ -169,27 +159,22 @@ impl GroupShard {
                 });
             };
             let Some(image) = self.topics.topic(&topic.topic_name) else {
-                failed(ErrorCode::UnknownTopicOrPartition.message());
+                add_error(ErrorCode::UnknownTopicOrPartition.message());
                 continue;
             };
 
-            if let Some(known) = initialized.remove(&image.id) {
+            if let Some(known) = state.initialized.remove(&image.id) {
                 partitions.insert(image.id, known.partitions);
-                deleting.insert(image.id);
-            } else if deleting.contains(&image.id) {
+                state.deleting.insert(image.id);
+            } else if state.deleting.contains(&image.id) {
+                // Resume a deletion that was interrupted.
                 partitions.insert(image.id, image.partitions.keys().copied().collect());
             } else {
-                failed("There is no offset information to delete.");
+                add_error("There is no offset information to delete.");
             }
         }
 
-        let state = StatePartitions {
-            initializing,
-            initialized,
-            deleting,
-        };
-        let effects =
-            single_record_effects(self.state_partitions_record(&request.group_id, &state));
+        let effects = self.state_partitions_effects(&request.group_id, &state);
         let deletion = (!partitions.is_empty()).then(|| StateDeletion {
             group_id: request.group_id.clone(),
             partitions,
@@ -211,6 +196,6 @@ impl GroupShard {
             return Effects::default();
         };
         state.deleting.retain(|id| !topics.contains(id));
-        single_record_effects(self.state_partitions_record(group_id, &state))
+        self.state_partitions_effects(group_id, &state)
     }
 }

@@ -3,8 +3,9 @@
 //!
 //! Compaction can leave inconsistent records, so replay ignores them instead of failing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::share_group_state_partition_metadata_value::TopicPartitionsInfo;
 
@@ -15,7 +16,7 @@ use crate::group::{Group, GroupShard, GroupType};
 
 impl GroupShard {
     pub(in crate::group) fn replay_share_group(&mut self, record: GroupRecord) {
-        let (group_id, creates) = match &record {
+        let (group_id, has_value) = match &record {
             GroupRecord::ShareGroupMetadata(key, value) => (key.group_id.clone(), value.is_some()),
             GroupRecord::ShareGroupMemberMetadata(key, value) => {
                 (key.group_id.clone(), value.is_some())
@@ -35,23 +36,23 @@ impl GroupShard {
             _ => return,
         };
 
-        let new = |id: &str| Group::Share(Box::new(ShareGroup::new(id)));
+        let new_group = |id: &str| Group::Share(Box::new(ShareGroup::new(id)));
         let Some(Group::Share(group)) =
-            self.persisted_group(&group_id, GroupType::Share, creates, new)
+            self.persisted_group(&group_id, GroupType::Share, has_value, new_group)
         else {
             return;
         };
 
         if matches!(record, GroupRecord::ShareGroupMetadata(_, None)) {
-            let old = topic_names(group);
+            let old_topics = topic_names(group);
             self.groups.remove(&group_id);
             self.share_initializing.remove(&group_id);
-            self.subscriptions_changed(&group_id, &old, &BTreeSet::new());
+            self.subscriptions_changed(&group_id, &old_topics, &BTreeSet::new());
             return;
         }
 
         let changes_topics = matches!(record, GroupRecord::ShareGroupMemberMetadata(..));
-        let old = if changes_topics {
+        let old_topics = if changes_topics {
             topic_names(group)
         } else {
             BTreeSet::new()
@@ -59,10 +60,21 @@ impl GroupShard {
         group.replay(record);
 
         if changes_topics {
-            let new = topic_names(group);
-            self.subscriptions_changed(&group_id, &old, &new);
+            let new_topics = topic_names(group);
+            self.subscriptions_changed(&group_id, &old_topics, &new_topics);
         }
     }
+}
+
+fn by_topic_id(topics: Vec<TopicPartitionsInfo>) -> BTreeMap<Uuid, InitTopic> {
+    let topics = topics.into_iter().map(|info| {
+        let topic = InitTopic {
+            name: info.topic_name,
+            partitions: info.partitions.into_iter().collect(),
+        };
+        (info.topic_id, topic)
+    });
+    topics.collect()
 }
 
 fn topic_names(group: &ShareGroup) -> BTreeSet<String> {
@@ -129,22 +141,9 @@ impl ShareGroup {
                 self.common.put_member(member);
             }
             GroupRecord::ShareGroupStatePartitionMetadata(_, value) => {
-                let topics = |topics: Vec<TopicPartitionsInfo>| {
-                    let topic = |topic: TopicPartitionsInfo| {
-                        (
-                            topic.topic_id,
-                            InitTopic {
-                                name: topic.topic_name,
-                                partitions: topic.partitions.into_iter().collect(),
-                            },
-                        )
-                    };
-                    topics.into_iter().map(topic).collect()
-                };
-
                 self.state_partitions = value.map(|value| StatePartitions {
-                    initializing: topics(value.initializing_topics),
-                    initialized: topics(value.initialized_topics),
+                    initializing: by_topic_id(value.initializing_topics),
+                    initialized: by_topic_id(value.initialized_topics),
                     deleting: value
                         .deleting_topics
                         .into_iter()

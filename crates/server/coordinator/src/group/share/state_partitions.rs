@@ -57,8 +57,8 @@ fn merge_partitions(mut topics: PartitionsByTopic, added: &PartitionsByTopic) ->
 }
 
 fn subtract_partitions(topics: &PartitionsByTopic, removed: &TopicPartitions) -> PartitionsByTopic {
-    let mut left = topics.clone();
-    left.retain(|id, topic| match removed.get(id) {
+    let mut remaining = topics.clone();
+    remaining.retain(|id, topic| match removed.get(id) {
         Some(removed) => {
             topic
                 .partitions
@@ -67,7 +67,7 @@ fn subtract_partitions(topics: &PartitionsByTopic, removed: &TopicPartitions) ->
         }
         None => true,
     });
-    left
+    remaining
 }
 
 /// A request to the share coordinator to initialize share partitions at these start offsets.
@@ -131,11 +131,10 @@ impl ShareGroup {
                 .copied()
                 .collect()
         };
-        let read = state
+        state
             .initialized
             .iter()
-            .filter(|(_, topic)| self.common.subscribed_topics().contains(&topic.name));
-        read.into_iter()
+            .filter(|(_, topic)| self.common.subscribed_topics().contains(&topic.name))
             .any(|(id, topic)| assigned(id) != topic.partitions)
     }
 }
@@ -147,12 +146,17 @@ impl GroupShard {
             .map_or_else(|| "<UNKNOWN>".to_owned(), |topic| topic.name.clone())
     }
 
-    pub(super) fn state_partitions_record(
+    fn state_partitions_record(&self, group_id: &str, state: &StatePartitions) -> GroupRecord {
+        records::state_partition_metadata(group_id, state, |id| self.topic_name(id))
+    }
+
+    /// Returns the effects that replace a group's share partitions with `state`.
+    pub(super) fn state_partitions_effects(
         &self,
         group_id: &str,
         state: &StatePartitions,
-    ) -> GroupRecord {
-        records::state_partition_metadata(group_id, state, |id| self.topic_name(id))
+    ) -> Effects {
+        Effects::replaying(vec![self.state_partitions_record(group_id, state)])
     }
 
     /// Returns the share partitions of these topics to initialize. Timed-out requests are retried.
@@ -170,14 +174,14 @@ impl GroupShard {
             .share_initialize_retry_interval_ms
             .max(0)
             .cast_unsigned();
-        let since = self.share_initializing.get(group_id);
-        let is_recent = |id: &Uuid| {
-            since
-                .and_then(|since| since.get(id))
-                .is_some_and(|&since_ms| now.monotonic_ms.saturating_sub(since_ms) < retry_ms)
+        let started_ms = self.share_initializing.get(group_id);
+        let is_in_progress = |id: &Uuid| {
+            started_ms
+                .and_then(|started_ms| started_ms.get(id))
+                .is_some_and(|&start_ms| now.monotonic_ms.saturating_sub(start_ms) < retry_ms)
         };
-        let mut added = PartitionsByTopic::new();
 
+        let mut added = PartitionsByTopic::new();
         for name in topics {
             let Some(topic) = self.topics.topic(name) else {
                 continue;
@@ -187,7 +191,7 @@ impl GroupShard {
             let initialized = state.and_then(|state| state.initialized.get(&topic.id));
             let initializing = state
                 .and_then(|state| state.initializing.get(&topic.id))
-                .filter(|_| is_recent(&topic.id));
+                .filter(|_| is_in_progress(&topic.id));
             let is_known = |partition: &i32| {
                 [initialized, initializing]
                     .into_iter()
@@ -245,6 +249,7 @@ impl GroupShard {
         if added.is_empty() {
             return;
         }
+
         let group_id = group.group_id();
         let mut state = group.state_partitions.clone().unwrap_or_default();
         state.initializing = merge_partitions(state.initializing, added);
@@ -254,11 +259,12 @@ impl GroupShard {
         effects
             .records
             .push(self.state_partitions_record(group_id, &state));
-        let since = self
+
+        let started_ms = self
             .share_initializing
             .entry(group_id.to_owned())
             .or_default();
-        since.extend(added.keys().map(|&id| (id, now.monotonic_ms)));
+        started_ms.extend(added.keys().map(|&id| (id, now.monotonic_ms)));
     }
 
     /// Notes that the share coordinator has initialized these partitions.
@@ -277,20 +283,18 @@ impl GroupShard {
         let added: PartitionsByTopic = partitions
             .iter()
             .map(|(&id, partitions)| {
-                (
-                    id,
-                    InitTopic {
-                        name: self.topic_name(id),
-                        partitions: partitions.clone(),
-                    },
-                )
+                let topic = InitTopic {
+                    name: self.topic_name(id),
+                    partitions: partitions.clone(),
+                };
+                (id, topic)
             })
             .collect_map();
 
         let mut state = group.state_partitions.clone().unwrap_or_default();
         state.initialized = merge_partitions(state.initialized, &added);
         state.initializing = subtract_partitions(&state.initializing, partitions);
-        single_record_effects(self.state_partitions_record(group_id, &state))
+        self.state_partitions_effects(group_id, &state)
     }
 
     /// Records that initializing these share partitions failed. The next heartbeat retries.
@@ -309,11 +313,12 @@ impl GroupShard {
         if state.initializing.is_empty() || partitions.is_empty() {
             return Effects::default();
         }
+
         let state = StatePartitions {
             initializing: subtract_partitions(&state.initializing, partitions),
             ..state.clone()
         };
-        single_record_effects(self.state_partitions_record(group_id, &state))
+        self.state_partitions_effects(group_id, &state)
     }
 
     /// Returns the share state to delete before deleting the group, or `None` if the group has no
@@ -338,22 +343,20 @@ impl GroupShard {
         }
 
         // Resume interrupted deletions. The share coordinator cleans up deleted topics itself.
-        for (&id, topic) in state
-            .deleting
-            .iter()
-            .filter_map(|id| Some((id, self.topics.topic_by_id(*id)?)))
-        {
-            partitions
-                .entry(id)
-                .or_default()
-                .extend(topic.partitions.keys());
+        for &id in &state.deleting {
+            if let Some(topic) = self.topics.topic_by_id(id) {
+                partitions
+                    .entry(id)
+                    .or_default()
+                    .extend(topic.partitions.keys());
+            }
         }
 
         let state = StatePartitions {
             deleting: partitions.keys().copied().collect(),
             ..StatePartitions::default()
         };
-        let effects = single_record_effects(self.state_partitions_record(group_id, &state));
+        let effects = self.state_partitions_effects(group_id, &state);
         let deletion = (!partitions.is_empty()).then(|| StateDeletion {
             group_id: group_id.to_owned(),
             partitions,
@@ -366,25 +369,21 @@ impl GroupShard {
         &self,
         deleted: &BTreeSet<Uuid>,
     ) -> Vec<GroupRecord> {
-        let groups = self.groups().filter_map(|group| match group {
-            Group::Share(group) => Some((group.group_id(), group.state_partitions.as_ref()?)),
-            _ => None,
-        });
-        let left = groups.filter_map(|(group_id, state)| {
-            let mut left = state.clone();
-            left.initializing.retain(|id, _| !deleted.contains(id));
-            left.initialized.retain(|id, _| !deleted.contains(id));
-            left.deleting.retain(|id| !deleted.contains(id));
-            (left != *state).then(|| self.state_partitions_record(group_id, &left))
-        });
-        left.collect()
-    }
-}
+        let mut records = Vec::new();
+        for group in self.groups() {
+            let Group::Share(group) = group else { continue };
+            let Some(state) = &group.state_partitions else {
+                continue;
+            };
 
-pub(super) fn single_record_effects(record: GroupRecord) -> Effects {
-    Effects {
-        records: vec![record],
-        replay: true,
-        ..Effects::default()
+            let mut remaining = state.clone();
+            remaining.initializing.retain(|id, _| !deleted.contains(id));
+            remaining.initialized.retain(|id, _| !deleted.contains(id));
+            remaining.deleting.retain(|id| !deleted.contains(id));
+            if remaining != *state {
+                records.push(self.state_partitions_record(group.group_id(), &remaining));
+            }
+        }
+        records
     }
 }

@@ -185,7 +185,7 @@ fn assignment(response: &ShareGroupHeartbeatResponse) -> TopicPartitions {
     let topics = response
         .assignment
         .as_ref()
-        .map(|it| it.topic_partitions.as_slice())
+        .map(|assignment| assignment.topic_partitions.as_slice())
         .unwrap_or_default();
     topics
         .iter()
@@ -203,24 +203,24 @@ fn code(response: &ShareGroupHeartbeatResponse) -> ErrorCode {
 
 #[test]
 fn partitions_are_assigned_once_their_states_are_initialized() {
-    let mut it = Fixture::new();
-    let (response, initialization) = it.send_heartbeat("a", 0, Some(&["t"]));
+    let mut fixture = Fixture::new();
+    let (response, initialization) = fixture.send_heartbeat("a", 0, Some(&["t"]));
     assert_eq!(
         (response.error_code, assignment(&response)),
         (0, TopicPartitions::new())
     );
     let initialization = initialization.expect("an initialization");
     assert_eq!(initialization.partitions, [(T, 0, -1), (T, 1, -1)]);
-    let (_, again) = it.send_heartbeat("a", response.member_epoch, None);
+    let (_, again) = fixture.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(again, None, "it is on its way");
 
-    let effects = it
+    let effects = fixture
         .shard
         .share_state_initialized("g", &partitions(T, &[0, 1]));
-    it.apply(effects);
-    let (response, _) = it.send_heartbeat("a", response.member_epoch, None);
+    fixture.apply(effects);
+    let (response, _) = fixture.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(assignment(&response), partitions(T, &[0, 1]));
-    let state = it.group().state_partitions().expect("states");
+    let state = fixture.group().state_partitions().expect("states");
     assert_eq!(
         (state.initializing.len(), state.initialized_partitions()),
         (0, partitions(T, &[0, 1]))
@@ -229,44 +229,44 @@ fn partitions_are_assigned_once_their_states_are_initialized() {
 
 #[test]
 fn failed_or_lost_initialization_is_retried() {
-    let mut it = Fixture::new();
-    let (response, initialization) = it.send_heartbeat("a", 0, Some(&["t"]));
-    let effects = it
+    let mut fixture = Fixture::new();
+    let (response, initialization) = fixture.send_heartbeat("a", 0, Some(&["t"]));
+    let effects = fixture
         .shard
         .share_state_not_initialized("g", &initialization.expect("one").topic_partitions());
-    it.apply(effects);
-    let (_, again) = it.send_heartbeat("a", response.member_epoch, None);
+    fixture.apply(effects);
+    let (_, again) = fixture.send_heartbeat("a", response.member_epoch, None);
     assert!(again.is_some(), "it failed");
-    it.now_ms += 30_000;
-    let (_, again) = it.send_heartbeat("a", response.member_epoch, None);
+    fixture.now_ms += 30_000;
+    let (_, again) = fixture.send_heartbeat("a", response.member_epoch, None);
     assert!(again.is_some(), "it was lost");
 }
 
 #[test]
 fn members_may_outnumber_partitions() {
-    let mut it = Fixture::new();
-    assert_eq!(it.settle("a", &["u"]).1, partitions(U, &[0]));
-    assert_eq!(it.settle("b", &["u"]).1, partitions(U, &[0]));
-    let (response, _) = it.send_heartbeat("c", 0, Some(&["u"]));
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.settle("a", &["u"]).1, partitions(U, &[0]));
+    assert_eq!(fixture.settle("b", &["u"]).1, partitions(U, &[0]));
+    let (response, _) = fixture.send_heartbeat("c", 0, Some(&["u"]));
     assert_eq!(code(&response), ErrorCode::GroupMaxSizeReached);
 }
 
 #[test]
 fn assignment_follows_subscription() {
-    let mut it = Fixture::new();
-    let (epoch, assigned) = it.settle("a", &["t", "u"]);
+    let mut fixture = Fixture::new();
+    let (epoch, assigned) = fixture.settle("a", &["t", "u"]);
     assert_eq!(assigned.len(), 2);
-    let (response, _) = it.send_heartbeat("a", epoch, Some(&["t"]));
+    let (response, _) = fixture.send_heartbeat("a", epoch, Some(&["t"]));
     assert_eq!(assignment(&response), partitions(T, &[0, 1]));
 }
 
 #[test]
 fn group_state_survives_restart() {
-    let mut it = Fixture::new();
-    it.settle("a", &["t"]);
-    it.settle("b", &["t", "u"]);
-    let restarted = it.restarted();
-    let before = it.group();
+    let mut fixture = Fixture::new();
+    fixture.settle("a", &["t"]);
+    fixture.settle("b", &["t", "u"]);
+    let restarted = fixture.restarted();
+    let before = fixture.group();
     let after = restarted.share_group("g").expect("the group");
     assert_eq!(
         before.members().collect::<Vec<_>>(),
@@ -281,27 +281,27 @@ fn group_state_survives_restart() {
 
 #[test]
 fn wrong_member_epochs_are_fenced() {
-    let mut it = Fixture::new();
-    let (response, _) = it.send_heartbeat("a", 3, None);
+    let mut fixture = Fixture::new();
+    let (response, _) = fixture.send_heartbeat("a", 3, None);
     assert_eq!(code(&response), ErrorCode::GroupIdNotFound);
-    let (epoch, _) = it.settle("a", &["t"]);
-    let (response, _) = it.send_heartbeat("a", epoch + 1, None);
+    let (epoch, _) = fixture.settle("a", &["t"]);
+    let (response, _) = fixture.send_heartbeat("a", epoch + 1, None);
     assert_eq!(code(&response), ErrorCode::FencedMemberEpoch);
-    let (response, _) = it.send_heartbeat("stranger", epoch, None);
+    let (response, _) = fixture.send_heartbeat("stranger", epoch, None);
     assert_eq!(code(&response), ErrorCode::UnknownMemberId);
 }
 
 #[test]
 fn a_member_leaves_or_is_fenced_when_it_is_silent() {
-    let mut it = Fixture::new();
-    it.settle("a", &["t"]);
-    it.settle("b", &["t"]);
-    let (response, _) = it.send_heartbeat("a", -1, None);
+    let mut fixture = Fixture::new();
+    fixture.settle("a", &["t"]);
+    fixture.settle("b", &["t"]);
+    let (response, _) = fixture.send_heartbeat("a", -1, None);
     assert_eq!((response.error_code, response.member_epoch), (0, -1));
-    assert_eq!(it.group().members().count(), 1);
-    it.advance(60_000);
-    assert_eq!(it.group().state_name(), "Empty");
-    let effects = it.shard.expire_offsets(it.now());
+    assert_eq!(fixture.group().members().count(), 1);
+    fixture.advance(60_000);
+    assert_eq!(fixture.group().state_name(), "Empty");
+    let effects = fixture.shard.expire_offsets(fixture.now());
     assert!(
         effects.records.is_empty(),
         "a share group stays until it is deleted"
@@ -310,8 +310,8 @@ fn a_member_leaves_or_is_fenced_when_it_is_silent() {
 
 #[test]
 fn a_member_whose_leave_cannot_be_written_still_expires() {
-    let mut it = Fixture::new();
-    it.settle("a", &["t"]);
+    let mut fixture = Fixture::new();
+    fixture.settle("a", &["t"]);
     let client = ClientContext {
         client_id: "c".to_owned(),
         client_host: "/127.0.0.1".to_owned(),
@@ -323,10 +323,12 @@ fn a_member_whose_leave_cannot_be_written_still_expires() {
         member_epoch: -1,
         ..Default::default()
     };
-    let (_, unwritten) = it.shard.share_group_heartbeat(it.now(), &client, leave);
+    let (_, unwritten) = fixture
+        .shard
+        .share_group_heartbeat(fixture.now(), &client, leave);
     assert!(!unwritten.records.is_empty());
-    it.advance(60_000);
-    assert_eq!(it.group().state_name(), "Empty");
+    fixture.advance(60_000);
+    assert_eq!(fixture.group().state_name(), "Empty");
 }
 
 #[test]
@@ -374,27 +376,30 @@ fn alter_offsets_request(
 
 #[test]
 fn offsets_can_be_altered_only_in_an_empty_group() {
-    let mut it = Fixture::new();
-    it.settle("a", &["t"]);
-    let refused = it
+    let mut fixture = Fixture::new();
+    fixture.settle("a", &["t"]);
+    let refused = fixture
         .shard
-        .alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5))
+        .alter_share_group_offsets(fixture.now(), &alter_offsets_request("t", 0, 5))
         .expect_err("a member");
     assert_eq!(refused.error, ErrorCode::NonEmptyGroup);
 
-    it.send_heartbeat("a", -1, None);
-    let ((responses, initialization), effects) = it
+    fixture.send_heartbeat("a", -1, None);
+    let ((responses, initialization), effects) = fixture
         .shard
-        .alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5))
+        .alter_share_group_offsets(fixture.now(), &alter_offsets_request("t", 0, 5))
         .expect("altered");
-    it.apply(effects);
+    fixture.apply(effects);
     assert_eq!(responses[0].partitions[0].error_code, 0);
     assert_eq!(initialization.partitions, [(T, 0, 5)]);
-    assert_eq!(initialization.state_epoch, it.group().common.group_epoch());
+    assert_eq!(
+        initialization.state_epoch,
+        fixture.group().common.group_epoch()
+    );
 
-    let ((responses, initialization), _) = it
+    let ((responses, initialization), _) = fixture
         .shard
-        .alter_share_group_offsets(it.now(), &alter_offsets_request("t", 9, 5))
+        .alter_share_group_offsets(fixture.now(), &alter_offsets_request("t", 9, 5))
         .expect("answered");
     assert_eq!(
         responses[0].partitions[0].error_code,
@@ -405,15 +410,16 @@ fn offsets_can_be_altered_only_in_an_empty_group() {
 
 #[test]
 fn setting_offsets_creates_the_group() {
-    let mut it = Fixture::new();
-    let (_, effects) = it
+    let mut fixture = Fixture::new();
+    let (_, effects) = fixture
         .shard
-        .alter_share_group_offsets(it.now(), &alter_offsets_request("u", 0, 7))
+        .alter_share_group_offsets(fixture.now(), &alter_offsets_request("u", 0, 7))
         .expect("altered");
-    it.apply(effects);
-    assert_eq!(it.group().state_name(), "Empty");
+    fixture.apply(effects);
+    assert_eq!(fixture.group().state_name(), "Empty");
     assert!(
-        it.group()
+        fixture
+            .group()
             .state_partitions()
             .expect("states")
             .initializing
@@ -423,9 +429,9 @@ fn setting_offsets_creates_the_group() {
 
 #[test]
 fn offsets_are_deleted_in_two_steps() {
-    let mut it = Fixture::new();
-    it.settle("a", &["t"]);
-    it.send_heartbeat("a", -1, None);
+    let mut fixture = Fixture::new();
+    fixture.settle("a", &["t"]);
+    fixture.send_heartbeat("a", -1, None);
     let topics = ["t", "u", "gone"].map(|name| DeleteShareGroupOffsetsRequestTopic {
         topic_name: name.to_owned(),
         ..Default::default()
@@ -435,11 +441,11 @@ fn offsets_are_deleted_in_two_steps() {
         topics: topics.to_vec(),
         ..Default::default()
     };
-    let (begun, effects) = it
+    let (begun, effects) = fixture
         .shard
         .begin_share_offset_deletion(&request)
         .expect("begun");
-    it.apply(effects);
+    fixture.apply(effects);
     assert_eq!(
         begun.deletion.expect("something to forget").partitions,
         partitions(T, &[0, 1])
@@ -454,44 +460,47 @@ fn offsets_are_deleted_in_two_steps() {
     );
 
     assert_eq!(
-        it.group().state_partitions().expect("states").deleting,
+        fixture.group().state_partitions().expect("states").deleting,
         BTreeSet::from([T])
     );
 
-    let effects = it
+    let effects = fixture
         .shard
         .complete_share_offset_deletion("g", &BTreeSet::from([T]));
-    it.apply(effects);
+    fixture.apply(effects);
     assert_eq!(
-        *it.group().state_partitions().expect("states"),
+        *fixture.group().state_partitions().expect("states"),
         StatePartitions::default()
     );
 }
 
 #[test]
 fn a_group_is_deleted_with_its_states() {
-    let mut it = Fixture::new();
-    it.settle("a", &["t"]);
+    let mut fixture = Fixture::new();
+    fixture.settle("a", &["t"]);
     assert_eq!(
-        it.shard.begin_share_group_deletion("g").err(),
+        fixture.shard.begin_share_group_deletion("g").err(),
         Some(ErrorCode::NonEmptyGroup)
     );
 
-    it.send_heartbeat("a", -1, None);
-    let (deletion, effects) = it.shard.begin_share_group_deletion("g").expect("begun");
-    it.apply(effects);
+    fixture.send_heartbeat("a", -1, None);
+    let (deletion, effects) = fixture
+        .shard
+        .begin_share_group_deletion("g")
+        .expect("begun");
+    fixture.apply(effects);
     assert_eq!(
         deletion.expect("something to forget").partitions,
         partitions(T, &[0, 1])
     );
 
-    let (results, effects) = it.shard.delete_groups(&["g".to_owned()]);
-    it.apply(effects);
+    let (results, effects) = fixture.shard.delete_groups(&["g".to_owned()]);
+    fixture.apply(effects);
     assert_eq!(results[0].error_code, 0);
-    assert!(it.shard.group("g").is_none());
-    assert!(it.restarted().group("g").is_none());
+    assert!(fixture.shard.group("g").is_none());
+    assert!(fixture.restarted().group("g").is_none());
 
-    let (deletion, effects) = it
+    let (deletion, effects) = fixture
         .shard
         .begin_share_group_deletion("other")
         .expect("nothing to do");
@@ -500,12 +509,13 @@ fn a_group_is_deleted_with_its_states() {
 
 #[test]
 fn deleted_topics_are_forgotten() {
-    let mut it = Fixture::new();
-    it.settle("a", &["t", "u"]);
-    let effects = it.shard.on_topics_deleted(&[("t".to_owned(), T)]);
-    it.apply(effects);
+    let mut fixture = Fixture::new();
+    fixture.settle("a", &["t", "u"]);
+    let effects = fixture.shard.on_topics_deleted(&[("t".to_owned(), T)]);
+    fixture.apply(effects);
     assert_eq!(
-        it.group()
+        fixture
+            .group()
             .state_partitions()
             .expect("states")
             .initialized_partitions(),
@@ -515,10 +525,10 @@ fn deleted_topics_are_forgotten() {
 
 #[test]
 fn added_partitions_are_initialized_and_assigned() {
-    let mut it = Fixture::new();
-    let (epoch, _) = it.settle("a", &["u"]);
+    let mut fixture = Fixture::new();
+    let (epoch, _) = fixture.settle("a", &["u"]);
     let image = image(&[("t", T, 2), ("u", U, 3)]);
-    it.shard.on_new_metadata_image(
+    fixture.shard.on_new_metadata_image(
         image,
         &TopicsDelta {
             changed: BTreeSet::from(["u".to_owned()]),
@@ -526,25 +536,25 @@ fn added_partitions_are_initialized_and_assigned() {
         },
     );
 
-    let (response, initialization) = it.send_heartbeat("a", epoch, None);
+    let (response, initialization) = fixture.send_heartbeat("a", epoch, None);
     assert_eq!(
-        initialization.map(|it| it.partitions),
+        initialization.map(|initialization| initialization.partitions),
         Some(vec![(U, 1, 0), (U, 2, 0)])
     );
 
-    let effects = it
+    let effects = fixture
         .shard
         .share_state_initialized("g", &partitions(U, &[1, 2]));
-    it.apply(effects);
-    let (response, _) = it.send_heartbeat("a", response.member_epoch, None);
+    fixture.apply(effects);
+    let (response, _) = fixture.send_heartbeat("a", response.member_epoch, None);
     assert_eq!(assignment(&response), partitions(U, &[0, 1, 2]));
 }
 
 #[test]
 fn describe_omits_deleted_topics() {
-    let mut it = Fixture::new();
-    it.settle("a", &["t"]);
-    let described = it.shard.describe_share_group("g");
+    let mut fixture = Fixture::new();
+    fixture.settle("a", &["t"]);
+    let described = fixture.shard.describe_share_group("g");
     assert_eq!(
         (
             described.group_state.as_str(),
@@ -557,7 +567,7 @@ fn describe_omits_deleted_topics() {
         "t"
     );
     assert_eq!(
-        it.shard.describe_share_group("x").error_code,
+        fixture.shard.describe_share_group("x").error_code,
         ErrorCode::GroupIdNotFound.code()
     );
 }

@@ -15,7 +15,7 @@ use ottla_wire::internal::{Collect, SharedSort};
 
 use super::internal_topics::ConfiguredSubtopology;
 use super::task_offsets::OffsetSums;
-use super::tasks::{TaskId, TaskSets, Tasks, contains, ids};
+use super::tasks::{TaskId, TaskSets, Tasks, contains, ids, insert};
 
 /// The assignor name used in configs and describe responses.
 pub(super) const NAME: &str = "sticky";
@@ -56,9 +56,9 @@ pub(super) fn assign_with_hints(
     standby_replicas: usize,
 ) -> Option<(BTreeMap<String, Tasks>, usize)> {
     let mut assignor = Assignor::new(members, hints, subtopologies, standby_replicas);
-    assignor.assign_active(task_ids(subtopologies, false))?;
+    assignor.assign_active(task_ids(subtopologies, |_| true))?;
     let unplaced = if standby_replicas > 0 {
-        assignor.assign_standby(task_ids(subtopologies, true))
+        assignor.assign_standby(task_ids(subtopologies, ConfiguredSubtopology::is_stateful))
     } else {
         0
     };
@@ -67,11 +67,11 @@ pub(super) fn assign_with_hints(
 
 fn task_ids(
     subtopologies: &BTreeMap<String, ConfiguredSubtopology>,
-    stateful_only: bool,
+    is_wanted: fn(&ConfiguredSubtopology) -> bool,
 ) -> Vec<TaskId> {
     let chosen = subtopologies
         .iter()
-        .filter(|(_, subtopology)| !stateful_only || subtopology.is_stateful());
+        .filter(|(_, subtopology)| is_wanted(subtopology));
     let ids = chosen.flat_map(|(id, subtopology)| {
         (0..subtopology.number_of_tasks).map(|partition| TaskId {
             subtopology_id: id.clone(),
@@ -83,6 +83,12 @@ fn task_ids(
 
 fn partition_sort_key(task: &TaskId) -> (i32, String) {
     (task.partition, task.subtopology_id.clone())
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    Active,
+    Standby,
 }
 
 /// The number of tasks per unit of capacity, compared without rounding.
@@ -199,6 +205,7 @@ struct Assignor {
 /// The state of a task on a member's disk. Standbys sort first, then the newest state.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct LocalTaskState {
+    /// Whether the state is only left on the disk, and not kept current by a standby.
     is_idle: bool,
     offset: Reverse<i64>,
     member: usize,
@@ -235,7 +242,7 @@ impl Assignor {
         let mut process_of: BTreeMap<&str, usize> = BTreeMap::new();
         for (id, spec) in specs {
             let hints = hints.get(id.as_str());
-            let place = assignor.members.len();
+            let index = assignor.members.len();
             let process = *process_of.entry(&spec.process_id).or_insert_with(|| {
                 assignor.processes.push(Process {
                     racks: hints.map(|hints| hints.racks.clone()).unwrap_or_default(),
@@ -243,7 +250,7 @@ impl Assignor {
                 });
                 assignor.processes.len() - 1
             });
-            assignor.processes[process].members.push(place);
+            assignor.processes[process].members.push(index);
             assignor.members.push(Member {
                 id: id.clone(),
                 process,
@@ -253,23 +260,23 @@ impl Assignor {
             });
 
             for task in ids(&spec.previous.active) {
-                assignor.previous_active.insert(task, place);
+                assignor.previous_active.insert(task, index);
             }
 
             assignor.record_local_states(
-                place,
+                index,
                 &spec.previous.standby,
                 hints.and_then(|hints| hints.offsets),
             );
         }
 
-        assignor
-            .copies
-            .values_mut()
-            .for_each(|copies| copies.shared_sort());
+        for copies in assignor.copies.values_mut() {
+            copies.shared_sort();
+        }
         assignor
     }
 
+    /// Records the tasks whose state a member has: its standbys, and others with reported offsets.
     fn record_local_states(
         &mut self,
         member: usize,
@@ -289,10 +296,11 @@ impl Assignor {
         }
 
         for (id, sums) in offsets.into_iter().flatten() {
-            for (&partition, &offset) in sums
-                .iter()
-                .filter(|(partition, _)| !contains(standby, id, **partition))
-            {
+            for (&partition, &offset) in sums {
+                if contains(standby, id, partition) {
+                    continue;
+                }
+
                 let task = TaskId {
                     subtopology_id: id.clone(),
                     partition,
@@ -309,28 +317,30 @@ impl Assignor {
     /// Returns a predicate for the processes eligible for a task's next standby: those without a
     /// copy of it that add the most rack diversity.
     fn standby_filter<'a>(&'a self, task: &'a TaskId) -> impl Fn(&Process) -> bool + 'a {
+        // Without rack tags every process adds zero new racks, so none need be compared.
         let compared = if self.has_racks {
             self.processes.as_slice()
         } else {
             &[]
         };
-        let (holders, free): (Vec<&Process>, Vec<&Process>) = compared
+        let (holders, candidates): (Vec<&Process>, Vec<&Process>) = compared
             .iter()
             .partition(|process| process.assigned.contains(task));
 
+        // Counts the tags in which a process differs from all that already have the task.
         let new_racks = move |process: &Process| {
+            let is_used = |tag: usize, rack| {
+                holders
+                    .iter()
+                    .any(|holder| holder.racks.get(tag) == Some(rack))
+            };
             let racks = process.racks.iter().enumerate();
             racks
-                .filter(|&(tag, rack)| {
-                    rack.is_some()
-                        && holders
-                            .iter()
-                            .all(|holder| holder.racks.get(tag) != Some(rack))
-                })
+                .filter(|&(tag, rack)| rack.is_some() && !is_used(tag, rack))
                 .count()
         };
-        let most = free.into_iter().map(&new_racks).max().unwrap_or(0);
-        move |process| !process.assigned.contains(task) && new_racks(process) == most
+        let max_new_racks = candidates.into_iter().map(&new_racks).max().unwrap_or(0);
+        move |process| !process.assigned.contains(task) && new_racks(process) == max_new_racks
     }
 
     /// Returns a member that has the task's state and may keep it as a standby.
@@ -359,95 +369,93 @@ impl Assignor {
         &self.processes[self.members[member].process]
     }
 
-    fn assign_task(&mut self, member: usize, task: &TaskId, active: bool) {
-        let Member {
-            process,
-            task_count,
-            active: active_tasks,
-            standby,
-            ..
-        } = &mut self.members[member];
+    fn assign_task(&mut self, member: usize, task: &TaskId, role: Role) {
+        let member = &mut self.members[member];
+        let tasks = match role {
+            Role::Active => &mut member.active,
+            Role::Standby => &mut member.standby,
+        };
+        insert(tasks, task.clone());
+        member.task_count += 1;
 
-        let tasks = if active { active_tasks } else { standby };
-        tasks
-            .entry(task.subtopology_id.clone())
-            .or_default()
-            .insert(task.partition);
-        *task_count += 1;
-
-        let count = *task_count;
-        let process = &mut self.processes[*process];
+        let process = &mut self.processes[member.process];
         process.task_count += 1;
         process.assigned.insert(task.clone());
-        if active {
-            self.active_quota.record_task_count(count);
+
+        if role == Role::Active {
+            self.active_quota.record_task_count(member.task_count);
         }
-        self.total_quota.record_task_count(count);
+        self.total_quota.record_task_count(member.task_count);
     }
 
     fn is_below_quota(&self, member: usize, quota: &TaskQuota) -> bool {
         self.members[member].task_count < quota.per_member
     }
 
+    /// Assigns the active tasks. Returns `None` if there are tasks but no members.
     fn assign_active(&mut self, mut tasks: Vec<TaskId>) -> Option<()> {
         // Sort by partition so that each member keeps part of its previously assigned range.
         tasks.shared_sort_by_cached_key(partition_sort_key);
 
+        // A task stays with its previous owner, or else moves to a member that has its state.
         tasks.retain(|task| {
-            let previous = self
-                .previous_active
-                .get(task)
-                .copied()
-                .filter(|&member| self.is_below_quota(member, &self.active_quota));
-            previous
-                .inspect(|&member| self.assign_task(member, task, true))
-                .is_none()
+            let previous_owner = self.previous_active.get(task).copied();
+            !self.try_assign_active(previous_owner, task)
+        });
+        tasks.retain(|task| {
+            let member_with_state = self.least_loaded_with_state(task, &|_| true);
+            !self.try_assign_active(member_with_state, task)
         });
 
-        tasks.retain(|task| {
-            let previous = self
-                .least_loaded_with_state(task, &|_| true)
-                .filter(|&member| self.is_below_quota(member, &self.active_quota));
-            previous
-                .inspect(|&member| self.assign_task(member, task, true))
-                .is_none()
-        });
-
+        // The remaining tasks go to the least loaded processes.
         tasks.shared_sort();
-        let mut queue = self.queue();
+        let mut queue = self.load_queue();
         for task in tasks {
-            let process = queue.processes.first()?.1;
-            self.assign_to_least_loaded(&mut queue, process, &task, true);
+            let &(_, process) = queue.processes.first()?;
+            self.assign_to_least_loaded(&mut queue, process, &task, Role::Active);
         }
 
         Some(())
     }
 
+    /// Assigns an active task to `candidate` if it is below its quota. Returns whether it did.
+    fn try_assign_active(&mut self, candidate: Option<usize>, task: &TaskId) -> bool {
+        match candidate {
+            Some(member) if self.is_below_quota(member, &self.active_quota) => {
+                self.assign_task(member, task, Role::Active);
+                true
+            }
+            _ => false,
+        }
+    }
+
     /// Assigns standby tasks. Returns how many could not be placed.
     fn assign_standby(&mut self, mut tasks: Vec<TaskId>) -> usize {
-        let mut rest: Vec<(TaskId, usize)> = Vec::new();
         tasks.shared_sort_by_cached_key(partition_sort_key);
 
+        // Prefer members that have the task's state, and count the copies that are still missing.
+        let mut remaining: Vec<(TaskId, usize)> = Vec::new();
         for task in tasks.into_iter().rev() {
-            for record_task_count in 0..self.standby_replicas {
+            for placed in 0..self.standby_replicas {
                 let Some(member) = self.sticky_standby(&task) else {
-                    rest.push((task, self.standby_replicas - record_task_count));
+                    remaining.push((task, self.standby_replicas - placed));
                     break;
                 };
-                self.assign_task(member, &task, false);
+                self.assign_task(member, &task, Role::Standby);
             }
         }
 
-        rest.shared_sort();
-        let mut queue = self.queue();
+        // The missing copies go to the least loaded processes.
+        remaining.shared_sort();
+        let mut queue = self.load_queue();
         let mut unplaced = 0;
-        for (task, copies) in rest.into_iter().rev() {
-            for record_task_count in 0..copies {
+        for (task, copies) in remaining.into_iter().rev() {
+            for placed in 0..copies {
                 let Some(process) = self.least_loaded_for_standby(&queue, &task) else {
-                    unplaced += copies - record_task_count;
+                    unplaced += copies - placed;
                     break;
                 };
-                self.assign_to_least_loaded(&mut queue, process, &task, false);
+                self.assign_to_least_loaded(&mut queue, process, &task, Role::Standby);
             }
         }
 
@@ -467,8 +475,9 @@ impl Assignor {
             .map(|copy| copy.member)
             .filter(|&member| allowed(self.process_of(member)));
         members.reduce(|best, member| {
-            let is_lower = self.process_of(member).load() < self.process_of(best).load();
-            if is_lower && self.members[member].task_count < self.members[best].task_count {
+            let has_lower_load = self.process_of(member).load() < self.process_of(best).load();
+            let has_fewer_tasks = self.members[member].task_count < self.members[best].task_count;
+            if has_lower_load && has_fewer_tasks {
                 member
             } else {
                 best
@@ -476,12 +485,12 @@ impl Assignor {
         })
     }
 
-    fn queue(&self) -> LoadQueue {
+    fn load_queue(&self) -> LoadQueue {
         let processes = self
             .processes
             .iter()
             .enumerate()
-            .map(|(place, process)| (process.load(), place))
+            .map(|(index, process)| (process.load(), index))
             .collect();
         LoadQueue {
             processes,
@@ -489,16 +498,18 @@ impl Assignor {
         }
     }
 
+    /// Assigns a task to the least loaded member of `process`, and updates the queue.
     fn assign_to_least_loaded(
         &mut self,
         queue: &mut LoadQueue,
         process: usize,
         task: &TaskId,
-        active: bool,
+        role: Role,
     ) {
         queue
             .processes
             .remove(&(self.processes[process].load(), process));
+
         let members = queue.members.entry(process).or_insert_with(|| {
             let members = self.processes[process].members.iter();
             members
@@ -508,25 +519,24 @@ impl Assignor {
         // Every process has at least one member.
         if let Some((count, member)) = members.pop_first() {
             members.insert((count + 1, member));
-            self.assign_task(member, task, active);
+            self.assign_task(member, task, role);
         }
+
         queue
             .processes
             .insert((self.processes[process].load(), process));
     }
 
     fn assignments(self) -> BTreeMap<String, Tasks> {
-        let tasks = |member: Member| {
-            (
-                member.id,
-                Tasks {
-                    active: member.active,
-                    standby: member.standby,
-                    warmup: TaskSets::new(),
-                },
-            )
-        };
-        self.members.into_iter().map(tasks).collect_map()
+        let assignments = self.members.into_iter().map(|member| {
+            let tasks = Tasks {
+                active: member.active,
+                standby: member.standby,
+                warmup: TaskSets::new(),
+            };
+            (member.id, tasks)
+        });
+        assignments.collect_map()
     }
 }
 
@@ -692,12 +702,12 @@ mod tests {
         topology: &BTreeMap<String, ConfiguredSubtopology>,
         assignment: &BTreeMap<String, Tasks>,
     ) {
-        let mut record_task_count: Vec<TaskId> = assignment
+        let mut placed: Vec<TaskId> = assignment
             .values()
             .flat_map(|tasks| ids(&tasks.active))
             .collect();
-        record_task_count.shared_sort();
-        assert_eq!(record_task_count, task_ids(topology, false));
+        placed.shared_sort();
+        assert_eq!(placed, task_ids(topology, |_| true));
     }
 
     fn no_process_has_a_task_twice(
@@ -766,7 +776,7 @@ mod tests {
                     .map(|member| &member.process_id)
                     .collect::<BTreeSet<_>>()
                     .len();
-                let stateful = task_ids(&topology, true).len();
+                let stateful = task_ids(&topology, ConfiguredSubtopology::is_stateful).len();
                 assert_eq!(
                     unplaced,
                     stateful * replicas.saturating_sub(processes - 1),

@@ -74,6 +74,7 @@ pub fn update_topology_description(
 ) -> Result<(), StreamsError> {
     let group = shard.streams_group_mut(&request.group_id)?;
     group.member(&request.member_id)?;
+
     let sent = request.topology_epoch;
     let current = group.topology().map_or(-1, |topology| topology.epoch);
     if sent != current {
@@ -82,6 +83,7 @@ pub fn update_topology_description(
         );
         return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
     }
+
     group.description.store(request.topology_description)
 }
 
@@ -92,7 +94,9 @@ fn describe(group: &StreamsGroup) -> Result<DescribedGroup, StreamsError> {
         .as_ref()
         .filter(|configured| configured.ready().is_some())
         .map(ConfiguredTopology::describe);
-    let topology = configured.or_else(|| group.topology().map(StreamsTopology::describe));
+    let topology = configured
+        .or_else(|| group.topology().map(StreamsTopology::describe))
+        .ok_or_else(|| StreamsError::unknown("the streams group has no topology"))?;
 
     Ok(DescribedGroup {
         group_id: group.group_id.clone(),
@@ -100,9 +104,7 @@ fn describe(group: &StreamsGroup) -> Result<DescribedGroup, StreamsError> {
         group_epoch: group.group_epoch,
         assignment_epoch: group.assignment_epoch,
         assignor_name: Some(assignor::NAME.to_owned()),
-        topology: Some(
-            topology.ok_or_else(|| StreamsError::unknown("the streams group has no topology"))?,
-        ),
+        topology: Some(topology),
         members: group
             .members()
             .values()

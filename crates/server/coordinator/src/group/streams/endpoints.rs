@@ -13,26 +13,29 @@ use super::StreamsGroup;
 use super::member::StreamsGroupMember;
 use super::tasks::{TaskSets, ids, insert};
 
-/// Returns the endpoints of all members, with `updated` instead of the stored member. `partitions`
-/// returns the number of a topic's partitions.
+/// Returns the endpoints of all members, with `updated` instead of the stored member.
 pub(super) fn partitions_by_endpoint(
     group: &StreamsGroup,
     updated: &StreamsGroupMember,
-    partitions: &dyn Fn(&str) -> Option<i32>,
+    partition_count: &dyn Fn(&str) -> Option<i32>,
 ) -> Vec<EndpointToPartitions> {
     let endpoint = |member: &StreamsGroupMember| {
         let endpoint = member.user_endpoint.as_ref()?;
         // Members run warm-up tasks as standbys.
-        let mut copies = member.assigned.standby.clone();
-        ids(&member.assigned.warmup).for_each(|task| insert(&mut copies, task));
+        let mut standby = member.assigned.standby.clone();
+        ids(&member.assigned.warmup).for_each(|task| insert(&mut standby, task));
         Some(EndpointToPartitions {
             user_endpoint: Endpoint {
                 host: endpoint.host.clone(),
                 port: endpoint.port,
                 ..Default::default()
             },
-            active_partitions: topic_partitions(group, &member.assigned.active_sets(), partitions),
-            standby_partitions: topic_partitions(group, &copies, partitions),
+            active_partitions: topic_partitions(
+                group,
+                &member.assigned.active_sets(),
+                partition_count,
+            ),
+            standby_partitions: topic_partitions(group, &standby, partition_count),
             ..Default::default()
         })
     };
@@ -42,10 +45,11 @@ pub(super) fn partitions_by_endpoint(
         .collect()
 }
 
+/// Returns the existing input partitions of `tasks`, by topic.
 fn topic_partitions(
     group: &StreamsGroup,
     tasks: &TaskSets,
-    partitions: &dyn Fn(&str) -> Option<i32>,
+    partition_count: &dyn Fn(&str) -> Option<i32>,
 ) -> Vec<TopicPartition> {
     let Some(subtopologies) = group
         .configured
@@ -60,12 +64,10 @@ fn topic_partitions(
         let Some(subtopology) = subtopologies.get(id) else {
             continue;
         };
-        for topic in subtopology
-            .source_topics
-            .iter()
-            .chain(subtopology.repartition_source_topics.keys())
-        {
-            let Some(count) = partitions(topic) else {
+
+        let repartition_topics = subtopology.repartition_source_topics.keys();
+        for topic in subtopology.source_topics.iter().chain(repartition_topics) {
+            let Some(count) = partition_count(topic) else {
                 continue;
             };
             let partitions = tasks

@@ -124,21 +124,17 @@ impl StreamsGroup {
     }
 
     pub fn state(&self) -> StreamsGroupState {
+        let topology_epoch = self.topology.as_ref().map(|topology| topology.epoch);
+        let is_reconciled =
+            |member: &StreamsGroupMember| member.is_reconciled_to(self.assignment_epoch);
+
         if self.members.is_empty() {
             StreamsGroupState::Empty
-        } else if self
-            .topology
-            .as_ref()
-            .is_none_or(|topology| topology.epoch != self.validated_topology_epoch)
-        {
+        } else if topology_epoch != Some(self.validated_topology_epoch) {
             StreamsGroupState::NotReady
         } else if self.group_epoch > self.assignment_epoch {
             StreamsGroupState::Assigning
-        } else if self
-            .members
-            .values()
-            .any(|member| !member.is_reconciled_to(self.assignment_epoch))
-        {
+        } else if !self.members.values().all(is_reconciled) {
             StreamsGroupState::Reconciling
         } else {
             StreamsGroupState::Stable
@@ -186,11 +182,8 @@ impl StreamsGroup {
     /// Returns a member's target assignment, or that of the static member which it replaces.
     pub(super) fn target_of(&self, member: &StreamsGroupMember) -> Option<&Tasks> {
         let inherited = || {
-            self.target_assignment.get(
-                &self
-                    .static_member(member.instance_id.as_deref()?)?
-                    .member_id,
-            )
+            let replaced = self.static_member(member.instance_id.as_deref()?)?;
+            self.target_assignment.get(&replaced.member_id)
         };
         self.target_assignment
             .get(&member.member_id)
@@ -247,13 +240,14 @@ impl StreamsGroup {
 
     pub(super) fn update_member(&mut self, member: StreamsGroupMember) {
         let process_id = member.process_id.clone();
-        let tasks = [member.assigned.clone(), member.pending_revocation.clone()];
+        let assigned = member.assigned.clone();
+        let pending_revocation = member.pending_revocation.clone();
+
         if let Some(old) = self.members.insert(member.member_id.clone(), member) {
             self.owners.remove_all(&old);
         }
-        tasks
-            .iter()
-            .for_each(|tasks| self.owners.add(tasks, &process_id));
+        self.owners.add(&assigned, &process_id);
+        self.owners.add(&pending_revocation, &process_id);
     }
 
     pub(super) fn remove_member(&mut self, member_id: &str) {
@@ -294,10 +288,12 @@ impl StreamsGroup {
         is_transactional: bool,
         api_version: i16,
     ) -> Result<CommitPermission, ErrorCode> {
+        // Admin clients and standalone consumers may commit only to an empty group.
         if member_epoch < 0 && self.members.is_empty() {
             return Ok(CommitPermission::Everything);
         }
 
+        // Producers that send no group metadata are fenced by their producer epoch.
         if is_transactional
             && member_epoch == -1
             && member_id.is_empty()
@@ -449,12 +445,9 @@ impl TaskOwners {
 }
 
 fn active_ids(tasks: &AssignedTasks) -> impl Iterator<Item = TaskId> {
-    let ids = |(subtopology, partitions): (_, &BTreeMap<i32, i32>)| {
-        let subtopology: &String = subtopology;
+    tasks.active.iter().flat_map(|(subtopology, partitions)| {
         partitions
             .keys()
             .map(|&partition| task_id(subtopology, partition))
-            .collect::<Vec<_>>()
-    };
-    tasks.active.iter().flat_map(ids)
+    })
 }

@@ -68,7 +68,7 @@ pub fn validate_streams_group_heartbeat(
 ) -> Result<(), StreamsError> {
     let invalid = |message: &str| Err(StreamsError::new(ErrorCode::InvalidRequest, message));
     let is_blank = |text: &str| text.trim().is_empty();
-    let is_not_empty =
+    let is_null_or_has_tasks =
         |tasks: &Option<Vec<TaskIds>>| tasks.as_ref().is_none_or(|tasks| !tasks.is_empty());
 
     let subtopologies = request
@@ -91,7 +91,6 @@ pub fn validate_streams_group_heartbeat(
     if request.instance_id.as_deref().is_some_and(is_blank) {
         return invalid("InstanceId can't be empty.");
     }
-
     if request.rack_id.as_deref().is_some_and(is_blank) {
         return invalid("RackId can't be empty.");
     }
@@ -100,13 +99,13 @@ pub fn validate_streams_group_heartbeat(
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
         }
-        0 if is_not_empty(&request.active_tasks) => {
+        0 if is_null_or_has_tasks(&request.active_tasks) => {
             return invalid("ActiveTasks must be empty when (re-)joining.");
         }
-        0 if is_not_empty(&request.standby_tasks) => {
+        0 if is_null_or_has_tasks(&request.standby_tasks) => {
             return invalid("StandbyTasks must be empty when (re-)joining.");
         }
-        0 if is_not_empty(&request.warmup_tasks) => {
+        0 if is_null_or_has_tasks(&request.warmup_tasks) => {
             return invalid("WarmupTasks must be empty when (re-)joining.");
         }
         0 if request.topology.is_none() => {
@@ -134,15 +133,7 @@ pub fn validate_streams_group_heartbeat(
         _ => {}
     }
 
-    let given = [
-        &request.active_tasks,
-        &request.standby_tasks,
-        &request.warmup_tasks,
-    ]
-    .into_iter()
-    .filter(|tasks| tasks.is_some())
-    .count();
-    if given != 0 && given != 3 {
+    if !matches!(task_lists(request).count(), 0 | 3) {
         return invalid("If one task-type is non-null, all must be non-null.");
     }
 
@@ -153,11 +144,31 @@ pub fn validate_streams_group_heartbeat(
     Ok(())
 }
 
+/// Returns the request's lists of active, standby and warm-up tasks, except those that are null.
+fn task_lists(request: &StreamsGroupHeartbeatRequest) -> impl Iterator<Item = &Vec<TaskIds>> {
+    [
+        &request.active_tasks,
+        &request.standby_tasks,
+        &request.warmup_tasks,
+    ]
+    .into_iter()
+    .flatten()
+}
+
 /// A streams group temporarily moved out of the shard while a heartbeat is handled.
 struct DetachedGroup {
     group: Box<StreamsGroup>,
     /// Whether to put the group back afterwards. New groups are instead created by replay.
     is_persisted: bool,
+}
+
+/// What a target assignment is computed from, besides the group's stored state.
+struct AssignmentInput<'a> {
+    group_epoch: i32,
+    /// The member with the current heartbeat's changes, which are not in the group yet.
+    updated: Option<&'a StreamsGroupMember>,
+    configured: &'a ConfiguredTopology,
+    configs: &'a BTreeMap<String, String>,
 }
 
 /// A member's target tasks and their assignment epoch.
@@ -181,7 +192,7 @@ impl GroupShard {
             _ => self.streams_group_member_heartbeat(now, client, request),
         };
         match answer {
-            Ok((answer, records)) => (answer, effects(records)),
+            Ok((answer, records)) => (answer, Effects::replaying(records)),
             Err(error) => (error.into(), Effects::default()),
         }
     }
@@ -193,12 +204,12 @@ impl GroupShard {
         request: StreamsGroupHeartbeatRequest,
     ) -> Result<(StreamsHeartbeatAnswer, Vec<GroupRecord>), StreamsError> {
         let mut records = Vec::new();
-        let mut held = self.detach_streams_group(
-            &request.group_id,
-            (request.member_epoch == 0).then_some(&mut records),
-        )?;
-        let answer = self.heartbeat_in_streams_group(now, client, request, &mut held, &mut records);
-        self.reattach_streams_group(held);
+        let is_joining = request.member_epoch == 0;
+        let mut detached =
+            self.detach_streams_group(&request.group_id, is_joining, &mut records)?;
+        let answer =
+            self.heartbeat_in_streams_group(now, client, request, &mut detached, &mut records);
+        self.reattach_streams_group(detached);
         Ok((answer?, records))
     }
 
@@ -207,7 +218,8 @@ impl GroupShard {
     fn detach_streams_group(
         &mut self,
         group_id: &str,
-        create: Option<&mut Vec<GroupRecord>>,
+        create: bool,
+        records: &mut Vec<GroupRecord>,
     ) -> Result<DetachedGroup, StreamsError> {
         let new = || DetachedGroup {
             group: Box::new(StreamsGroup::new(group_id)),
@@ -216,44 +228,48 @@ impl GroupShard {
         let not_found =
             |message: String| Err(StreamsError::new(ErrorCode::GroupIdNotFound, &message));
 
-        match (self.groups.get(group_id), create) {
-            (None, Some(_)) => Ok(new()),
-            (None, None) => not_found(format!("Streams group {group_id} not found.")),
-            (Some(empty @ Group::Classic(_)), Some(records)) if empty.is_empty() => {
+        match self.groups.get(group_id) {
+            None if create => Ok(new()),
+            None => not_found(format!("Streams group {group_id} not found.")),
+            Some(classic @ Group::Classic(_)) if create && classic.is_empty() => {
                 tracing::info!(
                     group = group_id,
                     "replacing an empty classic group with a streams group"
                 );
-                group_tombstones(empty, records);
+                group_tombstones(classic, records);
                 Ok(new())
             }
-            (Some(Group::Streams(_)), _) => match self.groups.remove(group_id) {
+            Some(Group::Streams(_)) => match self.groups.remove(group_id) {
                 Some(Group::Streams(group)) => Ok(DetachedGroup {
                     group,
                     is_persisted: true,
                 }),
                 _ => not_found(format!("Streams group {group_id} not found.")),
             },
-            (Some(_), _) => not_found(format!("Group {group_id} is not a streams group.")),
+            Some(_) => not_found(format!("Group {group_id} is not a streams group.")),
         }
     }
 
-    fn reattach_streams_group(&mut self, held: DetachedGroup) {
-        if held.is_persisted {
-            self.groups
-                .insert(held.group.group_id.clone(), Group::Streams(held.group));
+    fn reattach_streams_group(&mut self, detached: DetachedGroup) {
+        if detached.is_persisted {
+            self.groups.insert(
+                detached.group.group_id.clone(),
+                Group::Streams(detached.group),
+            );
         }
     }
 
+    /// Handles the heartbeat of a member that joins or stays. Its changes are added to `records`,
+    /// and reach the group only through replay.
     fn heartbeat_in_streams_group(
         &mut self,
         now: Now,
         client: &ClientContext,
         request: StreamsGroupHeartbeatRequest,
-        held: &mut DetachedGroup,
+        detached: &mut DetachedGroup,
         records: &mut Vec<GroupRecord>,
     ) -> Result<StreamsHeartbeatAnswer, StreamsError> {
-        let group = held.group.as_mut();
+        let group = detached.group.as_mut();
         let group_id = request.group_id.as_str();
         let is_joining = request.member_epoch == 0;
         let owned = Tasks::from_request(&request);
@@ -264,184 +280,173 @@ impl GroupShard {
         };
         check_epoch(&member, request.member_epoch, owned.as_ref())?;
 
-        let mut updated = updated_member(&member, client, &request);
-        let mut bump = false;
+        let updated = updated_member(&member, client, &request);
+        let mut needs_rebalance = false;
         if updated != member {
             records.push(records::member_metadata(group_id, &updated));
             // A static member triggers a rebalance only if an assignor input has changed.
-            bump = request.instance_id.is_none() || !updated.has_same_placement(&member);
+            needs_rebalance = request.instance_id.is_none() || !updated.has_same_placement(&member);
         }
 
-        // Check the topology.
-        let mut status = Vec::new();
+        // Resolve the topology against the cluster's topics, and check the reported tasks.
         let topology = get_or_init_topology(group, request.topology.as_ref(), records)?;
-        if let Some(known) = group
-            .topology()
-            .filter(|known| updated.topology_epoch < known.epoch)
-        {
-            status.push(StatusCode::StaleTopology.with(format!(
-                "The member's topology epoch {} is behind the group's topology epoch {}.",
-                updated.topology_epoch, known.epoch
-            )));
-        }
-
-        // Validate the topology's topics.
-        let mut metadata_hash = group.metadata_hash;
-        let mut configure = group.topology().is_none();
-        if configure || group.configured.is_none() || group.has_metadata_expired(now.wall_ms) {
-            metadata_hash = self.topics.group_hash(topology.required_topics());
-            let topics_changed = metadata_hash != group.metadata_hash;
-            bump |= topics_changed;
-            configure |= topics_changed;
-        }
-        let configured = match &group.configured {
-            Some(configured) if !configure => configured.clone(),
-            _ => {
-                let configured =
-                    internal_topics::configure(&topology, &|topic| self.partition_count(topic))?;
-                match &configured.problem {
-                    None => {
-                        tracing::info!(
-                            group = group_id,
-                            epoch = topology.epoch,
-                            "all topics required by the streams topology are ready"
-                        )
-                    }
-                    Some(problem) => tracing::info!(
-                        group = group_id,
-                        epoch = topology.epoch,
-                        problem = problem.status_detail
-                    ),
-                }
-                group.configured = Some(configured.clone());
-                configured
-            }
-        };
-        let validated_topology_epoch = if configured.ready().is_some() {
-            topology.epoch
-        } else {
-            -1
-        };
+        let mut status = Vec::from_iter(stale_topology_status(group, &updated));
+        let (configured, metadata_hash) = self.configure_streams_topology(now, group, &topology)?;
         check_tasks(&configured, &request)?;
         record_task_offsets(group, &request, &topology)?;
-        bump |= validated_topology_epoch != group.validated_topology_epoch;
 
-        // Update the group's epoch.
-        let assignment_configs = self.streams_assignment_configs(group_id);
-        bump |= assignment_configs != group.last_assignment_configs;
-        let mut group_epoch = group.group_epoch;
-        if bump {
-            group_epoch += 1;
-            records.push(records::group_metadata(
-                group,
-                group_epoch,
-                metadata_hash,
-                validated_topology_epoch,
-                &assignment_configs,
-            ));
-            tracing::info!(
-                group = group_id,
-                epoch = group_epoch,
-                metadata_hash,
-                validated_topology_epoch,
-                "bumped the streams group epoch"
-            );
-            group.metadata_deadline = MetadataDeadline {
-                at_ms: now.wall_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS),
-                group_epoch,
-            };
-        }
-        let initial_delay = TimerKey::InitialRebalance {
-            group_id: group_id.to_owned(),
-        };
-        let delay_ms = self.streams_initial_rebalance_delay_ms(group_id);
-        if group.is_empty() && delay_ms > 0 && !self.timers.is_set(&initial_delay) {
-            self.timers.schedule(
+        // Bump the group epoch if any input of the assignment has changed.
+        let validated_epoch = configured.ready().map_or(-1, |_| topology.epoch);
+        let configs = self.streams_assignment_configs(group_id);
+        needs_rebalance |= metadata_hash != group.metadata_hash
+            || validated_epoch != group.validated_topology_epoch
+            || configs != group.last_assignment_configs;
+        let group_epoch = if needs_rebalance {
+            bump_group_epoch(
                 now,
-                initial_delay,
-                i64::from(delay_ms),
-                TimerAction::InitialRebalance,
-            );
-        }
+                group,
+                metadata_hash,
+                validated_epoch,
+                &configs,
+                records,
+            )
+        } else {
+            group.group_epoch
+        };
+        self.maybe_delay_initial_rebalance(now, group);
 
         // Update the group's assignment, then the member's.
-        let target = self.update_streams_target(
-            now,
-            group,
+        let input = AssignmentInput {
             group_epoch,
-            Some(&updated),
-            &configured,
-            &assignment_configs,
-            records,
-            &mut status,
-        )?;
-        updated =
-            self.reconcile_streams_member(now, group, updated, &target, owned.as_ref(), records)?;
-        let session_timeout_ms = self.streams_session_timeout_ms(group_id);
-        let session = TimerKey::Session {
-            group_id: group_id.to_owned(),
-            member_id: updated.member_id.clone(),
+            updated: Some(&updated),
+            configured: &configured,
+            configs: &configs,
         };
-        self.timers.schedule(
-            now,
-            session,
-            i64::from(session_timeout_ms),
-            TimerAction::Fence,
-        );
+        let target = self.update_streams_target(now, group, &input, records, &mut status)?;
+        let updated =
+            self.reconcile_streams_member(now, group, updated, &target, owned.as_ref(), records)?;
+
+        let session_timeout_ms = self.streams_session_timeout_ms(group_id);
+        self.schedule_session(now, group_id, &updated.member_id, session_timeout_ms);
         if request.shutdown_application {
             group.request_shutdown(&request.member_id);
         }
 
-        let mut response = StreamsGroupHeartbeatResponse {
-            member_id: updated.member_id.clone(),
-            member_epoch: updated.member_epoch,
-            heartbeat_interval_ms: self.streams_heartbeat_interval_ms(group_id),
-            task_offset_interval_ms: self.streams_task_offset_interval_ms(group_id),
-            ..Default::default()
-        };
-        let has_changed = member.assigned != updated.assigned;
-        // Resend the assignment on a mismatch, since an earlier response may have been lost.
-        let is_other = owned.is_some_and(|owned| owned != updated.assigned.without_epochs());
-        if is_joining || has_changed || is_other {
-            response.active_tasks = Some(to_response(&updated.assigned.active_sets()));
-            response.standby_tasks = Some(to_response(&updated.assigned.standby));
-            response.warmup_tasks = Some(to_response(&updated.assigned.warmup));
-        }
-        if member.user_endpoint != updated.user_endpoint
-            || (has_changed && updated.user_endpoint.is_some())
-        {
-            group.endpoint_information_epoch = group.endpoint_information_epoch.wrapping_add(1);
-        }
-        if group.endpoint_information_epoch != request.endpoint_information_epoch {
-            let by_endpoint = endpoints::partitions_by_endpoint(group, &updated, &|topic| {
-                self.partition_count(topic)
-            });
-            response.partitions_by_user_endpoint = Some(by_endpoint);
-        }
-        if held.is_persisted {
-            response.endpoint_information_epoch = held.group.endpoint_information_epoch;
+        let mut response = self.response_with_assignment(group, &request, &member, &updated, owned);
+        // A new group loses its soft state, because replay creates it again.
+        if detached.is_persisted {
+            response.endpoint_information_epoch = group.endpoint_information_epoch;
         }
         status.extend(configured.problem.clone());
-        if let Some(requester) = &held.group.shutdown_requested_by {
-            status.push(StatusCode::ShutdownApplication.with(format!(
-                "Streams group member {requester} encountered a fatal error and requested a \
-                 shutdown for the entire application."
-            )));
-        }
+        status.extend(shutdown_status(group));
+
         // Java clients that send version 0 fail on an unknown status code.
         if client.api_version >= 1 {
-            status.extend(missing_tags(&updated, &assignment_configs));
+            status.extend(missing_tags_status(&updated, &configs));
             response.acceptable_recovery_lag_v1 = self.streams_acceptable_recovery_lag(group_id);
             let can_describe = self.streams_settings.keeps_descriptions
                 && updated.topology_epoch >= topology.epoch;
             response.topology_description_required =
-                can_describe && held.group.description.should_request(now);
+                can_describe && group.description.should_request(now);
         }
+
         response.status = Some(status);
         Ok(StreamsHeartbeatAnswer {
             response,
             topics_to_create: configured.topics_to_create,
         })
+    }
+
+    /// Returns the topology resolved against the cluster's topics, and the hash of these topics.
+    /// The group caches the result until they change.
+    fn configure_streams_topology(
+        &mut self,
+        now: Now,
+        group: &mut StreamsGroup,
+        topology: &StreamsTopology,
+    ) -> Result<(ConfiguredTopology, i64), StreamsError> {
+        let is_new = group.topology().is_none();
+        let mut metadata_hash = group.metadata_hash;
+        if is_new || group.configured.is_none() || group.has_metadata_expired(now.wall_ms) {
+            metadata_hash = self.topics.group_hash(topology.required_topics());
+        }
+
+        if let Some(cached) = &group.configured
+            && !is_new
+            && metadata_hash == group.metadata_hash
+        {
+            return Ok((cached.clone(), metadata_hash));
+        }
+
+        let configured =
+            internal_topics::configure(topology, &|topic| self.partition_count(topic))?;
+        match &configured.problem {
+            None => tracing::info!(
+                group = group.group_id,
+                epoch = topology.epoch,
+                "all topics required by the streams topology are ready"
+            ),
+            Some(problem) => tracing::info!(
+                group = group.group_id,
+                epoch = topology.epoch,
+                problem = problem.status_detail
+            ),
+        }
+        group.configured = Some(configured.clone());
+        Ok((configured, metadata_hash))
+    }
+
+    /// Delays the first assignment of an empty group, so that more members can join before it.
+    fn maybe_delay_initial_rebalance(&mut self, now: Now, group: &StreamsGroup) {
+        let key = TimerKey::InitialRebalance {
+            group_id: group.group_id.clone(),
+        };
+        let delay_ms = i64::from(self.streams_initial_rebalance_delay_ms(&group.group_id));
+        if group.is_empty() && delay_ms > 0 && !self.timers.is_set(&key) {
+            self.timers
+                .schedule(now, key, delay_ms, TimerAction::InitialRebalance);
+        }
+    }
+
+    /// Builds a response with the tasks and endpoints that the member may not know yet. Bumps the
+    /// group's endpoint epoch if the change from `old` to `new` affects interactive queries.
+    fn response_with_assignment(
+        &self,
+        group: &mut StreamsGroup,
+        request: &StreamsGroupHeartbeatRequest,
+        old: &StreamsGroupMember,
+        new: &StreamsGroupMember,
+        owned: Option<Tasks>,
+    ) -> StreamsGroupHeartbeatResponse {
+        let mut response = StreamsGroupHeartbeatResponse {
+            member_id: new.member_id.clone(),
+            member_epoch: new.member_epoch,
+            heartbeat_interval_ms: self.streams_heartbeat_interval_ms(&request.group_id),
+            task_offset_interval_ms: self.streams_task_offset_interval_ms(&request.group_id),
+            ..Default::default()
+        };
+
+        let is_joining = request.member_epoch == 0;
+        let tasks_changed = old.assigned != new.assigned;
+        // Resend the assignment on a mismatch, since an earlier response may have been lost.
+        let owns_other_tasks = owned.is_some_and(|owned| owned != new.assigned.without_epochs());
+        if is_joining || tasks_changed || owns_other_tasks {
+            response.active_tasks = Some(to_response(&new.assigned.active_sets()));
+            response.standby_tasks = Some(to_response(&new.assigned.standby));
+            response.warmup_tasks = Some(to_response(&new.assigned.warmup));
+        }
+
+        let endpoint_changed = old.user_endpoint != new.user_endpoint;
+        if endpoint_changed || (tasks_changed && new.user_endpoint.is_some()) {
+            group.endpoint_information_epoch = group.endpoint_information_epoch.wrapping_add(1);
+        }
+        if group.endpoint_information_epoch != request.endpoint_information_epoch {
+            let by_endpoint =
+                endpoints::partitions_by_endpoint(group, new, &|topic| self.partition_count(topic));
+            response.partitions_by_user_endpoint = Some(by_endpoint);
+        }
+
+        response
     }
 
     /// Returns the settings that an assignment depends on.
@@ -464,25 +469,25 @@ impl GroupShard {
     }
 
     /// Returns the target assignment, recomputed if the group changed and no delay applies.
-    #[allow(
-        clippy::too_many_arguments,
-        reason = "the assignment needs the group, its next epoch and all assignor inputs"
-    )]
     fn update_streams_target(
         &self,
         now: Now,
         group: &StreamsGroup,
-        group_epoch: i32,
-        updated: Option<&StreamsGroupMember>,
-        configured: &ConfiguredTopology,
-        assignment_configs: &BTreeMap<String, String>,
+        input: &AssignmentInput<'_>,
         records: &mut Vec<GroupRecord>,
         status: &mut Vec<Status>,
     ) -> Result<MemberTargetAssignment, StreamsError> {
+        let AssignmentInput {
+            group_epoch,
+            updated,
+            ..
+        } = *input;
         let group_id = group.group_id.as_str();
-        if self.timers.is_set(&TimerKey::InitialRebalance {
+
+        let initial_delay = TimerKey::InitialRebalance {
             group_id: group_id.to_owned(),
-        }) {
+        };
+        if self.timers.is_set(&initial_delay) {
             let detail =
                 "Assignment delayed due to the configured initial rebalance delay.".to_owned();
             status.push(StatusCode::AssignmentDelayed.with(detail));
@@ -492,7 +497,7 @@ impl GroupShard {
             });
         }
 
-        let last = || MemberTargetAssignment {
+        let current_target = || MemberTargetAssignment {
             epoch: group.assignment_epoch,
             tasks: updated
                 .and_then(|member| group.target_of(member))
@@ -500,34 +505,30 @@ impl GroupShard {
                 .unwrap_or_default(),
         };
         if group.assignment_epoch >= group_epoch {
-            return Ok(last());
+            return Ok(current_target());
         }
 
         let interval_ms = i64::from(self.streams_assignment_interval_ms(group_id));
         if group.assignment_timestamp_ms != 0
             && !now.is_past(group.assignment_timestamp_ms, interval_ms)
         {
-            status.push(
-                StatusCode::AssignmentDelayed.with(
-                    "Assignment delayed due to the configured assignment interval.".to_owned(),
-                ),
-            );
-            return Ok(last());
+            let detail = "Assignment delayed due to the configured assignment interval.".to_owned();
+            status.push(StatusCode::AssignmentDelayed.with(detail));
+            return Ok(current_target());
         }
 
         self.warn_of_unused_streams_configs(group_id);
-        let mut all =
-            compute_target(group, updated, configured, assignment_configs).ok_or_else(|| {
-                StreamsError::unknown("cannot assign tasks: the group has no members")
-            })?;
+        let mut targets = compute_target(group, input).ok_or_else(|| {
+            StreamsError::unknown("cannot assign tasks: the group has no members")
+        })?;
         tracing::info!(
             group = group_id,
             epoch = group_epoch,
-            members = all.len(),
+            members = targets.len(),
             "computed a new target assignment for the streams group"
         );
 
-        for (member_id, tasks) in &all {
+        for (member_id, tasks) in &targets {
             let old = match updated {
                 Some(updated) if updated.member_id == *member_id => group.target_of(updated),
                 _ => group.target_assignment.get(member_id),
@@ -536,7 +537,6 @@ impl GroupShard {
                 records.push(records::target_assignment(group_id, member_id, tasks));
             }
         }
-
         records.push(records::target_assignment_metadata(
             group_id,
             group_epoch,
@@ -544,7 +544,7 @@ impl GroupShard {
         ));
 
         let tasks = updated
-            .and_then(|member| all.remove(&member.member_id))
+            .and_then(|member| targets.remove(&member.member_id))
             .unwrap_or_default();
         Ok(MemberTargetAssignment {
             epoch: group_epoch,
@@ -569,20 +569,21 @@ impl GroupShard {
         }
 
         let mut records = Vec::new();
-        let configs = &group.last_assignment_configs;
-        match self.update_streams_target(
-            now,
-            group,
-            group.group_epoch,
-            None,
+        let input = AssignmentInput {
+            group_epoch: group.group_epoch,
+            updated: None,
             configured,
-            configs,
-            &mut records,
-            &mut Vec::new(),
-        ) {
-            Ok(_) => effects(records),
+            configs: &group.last_assignment_configs,
+        };
+        // No heartbeat waits for this assignment, so its status is dropped.
+        match self.update_streams_target(now, group, &input, &mut records, &mut Vec::new()) {
+            Ok(_) => Effects::replaying(records),
             Err(error) => {
-                tracing::error!(group = group_id, %error, "the first assignment of a streams group failed");
+                tracing::error!(
+                    group = group_id,
+                    %error,
+                    "the first assignment of a streams group failed"
+                );
                 Effects::default()
             }
         }
@@ -655,21 +656,17 @@ impl GroupShard {
         };
 
         let records = if request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
-            vec![records::current_assignment(
-                &request.group_id,
-                &identity::mark_temporarily_left(member),
-            )]
+            let left = identity::mark_temporarily_left(member);
+            vec![records::current_assignment(&request.group_id, &left)]
         } else {
             self.remove_streams_member(now, &request.group_id, &request.member_id)
         };
 
-        Ok((
-            StreamsHeartbeatAnswer {
-                response,
-                topics_to_create: Vec::new(),
-            },
-            records,
-        ))
+        let answer = StreamsHeartbeatAnswer {
+            response,
+            topics_to_create: Vec::new(),
+        };
+        Ok((answer, records))
     }
 
     pub(in crate::group) fn streams_group(
@@ -705,6 +702,7 @@ impl GroupShard {
         if group.member(member_id).is_err() {
             return Vec::new();
         }
+
         let mut records = Vec::from(records::remove_member(group_id, member_id));
         records.push(records::group_metadata(
             group,
@@ -713,6 +711,7 @@ impl GroupShard {
             group.validated_topology_epoch,
             &group.last_assignment_configs,
         ));
+
         if group.members().len() == 1 {
             // Timestamp 0 lets the next member to join skip the assignment interval.
             let target = records::target_assignment_metadata(group_id, group.group_epoch + 1, 0);
@@ -738,7 +737,7 @@ impl GroupShard {
                 "streams group member is fenced"
             );
         }
-        effects(records)
+        Effects::replaying(records)
     }
 
     /// Handles a rebalance timeout: fences the member if it is still at `member_epoch`.
@@ -767,17 +766,14 @@ impl GroupShard {
 
     /// Schedules the timeouts of the members that were loaded from the log.
     pub(in crate::group) fn on_streams_group_loaded(&mut self, now: Now, group_id: &str) {
-        let session_timeout_ms = i64::from(self.streams_session_timeout_ms(group_id));
+        let session_timeout_ms = self.streams_session_timeout_ms(group_id);
         let Ok(group) = self.streams_group(group_id) else {
             return;
         };
-        for member in group.members().values().cloned().collect::<Vec<_>>() {
-            let session = TimerKey::Session {
-                group_id: group_id.to_owned(),
-                member_id: member.member_id.clone(),
-            };
-            self.timers
-                .schedule(now, session, session_timeout_ms, TimerAction::Fence);
+
+        let members: Vec<_> = group.members().values().cloned().collect();
+        for member in members {
+            self.schedule_session(now, group_id, &member.member_id, session_timeout_ms);
             if member.state == MemberState::UnrevokedTasks {
                 self.schedule_streams_rebalance_timeout(now, group_id, &member);
             }
@@ -785,12 +781,36 @@ impl GroupShard {
     }
 }
 
-fn effects(records: Vec<GroupRecord>) -> Effects {
-    Effects {
-        records,
-        replay: true,
-        ..Effects::default()
-    }
+/// Adds the record of the next group epoch, and returns that epoch.
+fn bump_group_epoch(
+    now: Now,
+    group: &mut StreamsGroup,
+    metadata_hash: i64,
+    validated_topology_epoch: i32,
+    assignment_configs: &BTreeMap<String, String>,
+    records: &mut Vec<GroupRecord>,
+) -> i32 {
+    let group_epoch = group.group_epoch + 1;
+    records.push(records::group_metadata(
+        group,
+        group_epoch,
+        metadata_hash,
+        validated_topology_epoch,
+        assignment_configs,
+    ));
+    tracing::info!(
+        group = group.group_id,
+        epoch = group_epoch,
+        metadata_hash,
+        validated_topology_epoch,
+        "bumped the streams group epoch"
+    );
+
+    group.metadata_deadline = MetadataDeadline {
+        at_ms: now.wall_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS),
+        group_epoch,
+    };
+    group_epoch
 }
 
 fn not_a_streams_group(group_id: &str, exists: bool) -> StreamsError {
@@ -809,17 +829,17 @@ fn check_epoch(
     epoch: i32,
     owned: Option<&Tasks>,
 ) -> Result<(), StreamsError> {
-    let comparison = match epoch {
-        0 => return Ok(()),
-        _ if epoch == member.member_epoch => return Ok(()),
-        _ if epoch > member.member_epoch => "greater",
-        _ if epoch == member.previous_member_epoch
-            && owned.is_some_and(|owned| member.assigned.contains_all(owned)) =>
-        {
-            return Ok(());
-        }
-        _ => "smaller",
-    };
+    if epoch == 0 || epoch == member.member_epoch {
+        return Ok(());
+    }
+
+    let is_behind = epoch < member.member_epoch;
+    let owns_only_assigned = || owned.is_some_and(|owned| member.assigned.contains_all(owned));
+    if is_behind && epoch == member.previous_member_epoch && owns_only_assigned() {
+        return Ok(());
+    }
+
+    let comparison = if is_behind { "smaller" } else { "greater" };
     Err(StreamsError::fenced(&format!(
         "The streams group member has a {comparison} member epoch ({epoch}) than the one known by \
          the group coordinator ({}). The member must abandon all its partitions and rejoin.",
@@ -827,6 +847,7 @@ fn check_epoch(
     )))
 }
 
+/// Returns the member with the request's changes. A field that the request omits is unchanged.
 fn updated_member(
     member: &StreamsGroupMember,
     client: &ClientContext,
@@ -838,24 +859,20 @@ fn updated_member(
     if request.rebalance_timeout_ms != -1 {
         updated.rebalance_timeout_ms = request.rebalance_timeout_ms;
     }
-
     if let Some(topology) = &request.topology {
         updated.topology_epoch = topology.epoch;
     }
-
     updated.client_id.clone_from(&client.client_id);
     updated.client_host.clone_from(&client.client_host);
     if let Some(process_id) = &request.process_id {
         updated.process_id.clone_from(process_id);
     }
-
     if let Some(tags) = &request.client_tags {
         updated.client_tags = tags
             .iter()
             .map(|tag| (tag.key.clone(), tag.value.clone()))
             .collect_map();
     }
-
     if request.member_epoch == 0 || request.user_endpoint.is_some() {
         updated.user_endpoint = request.user_endpoint.as_ref().map(|endpoint| UserEndpoint {
             host: endpoint.host.clone(),
@@ -866,24 +883,26 @@ fn updated_member(
     updated
 }
 
+/// Stores the changelog offsets that a heartbeat reports, if any.
 fn record_task_offsets(
     group: &mut StreamsGroup,
     request: &StreamsGroupHeartbeatRequest,
     topology: &StreamsTopology,
 ) -> Result<(), StreamsError> {
-    if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
-        let offsets = group
-            .task_offsets
-            .get(&request.member_id)
-            .unwrap_or(&TaskOffsets::default())
-            .after(request, topology)?;
-        if request.member_epoch == 0 {
-            group.drop_non_member_offsets();
-        }
-        group
-            .task_offsets
-            .insert(request.member_id.clone(), offsets);
+    if request.task_offsets.is_none() && request.task_end_offsets.is_none() {
+        return Ok(());
     }
+
+    let known = group.task_offsets.get(&request.member_id);
+    let offsets = known
+        .unwrap_or(&TaskOffsets::default())
+        .updated_from(request, topology)?;
+    if request.member_epoch == 0 {
+        group.drop_non_member_offsets();
+    }
+    group
+        .task_offsets
+        .insert(request.member_id.clone(), offsets);
     Ok(())
 }
 
@@ -894,8 +913,26 @@ fn rack_tags(assignment_configs: &BTreeMap<String, String>) -> impl Iterator<Ite
         .flat_map(|tags| tags.split(','))
 }
 
+fn stale_topology_status(group: &StreamsGroup, member: &StreamsGroupMember) -> Option<Status> {
+    let group_topology_epoch = group.topology()?.epoch;
+    (member.topology_epoch < group_topology_epoch).then(|| {
+        StatusCode::StaleTopology.with(format!(
+            "The member's topology epoch {} is behind the group's topology epoch {}.",
+            member.topology_epoch, group_topology_epoch
+        ))
+    })
+}
+
+fn shutdown_status(group: &StreamsGroup) -> Option<Status> {
+    let requester = group.shutdown_requested_by.as_ref()?;
+    Some(StatusCode::ShutdownApplication.with(format!(
+        "Streams group member {requester} encountered a fatal error and requested a shutdown for \
+         the entire application."
+    )))
+}
+
 /// Returns the status for a member that lacks some of the group's rack tags.
-fn missing_tags(
+fn missing_tags_status(
     member: &StreamsGroupMember,
     assignment_configs: &BTreeMap<String, String>,
 ) -> Option<Status> {
@@ -921,19 +958,18 @@ fn missing_tags(
 /// topology in a request is ignored.
 fn get_or_init_topology(
     group: &StreamsGroup,
-    brought: Option<&Topology>,
+    requested: Option<&Topology>,
     records: &mut Vec<GroupRecord>,
 ) -> Result<StreamsTopology, StreamsError> {
-    let brought = brought
-        .map(|topology| {
-            Ok((
-                topology_value(topology),
-                StreamsTopology::from_record(topology_value(topology))?,
-            ))
-        })
-        .transpose()?;
+    let requested = match requested {
+        Some(topology) => {
+            let parsed = StreamsTopology::from_record(topology_value(topology))?;
+            Some((topology_value(topology), parsed))
+        }
+        None => None,
+    };
 
-    match (group.topology(), brought) {
+    match (group.topology(), requested) {
         (None, None) => Err(StreamsError::unknown(
             "neither the group nor the request has a topology",
         )),
@@ -968,26 +1004,15 @@ fn check_tasks(
     };
 
     let invalid = |message: String| Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
-    for task in [
-        &request.active_tasks,
-        &request.standby_tasks,
-        &request.warmup_tasks,
-    ]
-    .into_iter()
-    .flatten()
-    .flatten()
-    {
+    for task in task_lists(request).flatten() {
         let id = &task.subtopology_id;
         let Some(subtopology) = subtopologies.get(id) else {
             return invalid(format!("Subtopology {id} does not exist in the topology."));
         };
 
         let tasks = subtopology.number_of_tasks;
-        if let Some(partition) = task
-            .partitions
-            .iter()
-            .find(|partition| !(0..tasks).contains(*partition))
-        {
+        let is_out_of_range = |partition: &&i32| !(0..tasks).contains(*partition);
+        if let Some(partition) = task.partitions.iter().find(is_out_of_range) {
             return invalid(format!(
                 "Task {partition} for subtopology {id} is invalid. Number of tasks for this \
                  subtopology: {tasks}"
@@ -998,16 +1023,14 @@ fn check_tasks(
     Ok(())
 }
 
-/// Computes the target assignment, including `updated`. Empty until the topology is ready.
+/// Computes the target assignment. Members get no tasks until the topology is ready.
 fn compute_target(
     group: &StreamsGroup,
-    updated: Option<&StreamsGroupMember>,
-    configured: &ConfiguredTopology,
-    assignment_configs: &BTreeMap<String, String>,
+    input: &AssignmentInput<'_>,
 ) -> Option<BTreeMap<String, Tasks>> {
     let mut members = BTreeMap::new();
     let mut hints = BTreeMap::new();
-    for member in group.members_after_update(updated) {
+    for member in group.members_after_update(input.updated) {
         let id = &member.member_id;
         members.insert(
             id.clone(),
@@ -1017,7 +1040,7 @@ fn compute_target(
             },
         );
 
-        let racks = rack_tags(assignment_configs)
+        let racks = rack_tags(input.configs)
             .map(|tag| member.client_tags.get(tag).cloned())
             .collect();
         hints.insert(
@@ -1029,22 +1052,18 @@ fn compute_target(
         );
     }
 
-    let Some(subtopologies) = configured.ready() else {
-        return Some(
-            members
-                .into_keys()
-                .map(|id| (id, Tasks::default()))
-                .collect_map(),
-        );
+    let Some(subtopologies) = input.configured.ready() else {
+        let without_tasks = members.into_keys().map(|id| (id, Tasks::default()));
+        return Some(without_tasks.collect_map());
     };
 
-    let standby_replicas = assignment_configs
+    let standby_replicas = input
+        .configs
         .get(NUM_STANDBY_REPLICAS)
         .and_then(|count| count.parse().ok())
         .unwrap_or(0);
     let (assignment, unplaced) =
         assignor::assign_with_hints(&members, &hints, subtopologies, standby_replicas)?;
-
     if unplaced > 0 {
         tracing::warn!(
             group = group.group_id,

@@ -21,10 +21,8 @@ pub(super) fn existing_member<'a>(
         return group.member(member_id);
     };
 
-    if let Some(member) = group
-        .members()
-        .get(member_id)
-        .filter(|member| member.instance_id == request.instance_id)
+    if let Some(member) = group.members().get(member_id)
+        && member.instance_id == request.instance_id
     {
         return Ok(member);
     }
@@ -51,22 +49,30 @@ pub(super) fn joining_member(
     max_size: usize,
     records: &mut Vec<GroupRecord>,
 ) -> Result<StreamsGroupMember, StreamsError> {
-    let group_id = &group.group_id;
     let member_id = &request.member_id;
-    let Some((instance, old)) = request
-        .instance_id
-        .as_ref()
-        .and_then(|instance| Some((instance, group.static_member(instance)?)))
-    else {
-        if group.members().len() >= max_size && !group.members().contains_key(member_id) {
-            let message = format!(
-                "The streams group has reached its maximum capacity of {max_size} members."
-            );
-            return Err(StreamsError::new(ErrorCode::GroupMaxSizeReached, &message));
-        }
-        return Ok(group.member_or_new(member_id));
-    };
+    if let Some(instance) = &request.instance_id
+        && let Some(old) = group.static_member(instance)
+    {
+        return replace_static_member(group, old, instance, member_id, records);
+    }
 
+    if group.members().len() >= max_size && !group.members().contains_key(member_id) {
+        let message =
+            format!("The streams group has reached its maximum capacity of {max_size} members.");
+        return Err(StreamsError::new(ErrorCode::GroupMaxSizeReached, &message));
+    }
+    Ok(group.member_or_new(member_id))
+}
+
+/// Gives the tasks of a static member that has left to its successor, `member_id`.
+fn replace_static_member(
+    group: &StreamsGroup,
+    old: &StreamsGroupMember,
+    instance: &str,
+    member_id: &str,
+    records: &mut Vec<GroupRecord>,
+) -> Result<StreamsGroupMember, StreamsError> {
+    let group_id = &group.group_id;
     if old.member_epoch != LEAVE_GROUP_STATIC_MEMBER_EPOCH {
         let message = format!(
             "Static member {member_id} with instance id {instance} cannot join the group because \
@@ -77,7 +83,7 @@ pub(super) fn joining_member(
     }
 
     // Differs: Kafka overwrites the other member, whose tasks then have no owner.
-    if old.member_id != *member_id && group.members().contains_key(member_id) {
+    if old.member_id != member_id && group.members().contains_key(member_id) {
         let message = format!(
             "Instance {instance} cannot join as {member_id}, because another member has that id."
         );
@@ -85,7 +91,7 @@ pub(super) fn joining_member(
     }
 
     let member = StreamsGroupMember {
-        member_id: member_id.clone(),
+        member_id: member_id.to_owned(),
         member_epoch: 0,
         previous_member_epoch: 0,
         ..old.clone()
@@ -113,13 +119,11 @@ pub(super) fn joining_member(
 
 /// Marks a static member as temporarily left. It keeps its tasks until its session expires.
 pub(super) fn mark_temporarily_left(member: &StreamsGroupMember) -> StreamsGroupMember {
-    let mut away = member.clone();
-    away.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
-    away.pending_revocation = AssignedTasks::default();
-    away.assigned
-        .active
-        .values_mut()
-        .flat_map(|epochs| epochs.values_mut())
-        .for_each(|epoch| *epoch = 0);
-    away
+    let mut left = member.clone();
+    left.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
+    left.pending_revocation = AssignedTasks::default();
+    for epochs in left.assigned.active.values_mut() {
+        epochs.values_mut().for_each(|epoch| *epoch = 0);
+    }
+    left
 }

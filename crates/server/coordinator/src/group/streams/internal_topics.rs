@@ -177,6 +177,7 @@ pub fn configure(
     }
 }
 
+/// The subtopologies by id, and the internal topics that must be created for them.
 type Configured = (BTreeMap<String, ConfiguredSubtopology>, Vec<CreatableTopic>);
 
 fn subtopologies_and_missing_topics(
@@ -192,7 +193,6 @@ fn subtopologies_and_missing_topics(
         .map(String::as_str)
         .filter(|topic| partitions(topic).is_none())
         .collect_set();
-
     if !missing.is_empty() {
         let detail = format!(
             "Source topics {} are missing.",
@@ -244,17 +244,17 @@ fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>,
     for subtopology in topology.subtopologies.values() {
         for group in &subtopology.copartition_groups {
             let mut topics = BTreeSet::new();
-            for &place in &group.source_topics {
-                let topic = usize::try_from(place)
+            for &index in &group.source_topics {
+                let topic = usize::try_from(index)
                     .ok()
-                    .and_then(|place| subtopology.source_topics.get(place));
+                    .and_then(|index| subtopology.source_topics.get(index));
                 topics.insert(topic.ok_or_else(out_of_range)?.as_str());
             }
 
-            for &place in &group.repartition_source_topics {
-                let topic = usize::try_from(place)
+            for &index in &group.repartition_source_topics {
+                let topic = usize::try_from(index)
                     .ok()
-                    .and_then(|place| subtopology.repartition_source_topics.get(place));
+                    .and_then(|index| subtopology.repartition_source_topics.get(index));
                 topics.insert(topic.ok_or_else(out_of_range)?.name.as_str());
             }
             groups.push(topics);
@@ -264,25 +264,27 @@ fn copartition_groups(topology: &StreamsTopology) -> Result<Vec<BTreeSet<&str>>,
     Ok(groups)
 }
 
+fn repartition_source_topics(topology: &StreamsTopology) -> impl Iterator<Item = &TopicInfo> {
+    topology
+        .subtopologies
+        .values()
+        .flat_map(|subtopology| &subtopology.repartition_source_topics)
+}
+
 /// Propagates partition counts through the subtopologies to every repartition topic.
 fn repartition_counts(
     topology: &StreamsTopology,
     partitions: &dyn Fn(&str) -> Option<i32>,
 ) -> Result<BTreeMap<String, i32>, StreamsError> {
-    let sources = || {
-        topology
-            .subtopologies
-            .values()
-            .flat_map(|subtopology| &subtopology.repartition_source_topics)
-    };
-    let mut counts: BTreeMap<String, i32> = sources()
+    let mut counts: BTreeMap<String, i32> = repartition_source_topics(topology)
         .filter(|topic| topic.partitions != 0)
         .map(|topic| (topic.name.clone(), topic.partitions))
         .collect_map();
 
+    // A sink may depend on another sink, so repeat until all are resolved.
     loop {
-        let mut progress = false;
-        let mut open = false;
+        let mut made_progress = false;
+        let mut has_unresolved = false;
         for subtopology in topology.subtopologies.values() {
             for sink in &subtopology.repartition_sink_topics {
                 if counts.contains_key(sink) {
@@ -301,18 +303,17 @@ fn repartition_counts(
                 match repartitioned.chain(external).max() {
                     Some(count) => {
                         counts.insert(sink.clone(), count);
-                        progress = true;
+                        made_progress = true;
                     }
-                    None => open = true,
+                    None => has_unresolved = true,
                 }
             }
         }
 
-        if !open {
+        if !has_unresolved {
             break;
         }
-
-        if !progress {
+        if !made_progress {
             return Err(StreamsError::invalid_topology(
                 "Failed to compute number of partitions for all repartition topics. There may be \
                  loops in the topology that cannot be resolved.",
@@ -320,7 +321,7 @@ fn repartition_counts(
         }
     }
 
-    if sources().any(|topic| !counts.contains_key(&topic.name)) {
+    if repartition_source_topics(topology).any(|topic| !counts.contains_key(&topic.name)) {
         return Err(StreamsError::invalid_topology(
             "Failed to compute number of partitions for all repartition topics, because a \
              repartition source topic is never used as a sink topic.",
@@ -330,24 +331,21 @@ fn repartition_counts(
     Ok(counts)
 }
 
+/// Gives the repartition topics of each copartition group the same number of partitions as its
+/// other topics. Fails if counts that cannot be changed disagree.
 fn enforce_copartitioning(
     topology: &StreamsTopology,
     groups: &[BTreeSet<&str>],
     counts: &mut PartitionCounts<'_>,
 ) -> Result<(), ConfigureError> {
-    let sources = || {
-        topology
-            .subtopologies
-            .values()
-            .flat_map(|subtopology| &subtopology.repartition_source_topics)
-    };
-    let named = |fixed: bool| {
-        sources()
-            .filter(move |topic| (topic.partitions != 0) == fixed)
-            .map(|topic| topic.name.as_str())
-    };
-    let fixed: BTreeSet<&str> = named(true).collect_set();
-    let repartition: BTreeSet<&str> = fixed.iter().copied().chain(named(false)).collect_set();
+    // A repartition topic is fixed if the topology specifies its number of partitions.
+    let fixed: BTreeSet<&str> = repartition_source_topics(topology)
+        .filter(|topic| topic.partitions != 0)
+        .map(|topic| topic.name.as_str())
+        .collect_set();
+    let repartition: BTreeSet<&str> = repartition_source_topics(topology)
+        .map(|topic| topic.name.as_str())
+        .collect_set();
 
     for group in groups.iter().filter(|group| !group.is_empty()) {
         let mut internal = BTreeMap::new();
@@ -380,11 +378,11 @@ fn enforce_copartitioning(
             internal.values().copied().max().unwrap_or(0)
         };
 
-        for (topic, own) in internal {
-            if fixed.contains(topic) && own != count {
+        for (topic, topic_count) in internal {
+            if fixed.contains(topic) && topic_count != count {
                 return Err(incorrectly_partitioned(format!(
-                    "Number of partitions [{own}] of repartition topic [{topic}] doesn't match \
-                     number of partitions [{count}] of the source topic."
+                    "Number of partitions [{topic_count}] of repartition topic [{topic}] doesn't \
+                     match number of partitions [{count}] of the source topic."
                 )));
             }
             counts.decided.insert(topic.to_owned(), count);
@@ -414,11 +412,11 @@ fn number_of_tasks(
     subtopology: &Subtopology,
     counts: &PartitionCounts<'_>,
 ) -> Result<Option<i32>, StreamsError> {
-    let mut most = None;
+    let mut max_partitions = None;
     for topic in source_topics(subtopology) {
-        most = most.max(Some(counts.expect(topic)?));
+        max_partitions = max_partitions.max(Some(counts.expect(topic)?));
     }
-    Ok(most)
+    Ok(max_partitions)
 }
 
 fn decide_changelog_counts(
@@ -445,31 +443,27 @@ fn configured_subtopology(
     subtopology: &Subtopology,
     counts: &PartitionCounts<'_>,
 ) -> Result<ConfiguredSubtopology, StreamsError> {
-    let topics =
-        |topics: &[TopicInfo]| -> Result<BTreeMap<String, ConfiguredInternalTopic>, StreamsError> {
-            topics
-                .iter()
-                .map(|topic| {
-                    Ok((
-                        topic.name.clone(),
-                        configured_topic(topic, &counts.decided)?,
-                    ))
-                })
-                .try_collect_map()
-        };
+    let configure_all = |topics: &[TopicInfo]| -> Result<_, StreamsError> {
+        let configured = topics.iter().map(|topic| {
+            let configured = configured_topic(topic, &counts.decided)?;
+            Ok((topic.name.clone(), configured))
+        });
+        configured.try_collect_map()
+    };
 
-    let number_of_tasks = number_of_tasks(subtopology, counts)?.filter(|&tasks| tasks > 0);
+    let number_of_tasks = number_of_tasks(subtopology, counts)?
+        .filter(|&tasks| tasks > 0)
+        .ok_or_else(|| StreamsError::unknown("a subtopology without tasks"))?;
     Ok(ConfiguredSubtopology {
-        number_of_tasks: number_of_tasks
-            .ok_or_else(|| StreamsError::unknown("a subtopology without tasks"))?,
+        number_of_tasks,
         source_topics: subtopology.source_topics.iter().cloned().collect(),
-        repartition_source_topics: topics(&subtopology.repartition_source_topics)?,
+        repartition_source_topics: configure_all(&subtopology.repartition_source_topics)?,
         repartition_sink_topics: subtopology
             .repartition_sink_topics
             .iter()
             .cloned()
             .collect(),
-        state_changelog_topics: topics(&subtopology.state_changelog_topics)?,
+        state_changelog_topics: configure_all(&subtopology.state_changelog_topics)?,
     })
 }
 
@@ -482,11 +476,13 @@ fn configured_topic(
     } else {
         Some(topic.partitions)
     };
+    let partitions = partitions
+        .filter(|&partitions| partitions > 0)
+        .ok_or_else(|| StreamsError::unknown("an internal topic has no partition count"))?;
+
     Ok(ConfiguredInternalTopic {
         name: topic.name.clone(),
-        partitions: partitions
-            .filter(|&partitions| partitions > 0)
-            .ok_or_else(|| StreamsError::unknown("an internal topic has no partition count"))?,
+        partitions,
         replication_factor: (topic.replication_factor != 0).then_some(topic.replication_factor),
         configs: topic
             .topic_configs
@@ -510,8 +506,8 @@ fn missing_topics(
     let internal: BTreeMap<&str, &ConfiguredInternalTopic> = internal
         .map(|topic| (topic.name.as_str(), topic))
         .collect_map();
-    let mut missing = Vec::new();
 
+    let mut missing = Vec::new();
     for topic in internal.into_values() {
         match partitions(&topic.name) {
             None => missing.push(to_creatable_topic(topic)),

@@ -99,6 +99,7 @@ impl StreamsGroupMember {
         self.state == MemberState::Stable && self.member_epoch == assignment_epoch
     }
 
+    /// Returns whether this is a newer version of `old`, or its successor as a static member.
     pub(super) fn replaces(&self, old: &StreamsGroupMember) -> bool {
         self.member_id == old.member_id
             || (self.instance_id.is_some() && self.instance_id == old.instance_id)
@@ -106,17 +107,10 @@ impl StreamsGroupMember {
 
     /// Returns whether both members are equal in every field that an assignor may use.
     pub(super) fn has_same_placement(&self, other: &StreamsGroupMember) -> bool {
-        (
-            self.topology_epoch,
-            &self.rack_id,
-            &self.client_tags,
-            &self.process_id,
-        ) == (
-            other.topology_epoch,
-            &other.rack_id,
-            &other.client_tags,
-            &other.process_id,
-        )
+        self.topology_epoch == other.topology_epoch
+            && self.rack_id == other.rack_id
+            && self.client_tags == other.client_tags
+            && self.process_id == other.process_id
     }
 
     pub(super) fn with_new_assignment(
@@ -224,22 +218,18 @@ impl StreamsGroupMember {
     }
 
     pub(super) fn current_assignment_value(&self) -> StreamsGroupCurrentMemberAssignmentValue {
-        let [active_tasks, standby_tasks, warmup_tasks] = self.assigned.to_record();
-        let [
-            active_tasks_pending_revocation,
-            standby_tasks_pending_revocation,
-            warmup_tasks_pending_revocation,
-        ] = self.pending_revocation.to_record();
+        let assigned = self.assigned.to_record();
+        let revoking = self.pending_revocation.to_record();
         StreamsGroupCurrentMemberAssignmentValue {
             member_epoch: self.member_epoch,
             previous_member_epoch: self.previous_member_epoch,
             state: self.state.code(),
-            active_tasks,
-            standby_tasks,
-            warmup_tasks,
-            active_tasks_pending_revocation,
-            standby_tasks_pending_revocation,
-            warmup_tasks_pending_revocation,
+            active_tasks: assigned.active,
+            standby_tasks: assigned.standby,
+            warmup_tasks: assigned.warmup,
+            active_tasks_pending_revocation: revoking.active,
+            standby_tasks_pending_revocation: revoking.standby,
+            warmup_tasks_pending_revocation: revoking.warmup,
             ..Default::default()
         }
     }

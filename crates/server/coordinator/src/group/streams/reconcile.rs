@@ -8,13 +8,13 @@
 //! Invariant: an active task is never assigned while another member has it, and a member never gets
 //! a task that another member of its process has in any role.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ottla_wire::internal::Collect;
 
 use super::StreamsError;
 use super::member::{MemberState, StreamsGroupMember};
-use super::tasks::{AssignedTasks, TaskSets, Tasks, contains, ids, insert, take};
+use super::tasks::{AssignedTasks, TaskSets, Tasks, TasksByEpoch, contains, ids, insert, take};
 
 /// Looks up which processes currently own a task.
 pub trait CurrentTasks {
@@ -65,13 +65,15 @@ fn may_own_revoked_tasks(
     kept: &AssignedTasks,
 ) -> bool {
     let Some(owned) = owned else { return true };
-    let must_go = |id: &str, partition| {
+    let must_revoke = |id: &str, partition| {
         revoked.active_epoch(id, partition).is_some() && !contains(&kept.standby, id, partition)
     };
     owned.contains_any(revoked)
-        || ids(&owned.standby).any(|task| must_go(&task.subtopology_id, task.partition))
+        || ids(&owned.standby).any(|task| must_revoke(&task.subtopology_id, task.partition))
 }
 
+/// Returns the member with its next assignment. It moves to `target_epoch`, or to `member_epoch` if
+/// it must first revoke tasks.
 fn next_assignment(
     member: &StreamsGroupMember,
     member_epoch: i32,
@@ -80,85 +82,37 @@ fn next_assignment(
     owned: Option<&Tasks>,
     current: &dyn CurrentTasks,
 ) -> StreamsGroupMember {
-    let process = member.process_id.as_str();
-    let has = &member.assigned;
-    let has_active = member.assigned.active_sets();
-    let neighbour_has_copy = |id: &str, partition: i32| {
-        (current.is_standby_in(id, partition, process) && !contains(&has.standby, id, partition))
-            || (current.is_warmup_in(id, partition, process)
-                && !contains(&has.warmup, id, partition))
-    };
-    let runs_here = |id: &str, partition| current.active_process(id, partition) == Some(process);
-    let active_is_taken = |id: &str, partition| {
-        current.active_process(id, partition).is_some() || neighbour_has_copy(id, partition)
-    };
-    let standby_is_taken = |id: &str, partition| {
-        (runs_here(id, partition) && !contains(&has_active, id, partition))
-            || neighbour_has_copy(id, partition)
-    };
-    let warmup_is_taken =
-        |id: &str, partition| runs_here(id, partition) || neighbour_has_copy(id, partition);
-
-    let active = difference(&has_active, &target.active, &active_is_taken);
-    let mut standby = difference(&has.standby, &target.standby, &standby_is_taken);
-    let mut warmup = difference(&has.warmup, &target.warmup, &warmup_is_taken);
+    let TaskDiffs {
+        active,
+        standby,
+        warmup,
+    } = diff_with_target(member, target, current);
     let has_unreleased = active.unreleased || standby.unreleased || warmup.unreleased;
 
-    // A demoted task is also pending revocation, since its next owner must wait for the last
-    // commit.
-    standby.assign_role_changes(&has_active);
-    take(
-        &mut warmup.revoked,
-        &standby.assign_role_changes(&has.warmup),
-    );
-    take(
-        &mut standby.revoked,
-        &warmup.assign_role_changes(&has.standby),
-    );
-    for copies in [&mut standby, &mut warmup] {
-        let promoted = take(&mut copies.revoked, &target.active);
-        ids(&promoted).for_each(|task| insert(&mut copies.kept, task));
-    }
-
-    // Tasks that stay keep the epoch in which they were assigned.
-    let with_epochs = |tasks: TaskSets, new: bool| -> BTreeMap<String, BTreeMap<i32, i32>> {
-        let epoch = |subtopology: &str, partition| {
-            if new {
-                target_epoch
-            } else {
-                member
-                    .assigned
-                    .active_epoch(subtopology, partition)
-                    .unwrap_or(target_epoch)
-            }
-        };
-        tasks
-            .into_iter()
-            .map(|(subtopology, partitions)| {
-                let partitions = partitions
-                    .into_iter()
-                    .map(|partition| (partition, epoch(&subtopology, partition)))
-                    .collect();
-                (subtopology, partitions)
-            })
-            .collect()
+    // Tasks that the member already has keep the epoch in which they were assigned.
+    let old_epoch = |subtopology: &str, partition| {
+        member
+            .assigned
+            .active_epoch(subtopology, partition)
+            .unwrap_or(target_epoch)
     };
     let mut kept = AssignedTasks {
-        active: with_epochs(active.kept, false),
+        active: with_epochs(active.kept, &old_epoch),
         standby: standby.kept,
         warmup: warmup.kept,
     };
     let revoked = AssignedTasks {
-        active: with_epochs(active.revoked, false),
+        active: with_epochs(active.revoked, &old_epoch),
         standby: standby.revoked,
         warmup: warmup.revoked,
     };
     let given = AssignedTasks {
-        active: with_epochs(active.given, true),
+        active: with_epochs(active.given, &|_, _| target_epoch),
         standby: standby.given,
         warmup: warmup.given,
     };
 
+    // The member gets no new tasks until it has revoked the old ones.
     if !revoked.is_empty() && may_own_revoked_tasks(owned, &revoked, &kept) {
         return member.with_new_assignment(
             MemberState::UnrevokedTasks,
@@ -167,9 +121,12 @@ fn next_assignment(
             revoked,
         );
     }
+
+    // A task that becomes active is no longer a standby or a warm-up.
     let promoted = given.active_sets();
     take(&mut kept.standby, &promoted);
     take(&mut kept.warmup, &promoted);
+
     let state = if has_unreleased {
         MemberState::UnreleasedTasks
     } else {
@@ -181,6 +138,78 @@ fn next_assignment(
         kept.merged(given),
         AssignedTasks::default(),
     )
+}
+
+fn with_epochs(tasks: TaskSets, epoch_of: &dyn Fn(&str, i32) -> i32) -> TasksByEpoch {
+    let tasks = tasks.into_iter().map(|(subtopology, partitions)| {
+        let epochs = partitions
+            .into_iter()
+            .map(|partition| (partition, epoch_of(&subtopology, partition)))
+            .collect();
+        (subtopology, epochs)
+    });
+    tasks.collect()
+}
+
+/// Compares a member's tasks with its target, in each role.
+fn diff_with_target(
+    member: &StreamsGroupMember,
+    target: &Tasks,
+    current: &dyn CurrentTasks,
+) -> TaskDiffs {
+    let process = member.process_id.as_str();
+    let own_active = member.assigned.active_sets();
+    let own_standby = &member.assigned.standby;
+    let own_warmup = &member.assigned.warmup;
+
+    // A sibling is another member of the same process, and so uses the same state directory.
+    let sibling_has_copy = |id: &str, partition: i32| {
+        (current.is_standby_in(id, partition, process) && !contains(own_standby, id, partition))
+            || (current.is_warmup_in(id, partition, process)
+                && !contains(own_warmup, id, partition))
+    };
+    let runs_here = |id: &str, partition| current.active_process(id, partition) == Some(process);
+    let active_is_taken = |id: &str, partition| {
+        current.active_process(id, partition).is_some() || sibling_has_copy(id, partition)
+    };
+    let standby_is_taken = |id: &str, partition| {
+        (runs_here(id, partition) && !contains(&own_active, id, partition))
+            || sibling_has_copy(id, partition)
+    };
+    let warmup_is_taken =
+        |id: &str, partition| runs_here(id, partition) || sibling_has_copy(id, partition);
+
+    let active = difference(&own_active, &target.active, &active_is_taken);
+    let mut standby = difference(own_standby, &target.standby, &standby_is_taken);
+    let mut warmup = difference(own_warmup, &target.warmup, &warmup_is_taken);
+
+    // A demoted task is also pending revocation, since its next owner must wait for the last
+    // commit.
+    standby.assign_role_changes(&own_active);
+
+    // A copy that changes between standby and warm-up is not revoked.
+    let became_standby = standby.assign_role_changes(own_warmup);
+    take(&mut warmup.revoked, &became_standby);
+    let became_warmup = warmup.assign_role_changes(own_standby);
+    take(&mut standby.revoked, &became_warmup);
+
+    // A copy that will be promoted is kept until then.
+    for copies in [&mut standby, &mut warmup] {
+        let promoted = take(&mut copies.revoked, &target.active);
+        ids(&promoted).for_each(|task| insert(&mut copies.kept, task));
+    }
+
+    TaskDiffs {
+        active,
+        standby,
+        warmup,
+    }
+}
+
+struct TaskDiffs {
+    active: TaskDiff,
+    standby: TaskDiff,
+    warmup: TaskDiff,
 }
 
 /// The changes to the tasks of one role.
@@ -202,19 +231,20 @@ impl TaskDiff {
     }
 }
 
+/// Compares the tasks of one role. A new task is given only if `is_taken` is false for it.
 fn difference(
     current: &TaskSets,
     target: &TaskSets,
     is_taken: &dyn Fn(&str, i32) -> bool,
 ) -> TaskDiff {
     let mut difference = TaskDiff::default();
-    let nothing = BTreeSet::new();
+    let empty = BTreeSet::new();
     let subtopologies: BTreeSet<&String> = current.keys().chain(target.keys()).collect_set();
     for subtopology in subtopologies {
-        let has = current.get(subtopology).unwrap_or(&nothing);
-        let wants = target.get(subtopology).unwrap_or(&nothing);
-        let (taken, given) = wants
-            .difference(has)
+        let owned = current.get(subtopology).unwrap_or(&empty);
+        let wanted = target.get(subtopology).unwrap_or(&empty);
+        let (taken, given) = wanted
+            .difference(owned)
             .partition::<BTreeSet<i32>, _>(|&&partition| is_taken(subtopology, partition));
         difference.unreleased |= !taken.is_empty();
 
@@ -223,14 +253,10 @@ fn difference(
                 into.insert(subtopology.clone(), partitions);
             }
         };
-        put(
-            &mut difference.kept,
-            has.intersection(wants).copied().collect(),
-        );
-        put(
-            &mut difference.revoked,
-            has.difference(wants).copied().collect(),
-        );
+        let kept = owned.intersection(wanted).copied().collect();
+        let revoked = owned.difference(wanted).copied().collect();
+        put(&mut difference.kept, kept);
+        put(&mut difference.revoked, revoked);
         put(&mut difference.given, given);
     }
 
@@ -239,6 +265,8 @@ fn difference(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
     use ottla_wire::protocol::error_code::ErrorCode;
 

@@ -17,7 +17,7 @@ use crate::group::{Group, GroupShard, GroupType, empty_since};
 
 impl GroupShard {
     pub(in crate::group) fn replay_streams_group(&mut self, record: GroupRecord) {
-        let (group_id, creates) = match &record {
+        let (group_id, has_value) = match &record {
             GroupRecord::StreamsGroupMetadata(key, value) => {
                 (key.group_id.clone(), value.is_some())
             }
@@ -39,15 +39,15 @@ impl GroupShard {
             _ => return,
         };
 
-        let new = |id: &str| Group::Streams(Box::new(StreamsGroup::new(id)));
+        let new_group = |id: &str| Group::Streams(Box::new(StreamsGroup::new(id)));
         let Some(Group::Streams(group)) =
-            self.persisted_group(&group_id, GroupType::Streams, creates, new)
+            self.persisted_group(&group_id, GroupType::Streams, has_value, new_group)
         else {
             return;
         };
 
         let is_group_tombstone = matches!(record, GroupRecord::StreamsGroupMetadata(_, None));
-        let old = required_topics(group);
+        let old_topics = required_topics(group);
         let changes_topics =
             is_group_tombstone || matches!(record, GroupRecord::StreamsGroupTopology(..));
         group.replay(record);
@@ -55,15 +55,14 @@ impl GroupShard {
             return;
         }
 
-        let new = if is_group_tombstone {
+        let new_topics = if is_group_tombstone {
+            self.groups.remove(&group_id);
             BTreeSet::new()
         } else {
             required_topics(group)
         };
-        if is_group_tombstone {
-            self.groups.remove(&group_id);
-        }
-        self.topics.subscriptions_changed(&group_id, &old, &new);
+        self.topics
+            .subscriptions_changed(&group_id, &old_topics, &new_topics);
     }
 }
 
@@ -85,7 +84,11 @@ impl StreamsGroup {
                 match topology {
                     Ok(topology) => self.set_topology(topology),
                     Err(error) => {
-                        tracing::error!(group = self.group_id, %error, "skipping an invalid topology")
+                        tracing::error!(
+                            group = self.group_id,
+                            %error,
+                            "skipping an invalid topology"
+                        )
                     }
                 }
             }
@@ -96,14 +99,15 @@ impl StreamsGroup {
             GroupRecord::StreamsGroupMemberMetadata(key, None) => {
                 self.remove_member(&key.member_id)
             }
-            GroupRecord::StreamsGroupTargetAssignmentMetadata(_, value) => {
-                self.empty_since_ms = value
-                    .as_ref()
-                    .and_then(|value| empty_since::read(&value.unknown_tagged_fields));
-                (self.assignment_epoch, self.assignment_timestamp_ms) = value
-                    .map_or((-1, 0), |value| {
-                        (value.assignment_epoch, value.assignment_timestamp)
-                    });
+            GroupRecord::StreamsGroupTargetAssignmentMetadata(_, Some(value)) => {
+                self.assignment_epoch = value.assignment_epoch;
+                self.assignment_timestamp_ms = value.assignment_timestamp;
+                self.empty_since_ms = empty_since::read(&value.unknown_tagged_fields);
+            }
+            GroupRecord::StreamsGroupTargetAssignmentMetadata(_, None) => {
+                self.assignment_epoch = -1;
+                self.assignment_timestamp_ms = 0;
+                self.empty_since_ms = None;
             }
             GroupRecord::StreamsGroupTargetAssignmentMember(key, Some(value)) => {
                 self.target_assignment

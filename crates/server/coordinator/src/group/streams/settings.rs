@@ -51,11 +51,12 @@ impl GroupShard {
     }
 
     pub(super) fn streams_acceptable_recovery_lag(&self, group_id: &str) -> i64 {
-        let own = self.topics.image().configs.value(
+        let configured = self.topics.image().configs.value(
             &ConfigResource::group(group_id),
             "streams.acceptable.recovery.lag",
         );
-        own.and_then(|lag| lag.trim().parse().ok())
+        configured
+            .and_then(|lag| lag.trim().parse().ok())
             .unwrap_or(self.streams_settings.acceptable_recovery_lag)
     }
 
@@ -66,15 +67,16 @@ impl GroupShard {
             ("streams.assignor.name", assignor::NAME),
             ("streams.num.warmup.replicas", "0"),
         ] {
-            let own = self
+            let configured = self
                 .topics
                 .image()
                 .configs
                 .value(&ConfigResource::group(group_id), name);
-            if let Some(own) = own.filter(|own| own.trim() != in_effect) {
+            if let Some(configured) = configured.filter(|configured| configured.trim() != in_effect)
+            {
                 tracing::warn!(
                     group = group_id,
-                    "{name}={own} has no effect: the group uses {in_effect}"
+                    "{name}={configured} has no effect: the group uses {in_effect}"
                 );
             }
         }
@@ -82,11 +84,12 @@ impl GroupShard {
 
     /// Returns the comma-separated client tag keys for rack-aware assignment.
     pub(super) fn streams_rack_tags(&self, group_id: &str) -> String {
-        match self.topics.image().configs.value(
+        let configured = self.topics.image().configs.value(
             &ConfigResource::group(group_id),
             "streams.rack.aware.assignment.tags",
-        ) {
-            Some(own) => own.split(',').map(str::trim).collect::<Vec<_>>().join(","),
+        );
+        match configured {
+            Some(tags) => tags.split(',').map(str::trim).collect::<Vec<_>>().join(","),
             None => self.streams_settings.rack_tags.join(","),
         }
     }

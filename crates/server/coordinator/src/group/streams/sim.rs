@@ -26,7 +26,7 @@ const STEPS_PER_RUN: [usize; 2] = [50, 200];
 struct Sim {
     seed: u64,
     random: Random,
-    h: Harness,
+    harness: Harness,
     clients: Vec<Client>,
     /// The topics that currently exist.
     topics: BTreeMap<&'static str, i32>,
@@ -61,7 +61,7 @@ impl Sim {
         let mut sim = Sim {
             seed,
             random,
-            h: Harness::with_config(config),
+            harness: Harness::with_config(config),
             clients: Vec::new(),
             topics,
             group_epoch: 0,
@@ -78,7 +78,7 @@ impl Sim {
             .iter()
             .map(|(name, partitions)| (*name, *partitions))
             .collect();
-        set_topics(&mut self.h, &topics);
+        set_topics(&mut self.harness, &topics);
     }
 
     fn step(&mut self) {
@@ -89,17 +89,20 @@ impl Sim {
                 self.publish_topics();
             }
             2 => {
-                self.h.shard.config.streams_num_standby_replicas.default =
-                    self.random.below(3) as i32
+                self.harness
+                    .shard
+                    .config
+                    .streams_num_standby_replicas
+                    .default = self.random.below(3) as i32
             }
             3..=5 if self.clients.len() < 8 => self.start_thread(),
             6 => {
                 let ms = self.random.below(2 * SESSION_TIMEOUT_MS);
-                self.h.advance(ms);
+                self.harness.advance(ms);
             }
             7..=12 => {
                 let ms = self.random.below(3_000);
-                self.h.advance(ms);
+                self.harness.advance(ms);
             }
             _ if self.clients.is_empty() => self.start_thread(),
             action => {
@@ -120,7 +123,7 @@ impl Sim {
                         }
                     }
                     21..=23 if self.clients[at].instance.is_some() => self.restart_instance(at),
-                    24 => self.h.shard.streams_settings.rack_tags = vec!["zone".to_owned()],
+                    24 => self.harness.shard.streams_settings.rack_tags = vec!["zone".to_owned()],
                     _ => {
                         let response = self.beat(at);
                         self.clients[at].follow(&response);
@@ -148,7 +151,7 @@ impl Sim {
     fn restart_instance(&mut self, at: usize) {
         self.started += 1;
         let client = &mut self.clients[at];
-        send(&mut self.h, client.leaving(-2));
+        send(&mut self.harness, client.leaving(-2));
         client.id = format!("m{}", self.started);
         client.epoch = 0;
         client.owned = Default::default();
@@ -167,7 +170,7 @@ impl Sim {
             ..Default::default()
         }]);
 
-        let answer = send(&mut self.h, request);
+        let answer = send(&mut self.harness, request);
 
         // The controller creates the requested topics.
         for topic in answer.topics_to_create {
@@ -186,16 +189,16 @@ impl Sim {
 
     fn leave(&mut self, at: usize) {
         let client = self.clients.remove(at);
-        send(&mut self.h, client.leaving(-1));
+        send(&mut self.harness, client.leaving(-1));
     }
 
     fn restart(&mut self) {
-        self.h = self.h.restarted();
+        self.harness = self.harness.restarted();
         self.publish_topics();
     }
 
     fn group(&self) -> Option<&StreamsGroup> {
-        self.h.shard.streams_group("g").ok()
+        self.harness.shard.streams_group("g").ok()
     }
 
     fn check(&mut self) {
@@ -274,7 +277,7 @@ impl Sim {
     }
 
     fn replay_equals_live(&self, live: &StreamsGroup) {
-        let again = self.h.restarted();
+        let again = self.harness.restarted();
         assert_eq!(
             without_soft_state(group(&again.shard)),
             without_soft_state(live),
@@ -362,7 +365,7 @@ fn assert_converges(sim: &mut Sim) {
 
     for _ in 0..25 {
         // Advance time so that only the sessions of unresponsive members expire.
-        sim.h.advance(3_000);
+        sim.harness.advance(3_000);
         for at in 0..sim.clients.len() {
             let response = sim.beat(at);
             sim.clients[at].follow(&response);
@@ -370,7 +373,7 @@ fn assert_converges(sim: &mut Sim) {
         }
     }
 
-    let group = group(&sim.h.shard);
+    let group = group(&sim.harness.shard);
     assert_eq!(group.state(), StreamsGroupState::Stable, "seed {seed}");
     let mut active: Vec<TaskId> = sim
         .clients
@@ -393,9 +396,15 @@ fn assert_converges(sim: &mut Sim) {
         .map(|client| &client.process)
         .collect::<BTreeSet<_>>()
         .len();
-    let copies = usize::try_from(sim.h.shard.config.streams_num_standby_replicas.default)
-        .unwrap_or(0)
-        .min(processes - 1);
+    let copies = usize::try_from(
+        sim.harness
+            .shard
+            .config
+            .streams_num_standby_replicas
+            .default,
+    )
+    .unwrap_or(0)
+    .min(processes - 1);
     let standby: usize = sim
         .clients
         .iter()
@@ -407,7 +416,8 @@ fn assert_converges(sim: &mut Sim) {
 #[test]
 #[ignore = "slow"]
 fn histories_of_applications_keep_every_invariant_and_converge() {
-    let test = "coordinator::group::streams::sim::histories_of_applications_keep_every_invariant_and_converge";
+    let test = "coordinator::group::streams::sim::\
+                histories_of_applications_keep_every_invariant_and_converge";
     histories::play(test, RUN_COUNT, |seed| {
         let mut sim = Sim::new(seed);
         let is_long = seed.is_multiple_of(LONG_RUN_INTERVAL);
@@ -423,7 +433,7 @@ fn the_same_seed_gives_the_same_run() {
     let run = || {
         let mut sim = Sim::new(5);
         (0..300).for_each(|_| sim.step());
-        sim.h.log
+        sim.harness.log
     };
     assert_eq!(run(), run());
 }

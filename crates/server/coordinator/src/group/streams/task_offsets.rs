@@ -28,7 +28,7 @@ pub(super) struct TaskOffsets {
 
 impl TaskOffsets {
     /// Returns the offsets updated from a heartbeat. An omitted list means no change.
-    pub(super) fn after(
+    pub(super) fn updated_from(
         &self,
         request: &StreamsGroupHeartbeatRequest,
         topology: &StreamsTopology,
@@ -67,19 +67,16 @@ fn to_offset_sums(
     topology: &StreamsTopology,
 ) -> Result<OffsetSums, StreamsError> {
     let mut sums = OffsetSums::new();
-    for TaskOffset {
-        subtopology_id,
-        partition,
-        offset,
-        ..
-    } in reported.iter().take(MAX_TASKS)
-    {
-        if sums
-            .entry(subtopology_id.clone())
-            .or_default()
-            .insert(*partition, *offset)
-            .is_some()
-        {
+    for task in reported.iter().take(MAX_TASKS) {
+        let TaskOffset {
+            subtopology_id,
+            partition,
+            offset,
+            ..
+        } = task;
+        let partitions = sums.entry(subtopology_id.clone()).or_default();
+        let is_duplicate = partitions.insert(*partition, *offset).is_some();
+        if is_duplicate {
             let message = format!(
                 "Task offsets contain a duplicate entry for subtopology {subtopology_id} and \
                  partition {partition}."

@@ -52,14 +52,11 @@ pub(super) fn insert(tasks: &mut TaskSets, task: TaskId) {
 pub(super) fn take(tasks: &mut TaskSets, wanted: &TaskSets) -> TaskSets {
     let mut taken = TaskSets::new();
     for task in ids(&std::mem::take(tasks)) {
-        insert(
-            if contains(wanted, &task.subtopology_id, task.partition) {
-                &mut taken
-            } else {
-                &mut *tasks
-            },
-            task,
-        );
+        if contains(wanted, &task.subtopology_id, task.partition) {
+            insert(&mut taken, task);
+        } else {
+            insert(tasks, task);
+        }
     }
     taken
 }
@@ -79,14 +76,16 @@ impl Tasks {
 
     /// Returns whether `self` and `other` share a task in the same role.
     pub fn contains_any(&self, other: &AssignedTasks) -> bool {
-        let active = self.active.iter().any(|(subtopology, partitions)| {
+        let shares_active = self.active.iter().any(|(subtopology, partitions)| {
             other.active.get(subtopology).is_some_and(|others| {
                 others
                     .keys()
                     .any(|partition| partitions.contains(partition))
             })
         });
-        active || overlaps(&self.standby, &other.standby) || overlaps(&self.warmup, &other.warmup)
+        shares_active
+            || overlaps(&self.standby, &other.standby)
+            || overlaps(&self.warmup, &other.warmup)
     }
 
     /// Returns the tasks that a heartbeat reports, or `None` if it reports none.
@@ -153,6 +152,13 @@ impl Tasks {
     }
 }
 
+/// Assigned tasks in the format of the current assignment record.
+pub(super) struct RecordTasks {
+    pub(super) active: Vec<current_value::TaskIds>,
+    pub(super) standby: Vec<current_value::TaskIds>,
+    pub(super) warmup: Vec<current_value::TaskIds>,
+}
+
 /// The tasks that the coordinator has assigned to a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AssignedTasks {
@@ -187,20 +193,22 @@ impl AssignedTasks {
 
     /// Returns whether `self` contains all of `tasks` in the same roles.
     pub fn contains_all(&self, tasks: &Tasks) -> bool {
-        let active = tasks.active.iter().all(|(subtopology, partitions)| {
+        let has_active = tasks.active.iter().all(|(subtopology, partitions)| {
             self.active.get(subtopology).is_some_and(|mine| {
                 partitions
                     .iter()
                     .all(|partition| mine.contains_key(partition))
             })
         });
-        let within = |tasks: &TaskSets, mine: &TaskSets| {
+        let is_subset = |tasks: &TaskSets, mine: &TaskSets| {
             tasks.iter().all(|(subtopology, partitions)| {
                 mine.get(subtopology)
                     .is_some_and(|mine| partitions.is_subset(mine))
             })
         };
-        active && within(&tasks.standby, &self.standby) && within(&tasks.warmup, &self.warmup)
+        has_active
+            && is_subset(&tasks.standby, &self.standby)
+            && is_subset(&tasks.warmup, &self.warmup)
     }
 
     /// Returns the active tasks without their epochs.
@@ -239,9 +247,9 @@ impl AssignedTasks {
                 .assignment_epochs
                 .as_ref()
                 .filter(|epochs| epochs.len() == task.partitions.len());
-            let epoch = |place: usize| {
+            let epoch = |index: usize| {
                 epochs
-                    .and_then(|epochs| epochs.get(place))
+                    .and_then(|epochs| epochs.get(index))
                     .copied()
                     .unwrap_or(member_epoch)
             };
@@ -249,7 +257,7 @@ impl AssignedTasks {
                 .partitions
                 .iter()
                 .enumerate()
-                .map(|(place, &partition)| (partition, epoch(place)))
+                .map(|(index, &partition)| (partition, epoch(index)))
                 .collect();
             (task.subtopology_id.clone(), partitions)
         };
@@ -269,8 +277,7 @@ impl AssignedTasks {
         }
     }
 
-    /// Returns the active, standby and warm-up tasks for a record.
-    pub(super) fn to_record(&self) -> [Vec<current_value::TaskIds>; 3] {
+    pub(super) fn to_record(&self) -> RecordTasks {
         let active = self
             .active
             .iter()
@@ -289,7 +296,12 @@ impl AssignedTasks {
             };
             to_partition_lists(tasks).map(id).collect()
         };
-        [active.collect(), ids(&self.standby), ids(&self.warmup)]
+
+        RecordTasks {
+            active: active.collect(),
+            standby: ids(&self.standby),
+            warmup: ids(&self.warmup),
+        }
     }
 
     pub(super) fn describe(&self) -> describe_response::Assignment {

@@ -30,6 +30,7 @@ impl StreamsTopology {
         if value.epoch < 0 {
             return Err(StreamsError::unknown("a negative topology epoch"));
         }
+
         let mut subtopologies = BTreeMap::new();
         let mut subtopology_of = BTreeMap::new();
         for subtopology in value.subtopologies {
@@ -41,6 +42,7 @@ impl StreamsTopology {
                 return Err(StreamsError::unknown("duplicate subtopology id"));
             }
         }
+
         Ok(StreamsTopology {
             epoch: value.epoch,
             subtopologies,

@@ -31,17 +31,17 @@ const MAX_BYTES: usize = 4 << 20;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Description {
     pub(super) stored: Option<TopologyDescription>,
-    ask_at_ms: u64,
-    pause_ms: u64,
+    next_request_ms: u64,
+    backoff_ms: u64,
 }
 
 impl Description {
     /// Returns whether to request the description now. Backs off, as members may never send it.
     pub(super) fn should_request(&mut self, now: Now) -> bool {
-        let is_due = self.stored.is_none() && now.monotonic_ms >= self.ask_at_ms;
+        let is_due = self.stored.is_none() && now.monotonic_ms >= self.next_request_ms;
         if is_due {
-            self.pause_ms = (self.pause_ms * 2).clamp(INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
-            self.ask_at_ms = now.monotonic_ms + self.pause_ms;
+            self.backoff_ms = (self.backoff_ms * 2).clamp(INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
+            self.next_request_ms = now.monotonic_ms + self.backoff_ms;
         }
         is_due
     }
@@ -57,14 +57,14 @@ impl Description {
         }
 
         let mut stored = TopologyDescription::default();
-        for part in description.subtopologies {
-            let nodes = part
+        for subtopology in description.subtopologies {
+            let nodes = subtopology
                 .nodes
                 .into_iter()
                 .map(normalize_node)
                 .collect::<Result<_, _>>()?;
             stored.subtopologies.push(TopologyDescriptionSubtopology {
-                subtopology_id: part.subtopology_id,
+                subtopology_id: subtopology.subtopology_id,
                 nodes,
                 ..Default::default()
             });
@@ -123,34 +123,26 @@ fn distinct(names: &[String]) -> Vec<String> {
         .collect()
 }
 
+/// Estimates the memory that a description needs.
 fn size_bytes(description: &sent::TopologyDescription) -> usize {
-    let of_node = |node: &sent::TopologyDescriptionNode| {
+    let node_bytes = |node: &sent::TopologyDescriptionNode| {
         let names = node
             .source_topics
             .iter()
             .chain(&node.stores)
             .chain(&node.successors)
             .chain(&node.sink_topic);
-        size_of_val(node)
-            + node.name.len()
-            + names
-                .map(|name| size_of::<String>() + name.len())
-                .sum::<usize>()
+        let names_bytes: usize = names.map(|name| size_of::<String>() + name.len()).sum();
+        size_of_val(node) + node.name.len() + names_bytes
     };
 
-    let parts = description.subtopologies.iter();
-    let parts = parts.map(|part| {
-        size_of_val(part)
-            + part.subtopology_id.len()
-            + part.nodes.iter().map(of_node).sum::<usize>()
-    });
-
-    parts
-        .chain(
-            description
-                .global_stores
-                .iter()
-                .map(|store| of_node(&store.source) + of_node(&store.processor)),
-        )
-        .sum()
+    let mut total = 0;
+    for subtopology in &description.subtopologies {
+        total += size_of_val(subtopology) + subtopology.subtopology_id.len();
+        total += subtopology.nodes.iter().map(node_bytes).sum::<usize>();
+    }
+    for store in &description.global_stores {
+        total += node_bytes(&store.source) + node_bytes(&store.processor);
+    }
+    total
 }

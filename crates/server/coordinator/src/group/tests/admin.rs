@@ -4,15 +4,15 @@ use super::*;
 
 #[test]
 fn groups_are_described_by_state() {
-    let mut h = Harness::new();
-    let dead = h.shard.describe_group("g", 5);
+    let mut harness = Harness::new();
+    let dead = harness.shard.describe_group("g", 5);
     assert_eq!((dead.group_state.as_str(), dead.error_code), ("Dead", 0));
-    let dead = h.shard.describe_group("g", 6);
+    let dead = harness.shard.describe_group("g", 6);
     assert_eq!(dead.error_code, ErrorCode::GroupIdNotFound.code());
     assert_eq!(dead.error_message.as_deref(), Some("Group g not found."));
 
-    let ids = h.stable_group(1);
-    let stable = h.shard.describe_group("g", 6);
+    let ids = harness.stable_group(1);
+    let stable = harness.shard.describe_group("g", 6);
     assert_eq!(
         (stable.group_state.as_str(), stable.protocol_data.as_str()),
         ("Stable", "range")
@@ -31,9 +31,9 @@ fn groups_are_described_by_state() {
         (subscription(&["t"]), format!("of {}", ids[0]).into())
     );
 
-    let pending = h.member_id();
-    h.send_join(h.join_request(&pending));
-    let rebalancing = h.shard.describe_group("g", 6);
+    let pending = harness.member_id();
+    harness.send_join(harness.join_request(&pending));
+    let rebalancing = harness.shard.describe_group("g", 6);
     assert_eq!(
         (
             rebalancing.group_state.as_str(),
@@ -45,26 +45,27 @@ fn groups_are_described_by_state() {
         rebalancing
             .members
             .iter()
-            .all(|m| m.member_metadata.is_empty())
+            .all(|member| member.member_metadata.is_empty())
     );
 }
 
 #[test]
 fn groups_are_listed_by_state_and_type() {
-    let mut h = Harness::new();
-    h.stable_group(1);
+    let mut harness = Harness::new();
+    harness.stable_group(1);
     let request = OffsetCommitRequest {
         group_id: "simple".to_owned(),
-        ..h.commit_request("", -1, "t", 0, 1)
+        ..harness.commit_request("", -1, "t", 0, 1)
     };
-    h.commit(&request).expect("accepted");
+    harness.commit(&request).expect("accepted");
 
     let list = |states: &[&str], types: &[&str]| -> Vec<String> {
-        let owned = |list: &[&str]| list.iter().map(|&s| s.to_owned()).collect::<Vec<_>>();
-        h.shard
+        let owned = |list: &[&str]| list.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
+        harness
+            .shard
             .list_groups(&owned(states), &owned(types))
             .into_iter()
-            .map(|g| g.group_id)
+            .map(|group| group.group_id)
             .collect()
     };
     assert_eq!(list(&[], &[]), ["g", "simple"]);
@@ -76,31 +77,36 @@ fn groups_are_listed_by_state_and_type() {
 
 #[test]
 fn only_groups_without_members_are_deleted() {
-    let mut h = Harness::new();
-    let ids = h.stable_group(1);
-    let request = h.commit_request(&ids[0], 1, "t", 0, 5);
-    h.commit(&request).expect("accepted");
-    let delete = |h: &mut Harness| -> Vec<i16> {
-        let (results, effects) = h.shard.delete_groups(&["g".to_owned(), "none".to_owned()]);
-        h.apply(effects);
-        results.iter().map(|r| r.error_code).collect()
+    let mut harness = Harness::new();
+    let ids = harness.stable_group(1);
+    let request = harness.commit_request(&ids[0], 1, "t", 0, 5);
+    harness.commit(&request).expect("accepted");
+    let delete = |harness: &mut Harness| -> Vec<i16> {
+        let (results, effects) = harness
+            .shard
+            .delete_groups(&["g".to_owned(), "none".to_owned()]);
+        harness.apply(effects);
+        results.iter().map(|result| result.error_code).collect()
     };
     let none = ErrorCode::GroupIdNotFound.code();
-    assert_eq!(delete(&mut h), [ErrorCode::NonEmptyGroup.code(), none]);
-    h.leave(&[(&ids[0], None)]);
-    assert_eq!(delete(&mut h), [0, none]);
-    assert!(h.shard.group("g").is_none());
-    assert_eq!(h.fetch("t", 0), -1);
-    let restarted = h.restarted();
+    assert_eq!(
+        delete(&mut harness),
+        [ErrorCode::NonEmptyGroup.code(), none]
+    );
+    harness.leave(&[(&ids[0], None)]);
+    assert_eq!(delete(&mut harness), [0, none]);
+    assert!(harness.shard.group("g").is_none());
+    assert_eq!(harness.fetch("t", 0), -1);
+    let restarted = harness.restarted();
     assert_eq!(restarted.shard.groups().count(), 0);
     assert_eq!(restarted.fetch("t", 0), -1);
 }
 
 #[test]
 fn a_stable_group_survives_a_restart() {
-    let mut h = Harness::new();
-    let ids = h.stable_group(3);
-    let mut restarted = h.restarted();
+    let mut harness = Harness::new();
+    let ids = harness.stable_group(3);
+    let mut restarted = harness.restarted();
     assert_eq!(
         (restarted.state(), restarted.generation()),
         (ClassicGroupState::Stable, 1)
@@ -125,11 +131,14 @@ fn a_stable_group_survives_a_restart() {
 
 #[test]
 fn parked_requests_fail_when_the_coordinator_moves() {
-    let mut h = Harness::new();
-    let ids = h.stable_group(2);
-    let join = h.send_join(h.join_request(&ids[0]));
-    let effects = h.shard.on_unloaded(h.now);
-    h.apply(effects);
-    assert_eq!(h.joined(join).error_code, ErrorCode::NotCoordinator.code());
-    assert_eq!(h.shard.next_deadline(), None);
+    let mut harness = Harness::new();
+    let ids = harness.stable_group(2);
+    let join = harness.send_join(harness.join_request(&ids[0]));
+    let effects = harness.shard.on_unloaded(harness.now);
+    harness.apply(effects);
+    assert_eq!(
+        harness.joined(join).error_code,
+        ErrorCode::NotCoordinator.code()
+    );
+    assert_eq!(harness.shard.next_deadline(), None);
 }

@@ -358,14 +358,18 @@ impl Harness {
             .map(|id| self.send_join(self.join_request(id)))
             .collect();
         self.advance(60_000.min(3_000 * (size as u64 + 1)));
-        let responses: Vec<JoinGroupResponse> = waiters.iter().map(|&w| self.joined(w)).collect();
+        let responses: Vec<JoinGroupResponse> =
+            waiters.iter().map(|&waiter| self.joined(waiter)).collect();
         self.sync_all(&responses)
     }
 
     fn sync_all(&mut self, responses: &[JoinGroupResponse]) -> Vec<String> {
         let leader = responses[0].leader.clone();
         let generation = responses[0].generation_id;
-        let mut ids: Vec<String> = responses.iter().map(|r| r.member_id.clone()).collect();
+        let mut ids: Vec<String> = responses
+            .iter()
+            .map(|response| response.member_id.clone())
+            .collect();
         ids.shared_sort_by_key(|id| *id != leader);
 
         let assignments: Vec<(String, String)> = ids
@@ -374,7 +378,7 @@ impl Harness {
             .collect();
         let borrowed: Vec<(&str, &str)> = assignments
             .iter()
-            .map(|(a, b)| (a.as_str(), b.as_str()))
+            .map(|(id, assignment)| (id.as_str(), assignment.as_str()))
             .collect();
         let mut waiters = Vec::new();
         for id in ids.iter().rev() {
@@ -435,7 +439,11 @@ impl Harness {
         };
         let (response, effects) = self.shard.leave_group(self.now, &request);
         self.apply(effects);
-        response.members.iter().map(|m| m.error_code).collect()
+        response
+            .members
+            .iter()
+            .map(|member| member.error_code)
+            .collect()
     }
 
     pub(super) fn commit_request(

@@ -9,7 +9,7 @@ fn hex(bytes: &[u8]) -> String {
 fn unhex(text: &str) -> Bytes {
     let digits: Vec<u8> = text
         .chars()
-        .filter_map(|c| c.to_digit(16))
+        .filter_map(|digit| digit.to_digit(16))
         .map(|digit| digit as u8)
         .collect();
     digits
@@ -56,12 +56,14 @@ fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
     // A sole dynamic member in generation 2 with no assignment, and an offset with a topic id.
     let member = "636c2d32346133356262322d383764392d343563302d393662392d623337343061336338313033";
     let group = format!(
-        "00030008636f6e73756d657200000002000572616e67650027{member}000001a20818939d000000010027{member}\
-         ffff0002636c000a2f3132372e302e302e3100002710000027100000000d000000000001000174ffffffff00000000"
+        "00030008636f6e73756d657200000002000572616e67650027{member}\
+         000001a20818939d000000010027{member}\
+         ffff0002636c000a2f3132372e302e302e31\
+         00002710000027100000000d000000000001000174ffffffff00000000"
     );
     let offset =
         "0004000000000000000bffffffff0278000001a2081891a3010010c8af7e93931d417a8882334ab1678169";
-    let mut h = Harness::new();
+    let mut harness = Harness::new();
 
     for (key, value) in [
         ("0002000167", group.as_str()),
@@ -73,7 +75,7 @@ fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
             .expect("readable")
             .expect("of a known type");
         assert_eq!(record.encode(), Ok((key.clone(), Some(value.clone()))));
-        h.shard.load(LogEntry::Record {
+        harness.shard.load(LogEntry::Record {
             offset: 3,
             producer_id: None,
             key,
@@ -81,7 +83,7 @@ fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
         });
     }
 
-    let group = h.group();
+    let group = harness.group();
     assert_eq!(
         (group.state(), group.generation_id(), group.protocol_name()),
         (ClassicGroupState::Stable, 2, Some("range"))
@@ -99,14 +101,15 @@ fn a_group_that_kafka_wrote_is_read_and_written_back_the_same() {
     );
     assert!(group.is_leader(&member.member_id) && group.is_subscribed_to_topic("t"));
 
-    let rewritten = super::super::records::group_metadata_record(group, |m| m.assignment.clone())
-        .encode()
-        .expect("writable");
+    let rewritten =
+        super::super::records::group_metadata_record(group, |member| member.assignment.clone())
+            .encode()
+            .expect("writable");
     assert!(
         hex(&rewritten.1.expect("a value"))
             .starts_with("00030008636f6e73756d657200000002000572616e6765")
     );
-    assert_eq!(h.fetch_by_id("t", Uuid::ZERO, 0), 11);
+    assert_eq!(harness.fetch_by_id("t", Uuid::ZERO, 0), 11);
 }
 
 #[test]
@@ -122,18 +125,18 @@ fn records_of_other_kinds_and_of_old_versions_are_read() {
     let value = Bytes::from_static(
         b"\x00\x00\x00\x00\x00\x00\x00\x00\x00\x09\x00\x01m\x00\x00\x00\x00\x00\x00\x00\x05",
     );
-    let mut h = Harness::new();
-    h.shard.load(LogEntry::Record {
+    let mut harness = Harness::new();
+    harness.shard.load(LogEntry::Record {
         offset: 0,
         producer_id: None,
         key,
         value: Some(value),
     });
-    assert_eq!(h.fetch_by_id("t", Uuid::ZERO, 2), 9);
+    assert_eq!(harness.fetch_by_id("t", Uuid::ZERO, 2), 9);
 
     // Invalid keys are skipped.
     for key in [&b""[..], b"\x00", b"\x00\x01", b"\x00\x02\xff\xff"] {
-        h.shard.load(LogEntry::Record {
+        harness.shard.load(LogEntry::Record {
             offset: 0,
             producer_id: None,
             key: Bytes::copy_from_slice(key),

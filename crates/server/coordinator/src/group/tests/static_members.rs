@@ -2,43 +2,43 @@
 
 use super::*;
 
-fn stable_static_group(h: &mut Harness) -> Vec<String> {
+fn stable_static_group(harness: &mut Harness) -> Vec<String> {
     let waiters = [
-        h.send_join(with_instance_id(h.join_request(""), "i1")),
-        h.send_join(with_instance_id(h.join_request(""), "i2")),
+        harness.send_join(with_instance_id(harness.join_request(""), "i1")),
+        harness.send_join(with_instance_id(harness.join_request(""), "i2")),
     ];
-    h.advance(10_000);
-    let responses = waiters.map(|w| h.joined(w));
-    h.sync_all(&responses)
+    harness.advance(10_000);
+    let responses = waiters.map(|waiter| harness.joined(waiter));
+    harness.sync_all(&responses)
 }
 
 #[test]
 fn static_member_skips_member_id_required() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
     assert!(ids[0].starts_with("i1-"), "{ids:?}");
 }
 
 #[test]
 fn a_static_member_that_returns_keeps_its_assignment_without_a_rebalance() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
-    let waiter = h.send_join(with_instance_id(h.join_request(""), "i2"));
-    let response = h.joined(waiter);
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
+    let waiter = harness.send_join(with_instance_id(harness.join_request(""), "i2"));
+    let response = harness.joined(waiter);
     assert_eq!((response.error_code, response.generation_id), (0, 1));
     assert_ne!(response.member_id, ids[1]);
     assert_eq!(response.leader, ids[0]);
     assert!(!response.skip_assignment);
-    assert_eq!(h.state(), ClassicGroupState::Stable);
+    assert_eq!(harness.state(), ClassicGroupState::Stable);
 
-    let sync = h.send_sync(&response.member_id, 1, &[]);
+    let sync = harness.send_sync(&response.member_id, 1, &[]);
     assert_eq!(
-        h.synced(sync).assignment,
+        harness.synced(sync).assignment,
         format!("of {}", ids[1]).as_bytes()
     );
 
     // The new member id survives a coordinator restart.
-    let mut restarted = h.restarted();
+    let mut restarted = harness.restarted();
     assert_eq!(restarted.heartbeat(&response.member_id, 1), Ok(()));
     assert_eq!(
         restarted.heartbeat(&ids[1], 1),
@@ -48,29 +48,29 @@ fn a_static_member_that_returns_keeps_its_assignment_without_a_rebalance() {
 
 #[test]
 fn a_static_leader_that_returns_is_told_to_skip_the_assignment() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
-    let waiter = h.send_join(with_instance_id(h.join_request(""), "i1"));
-    let response = h.joined(waiter);
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
+    let waiter = harness.send_join(with_instance_id(harness.join_request(""), "i1"));
+    let response = harness.joined(waiter);
     assert_eq!(response.leader, response.member_id);
     assert!(response.skip_assignment);
     assert_eq!(response.members.len(), 2);
     // Older clients cannot skip the assignment, so they get the id of the former leader.
-    h.api_version = 8;
-    let waiter = h.send_join(with_instance_id(h.join_request(""), "i1"));
-    let older = h.joined(waiter);
+    harness.api_version = 8;
+    let waiter = harness.send_join(with_instance_id(harness.join_request(""), "i1"));
+    let older = harness.joined(waiter);
     assert_eq!(older.leader, response.member_id);
     assert_ne!(older.member_id, older.leader);
     assert!(older.members.is_empty() && !older.skip_assignment);
-    assert!(!h.group().has_member(&ids[0]));
+    assert!(!harness.group().has_member(&ids[0]));
 }
 
 #[test]
 fn the_old_id_of_a_static_member_is_fenced() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
-    let waiter = h.send_join(with_instance_id(h.join_request(""), "i2"));
-    h.joined(waiter);
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
+    let waiter = harness.send_join(with_instance_id(harness.join_request(""), "i2"));
+    harness.joined(waiter);
     let heartbeat = HeartbeatRequest {
         group_id: "g".to_owned(),
         member_id: ids[1].clone(),
@@ -79,87 +79,90 @@ fn the_old_id_of_a_static_member_is_fenced() {
         ..HeartbeatRequest::default()
     };
     assert_eq!(
-        h.shard.heartbeat(h.now, &heartbeat),
+        harness.shard.heartbeat(harness.now, &heartbeat),
         Err(ErrorCode::FencedInstanceId)
     );
 
-    let waiter = h.send_join(with_instance_id(h.join_request(&ids[1]), "i2"));
+    let waiter = harness.send_join(with_instance_id(harness.join_request(&ids[1]), "i2"));
     assert_eq!(
-        h.joined(waiter).error_code,
+        harness.joined(waiter).error_code,
         ErrorCode::FencedInstanceId.code()
     );
 
-    let mut commit = h.commit_request(&ids[1], 1, "t", 0, 1);
+    let mut commit = harness.commit_request(&ids[1], 1, "t", 0, 1);
     commit.group_instance_id = Some("i2".to_owned());
-    assert_eq!(h.commit(&commit), Err(ErrorCode::FencedInstanceId));
+    assert_eq!(harness.commit(&commit), Err(ErrorCode::FencedInstanceId));
     commit.group_instance_id = Some("i9".to_owned());
-    assert_eq!(h.commit(&commit), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(harness.commit(&commit), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]
 fn a_static_member_that_waits_is_fenced_by_its_successor() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
-    let leader = h.send_join(with_instance_id(h.join_request(&ids[0]), "i1"));
-    let successor = h.send_join(with_instance_id(h.join_request(""), "i1"));
-    let fenced = h.joined(leader);
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
+    let leader = harness.send_join(with_instance_id(harness.join_request(&ids[0]), "i1"));
+    let successor = harness.send_join(with_instance_id(harness.join_request(""), "i1"));
+    let fenced = harness.joined(leader);
     assert_eq!(
         (fenced.error_code, fenced.member_id.as_str()),
         (ErrorCode::FencedInstanceId.code(), ids[0].as_str())
     );
-    let other = h.send_join(with_instance_id(h.join_request(&ids[1]), "i2"));
-    assert_eq!(h.joined(successor).generation_id, 2);
-    assert_eq!(h.joined(other).generation_id, 2);
+    let other = harness.send_join(with_instance_id(harness.join_request(&ids[1]), "i2"));
+    assert_eq!(harness.joined(successor).generation_id, 2);
+    assert_eq!(harness.joined(other).generation_id, 2);
 }
 
 #[test]
 fn a_static_member_that_changes_the_protocol_makes_the_group_rebalance() {
-    let mut h = Harness::new();
-    let both = |h: &Harness, i| {
+    let mut harness = Harness::new();
+    let both = |harness: &Harness, i| {
         with_protocols(
-            with_instance_id(h.join_request(""), i),
+            with_instance_id(harness.join_request(""), i),
             &["range", "sticky"],
         )
     };
-    let waiters = [h.send_join(both(&h, "i1")), h.send_join(both(&h, "i2"))];
-    h.advance(10_000);
-    let responses = waiters.map(|w| h.joined(w));
-    h.sync_all(&responses);
-    let waiter = h.send_join(with_protocols(
-        with_instance_id(h.join_request(""), "i2"),
+    let waiters = [
+        harness.send_join(both(&harness, "i1")),
+        harness.send_join(both(&harness, "i2")),
+    ];
+    harness.advance(10_000);
+    let responses = waiters.map(|waiter| harness.joined(waiter));
+    harness.sync_all(&responses);
+    let waiter = harness.send_join(with_protocols(
+        with_instance_id(harness.join_request(""), "i2"),
         &["sticky"],
     ));
-    assert!(h.is_parked(waiter));
-    assert_eq!(h.state(), ClassicGroupState::PreparingRebalance);
+    assert!(harness.is_parked(waiter));
+    assert_eq!(harness.state(), ClassicGroupState::PreparingRebalance);
 }
 
 #[test]
 fn a_static_member_that_returns_before_the_assignment_makes_the_group_rebalance() {
-    let mut h = Harness::new();
+    let mut harness = Harness::new();
     let waiters = [
-        h.send_join(with_instance_id(h.join_request(""), "i1")),
-        h.send_join(with_instance_id(h.join_request(""), "i2")),
+        harness.send_join(with_instance_id(harness.join_request(""), "i1")),
+        harness.send_join(with_instance_id(harness.join_request(""), "i2")),
     ];
-    h.advance(10_000);
-    let responses = waiters.map(|w| h.joined(w));
-    let parked = h.send_sync(&responses[1].member_id, 1, &[]);
-    let waiter = h.send_join(with_instance_id(h.join_request(""), "i2"));
+    harness.advance(10_000);
+    let responses = waiters.map(|waiter| harness.joined(waiter));
+    let parked = harness.send_sync(&responses[1].member_id, 1, &[]);
+    let waiter = harness.send_join(with_instance_id(harness.join_request(""), "i2"));
     assert_eq!(
-        h.synced(parked).error_code,
+        harness.synced(parked).error_code,
         ErrorCode::FencedInstanceId.code()
     );
-    assert!(h.is_parked(waiter));
-    assert_eq!(h.state(), ClassicGroupState::PreparingRebalance);
+    assert!(harness.is_parked(waiter));
+    assert_eq!(harness.state(), ClassicGroupState::PreparingRebalance);
 }
 
 #[test]
 fn new_member_id_is_reverted_if_the_write_fails() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
-    h.held = Some(Vec::new());
-    let waiter = h.send_join(with_instance_id(h.join_request(""), "i1"));
-    h.release(Err(ErrorCode::RequestTimedOut));
-    let response = h.joined(waiter);
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
+    harness.held = Some(Vec::new());
+    let waiter = harness.send_join(with_instance_id(harness.join_request(""), "i1"));
+    harness.release(Err(ErrorCode::RequestTimedOut));
+    let response = harness.joined(waiter);
     assert_eq!(
         response.error_code,
         ErrorCode::CoordinatorNotAvailable.code()
@@ -168,52 +171,57 @@ fn new_member_id_is_reverted_if_the_write_fails() {
         (response.member_id.as_str(), response.leader.as_str()),
         ("", ids[0].as_str())
     );
-    assert_eq!(h.heartbeat(&ids[0], 1), Ok(()));
-    assert!(h.group().is_leader(&ids[0]));
+    assert_eq!(harness.heartbeat(&ids[0], 1), Ok(()));
+    assert!(harness.group().is_leader(&ids[0]));
 }
 
 #[test]
 fn new_member_id_is_kept_once_a_rebalance_has_returned_it() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
-    let dynamic = h.member_id();
-    h.held = Some(Vec::new());
-    let returns = h.send_join(with_instance_id(h.join_request(""), "i1"));
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
+    let dynamic = harness.member_id();
+    harness.held = Some(Vec::new());
+    let returns = harness.send_join(with_instance_id(harness.join_request(""), "i1"));
     let others = [
-        h.send_join(h.join_request(&dynamic)),
-        h.send_join(with_instance_id(h.join_request(&ids[1]), "i2")),
+        harness.send_join(harness.join_request(&dynamic)),
+        harness.send_join(with_instance_id(harness.join_request(&ids[1]), "i2")),
     ];
-    let response = h.joined(returns);
+    let response = harness.joined(returns);
     assert_eq!((response.error_code, response.generation_id), (0, 2));
-    h.release(Err(ErrorCode::RequestTimedOut));
-    assert!(h.group().has_member(&response.member_id) && !h.group().has_member(&ids[0]));
-    assert_eq!(others.map(|other| h.joined(other).generation_id), [2, 2]);
-    assert!(h.answers.is_empty(), "{:?}", h.answers);
+    harness.release(Err(ErrorCode::RequestTimedOut));
+    assert!(
+        harness.group().has_member(&response.member_id) && !harness.group().has_member(&ids[0])
+    );
+    assert_eq!(
+        others.map(|other| harness.joined(other).generation_id),
+        [2, 2]
+    );
+    assert!(harness.answers.is_empty(), "{:?}", harness.answers);
 }
 
 #[test]
 fn a_static_member_is_not_removed_for_being_late_in_a_rebalance() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
     let long = |request| JoinGroupRequest {
         rebalance_timeout_ms: 5_000,
         ..request
     };
-    h.heartbeat(&ids[1], 1).expect("alive");
+    harness.heartbeat(&ids[1], 1).expect("alive");
 
-    let dynamic = h.member_id();
-    let joins = h.send_join(long(h.join_request(&dynamic)));
+    let dynamic = harness.member_id();
+    let joins = harness.send_join(long(harness.join_request(&dynamic)));
 
     for _ in 0..6 {
-        h.advance(5_000);
-        let _ = h.heartbeat(&ids[0], 1);
-        let _ = h.heartbeat(&ids[1], 1);
+        harness.advance(5_000);
+        let _ = harness.heartbeat(&ids[0], 1);
+        let _ = harness.heartbeat(&ids[1], 1);
     }
 
-    let response = h.joined(joins);
+    let response = harness.joined(joins);
     assert_eq!(response.generation_id, 2);
     assert_eq!(
-        h.group().members().count(),
+        harness.group().members().count(),
         3,
         "the static members stay in the generation"
     );
@@ -221,13 +229,13 @@ fn a_static_member_is_not_removed_for_being_late_in_a_rebalance() {
 
 #[test]
 fn an_operator_removes_a_static_member_by_its_instance_id() {
-    let mut h = Harness::new();
-    let ids = stable_static_group(&mut h);
+    let mut harness = Harness::new();
+    let ids = stable_static_group(&mut harness);
     let unknown = ErrorCode::UnknownMemberId.code();
     let fenced = ErrorCode::FencedInstanceId.code();
     assert_eq!(
-        h.leave(&[("", Some("i9")), ("wrong", Some("i1")), ("", Some("i2"))]),
+        harness.leave(&[("", Some("i9")), ("wrong", Some("i1")), ("", Some("i2"))]),
         [unknown, fenced, 0]
     );
-    assert!(!h.group().has_member(&ids[1]));
+    assert!(!harness.group().has_member(&ids[1]));
 }

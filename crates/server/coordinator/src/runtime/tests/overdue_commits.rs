@@ -7,7 +7,7 @@ fn offset_of(shard: &GroupShard, group_id: &str) -> Option<i64> {
     shard
         .offsets()
         .get(group_id, "t", 0)
-        .map(|it| it.committed_offset)
+        .map(|offset| offset.committed_offset)
 }
 
 impl Fixture {
@@ -51,7 +51,7 @@ impl Fixture {
                 Some(
                     list_groups(view, &[], &[])
                         .into_iter()
-                        .map(|it| it.group_id)
+                        .map(|group| group.group_id)
                         .collect(),
                 )
             })

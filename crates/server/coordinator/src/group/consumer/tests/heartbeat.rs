@@ -15,8 +15,8 @@ fn error(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
 
 #[test]
 fn first_member_gets_all_partitions_immediately() {
-    let mut h = harness();
-    let response = h.heartbeat_ok(join_heartbeat("a", &["foo", "bar"]));
+    let mut harness = harness();
+    let response = harness.heartbeat_ok(join_heartbeat("a", &["foo", "bar"]));
     assert_eq!(
         (response.member_epoch, response.heartbeat_interval_ms),
         (2, 5_000)
@@ -27,28 +27,29 @@ fn first_member_gets_all_partitions_immediately() {
         )),
         9
     );
-    assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
+    assert_eq!(harness.consumer_group().state(), ConsumerGroupState::Stable);
     // Nothing has changed, so no record is written and the assignment is not repeated.
-    let written = h.log.len();
-    let response = h.heartbeat_ok(ConsumerGroupHeartbeatRequest {
+    let written = harness.log.len();
+    let response = harness.heartbeat_ok(ConsumerGroupHeartbeatRequest {
         topic_partitions: None,
         ..leave_heartbeat("a", 2)
     });
-    assert_eq!((response.assignment, h.log.len()), (None, written));
+    assert_eq!((response.assignment, harness.log.len()), (None, written));
 }
 
 #[test]
 fn a_partition_moves_only_after_its_owner_has_given_it_up() {
-    let mut h = harness();
+    let mut harness = harness();
     let all = to_topic_partitions(
-        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+        harness
+            .heartbeat_ok(join_heartbeat("a", &["foo"]))
             .assignment
             .expect("an assignment"),
     );
-    h.advance(1_000);
+    harness.advance(1_000);
 
     // The new member waits, because the first one still has all partitions.
-    let response = h.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    let response = harness.heartbeat_ok(join_heartbeat("b", &["foo"]));
     assert_eq!(
         count_partitions(&to_topic_partitions(
             response.assignment.expect("an assignment")
@@ -56,96 +57,104 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
         0
     );
     assert_eq!(
-        h.consumer_group().member("b").expect("a member").state,
+        harness
+            .consumer_group()
+            .member("b")
+            .expect("a member")
+            .state,
         MemberState::UnreleasedPartitions
     );
 
-    let response = h.heartbeat_ok(member_heartbeat("a", 2, &all));
+    let response = harness.heartbeat_ok(member_heartbeat("a", 2, &all));
     let kept = to_topic_partitions(response.assignment.expect("an assignment"));
     assert_eq!((response.member_epoch, count_partitions(&kept)), (2, 3));
     assert_eq!(
         count_partitions(&to_topic_partitions(
-            h.heartbeat_ok(ConsumerGroupHeartbeatRequest {
-                rebalance_timeout_ms: 30_000,
-                subscribed_topic_names: Some(vec!["foo".to_owned()]),
-                ..member_heartbeat("b", 3, &TopicPartitions::new())
-            })
-            .assignment
-            .expect("asked for")
+            harness
+                .heartbeat_ok(ConsumerGroupHeartbeatRequest {
+                    rebalance_timeout_ms: 30_000,
+                    subscribed_topic_names: Some(vec!["foo".to_owned()]),
+                    ..member_heartbeat("b", 3, &TopicPartitions::new())
+                })
+                .assignment
+                .expect("asked for")
         )),
         0
     );
 
     // The member reports only the partitions that it keeps. It moves to the new epoch, and the
     // other member gets the rest.
-    let response = h.heartbeat_ok(member_heartbeat("a", 2, &kept));
+    let response = harness.heartbeat_ok(member_heartbeat("a", 2, &kept));
     assert_eq!((response.member_epoch, response.assignment), (3, None));
 
-    let response = h.heartbeat_ok(member_heartbeat("b", 3, &TopicPartitions::new()));
+    let response = harness.heartbeat_ok(member_heartbeat("b", 3, &TopicPartitions::new()));
     assert_eq!(
         count_partitions(&to_topic_partitions(
             response.assignment.expect("an assignment")
         )),
         3
     );
-    assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
+    assert_eq!(harness.consumer_group().state(), ConsumerGroupState::Stable);
 }
 
 #[test]
 fn member_without_subscription_gets_no_partitions() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
     // The assignment interval has not elapsed yet. It elapses as the next member joins.
-    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
-    h.advance(2_000);
-    h.heartbeat_ok(join_heartbeat("c", &[]));
-    let target = h.consumer_group().common().target();
-    assert_eq!(h.consumer_group().common().assignment_epoch(), 3);
+    harness.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    harness.advance(2_000);
+    harness.heartbeat_ok(join_heartbeat("c", &[]));
+    let target = harness.consumer_group().common().target();
+    assert_eq!(harness.consumer_group().common().assignment_epoch(), 3);
     assert_eq!(target.get("c").map_or(0, BTreeMap::len), 0, "{target:?}");
     assert_eq!(["a", "b"].map(|id| target[id][&FOO].len()), [3, 3]);
 }
 
 #[test]
 fn assignments_are_not_computed_more_often_than_the_interval_allows() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.heartbeat_ok(join_heartbeat("b", &["foo"]));
     assert_eq!(
-        h.consumer_group().common().assignment_epoch(),
+        harness.consumer_group().common().assignment_epoch(),
         2,
         "the interval is a second"
     );
-    assert_eq!(h.consumer_group().state(), ConsumerGroupState::Assigning);
-    h.advance(1_000);
-    h.heartbeat_ok(member_heartbeat("b", 2, &TopicPartitions::new()));
-    assert_eq!(h.consumer_group().common().assignment_epoch(), 3);
+    assert_eq!(
+        harness.consumer_group().state(),
+        ConsumerGroupState::Assigning
+    );
+    harness.advance(1_000);
+    harness.heartbeat_ok(member_heartbeat("b", 2, &TopicPartitions::new()));
+    assert_eq!(harness.consumer_group().common().assignment_epoch(), 3);
 }
 
 #[test]
 fn assignments_do_not_wait_for_a_clock_that_was_set_back() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    h.now.wall_ms -= 6 * 60 * 60 * 1000;
-    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
-    assert_eq!(h.consumer_group().common().assignment_epoch(), 3);
-    h.heartbeat_ok(join_heartbeat("c", &["foo"]));
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.now.wall_ms -= 6 * 60 * 60 * 1000;
+    harness.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    assert_eq!(harness.consumer_group().common().assignment_epoch(), 3);
+    harness.heartbeat_ok(join_heartbeat("c", &["foo"]));
     assert_eq!(
-        h.consumer_group().common().assignment_epoch(),
+        harness.consumer_group().common().assignment_epoch(),
         3,
         "the interval is a second by the new time"
     );
-    h.advance(1_000);
-    h.heartbeat_ok(member_heartbeat("c", 3, &TopicPartitions::new()));
-    assert_eq!(h.consumer_group().common().assignment_epoch(), 4);
+    harness.advance(1_000);
+    harness.heartbeat_ok(member_heartbeat("c", 3, &TopicPartitions::new()));
+    assert_eq!(harness.consumer_group().common().assignment_epoch(), 4);
 }
 
 #[test]
 fn a_member_that_leaves_frees_its_partitions() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    h.advance(1_000);
-    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
-    let members = h.settle(&["a", "b"]);
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.advance(1_000);
+    harness.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    let members = harness.settle(&["a", "b"]);
     assert_eq!(
         (
             count_partitions(&members["a"].1),
@@ -153,26 +162,26 @@ fn a_member_that_leaves_frees_its_partitions() {
         ),
         (3, 3)
     );
-    let response = h.heartbeat_ok(leave_heartbeat("b", -1));
+    let response = harness.heartbeat_ok(leave_heartbeat("b", -1));
     assert_eq!(response.member_epoch, -1);
-    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 6);
+    assert_eq!(count_partitions(&harness.settle(&["a"])["a"].1), 6);
 }
 
 #[test]
 fn unknown_member_and_wrong_epoch_are_rejected() {
-    let mut h = harness();
+    let mut harness = harness();
     assert_eq!(
-        error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))),
+        error(&harness.beat(member_heartbeat("a", 1, &TopicPartitions::new()))),
         ErrorCode::GroupIdNotFound
     );
 
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
     assert_eq!(
-        error(&h.beat(member_heartbeat("b", 1, &TopicPartitions::new()))),
+        error(&harness.beat(member_heartbeat("b", 1, &TopicPartitions::new()))),
         ErrorCode::UnknownMemberId
     );
 
-    let response = h.beat(member_heartbeat("a", 7, &TopicPartitions::new()));
+    let response = harness.beat(member_heartbeat("a", 7, &TopicPartitions::new()));
     assert_eq!(error(&response), ErrorCode::FencedMemberEpoch);
     assert_eq!(
         response.error_message.as_deref(),
@@ -182,35 +191,36 @@ fn unknown_member_and_wrong_epoch_are_rejected() {
         )
     );
     assert_eq!(
-        error(&h.beat(member_heartbeat("a", 1, &TopicPartitions::new()))),
+        error(&harness.beat(member_heartbeat("a", 1, &TopicPartitions::new()))),
         ErrorCode::FencedMemberEpoch
     );
 }
 
 #[test]
 fn previous_epoch_is_accepted_after_a_lost_response() {
-    let mut h = harness();
+    let mut harness = harness();
     let all = to_topic_partitions(
-        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+        harness
+            .heartbeat_ok(join_heartbeat("a", &["foo"]))
             .assignment
             .expect("an assignment"),
     );
-    h.advance(1_000);
+    harness.advance(1_000);
 
     let more = ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: Some(vec!["foo".to_owned(), "bar".to_owned()]),
         ..member_heartbeat("a", 2, &all)
     };
-    assert_eq!(h.heartbeat_ok(more.clone()).member_epoch, 3);
+    assert_eq!(harness.heartbeat_ok(more.clone()).member_epoch, 3);
     assert_eq!(
-        h.heartbeat_ok(more).member_epoch,
+        harness.heartbeat_ok(more).member_epoch,
         3,
         "epoch 2 is its previous one"
     );
 
     let foreign = TopicPartitions::from([(Uuid::from_u128(99), [0].into())]);
     assert_eq!(
-        error(&h.beat(member_heartbeat("a", 2, &foreign))),
+        error(&harness.beat(member_heartbeat("a", 2, &foreign))),
         ErrorCode::FencedMemberEpoch,
         "it owns what it was not given"
     );
@@ -218,41 +228,42 @@ fn previous_epoch_is_accepted_after_a_lost_response() {
 
 #[test]
 fn member_is_fenced_on_session_timeout() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    h.advance(44_999);
-    assert!(h.consumer_group().member("a").is_some());
-    h.advance(1);
-    assert!(h.consumer_group().is_empty());
-    assert_eq!(h.consumer_group().state(), ConsumerGroupState::Empty);
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.advance(44_999);
+    assert!(harness.consumer_group().member("a").is_some());
+    harness.advance(1);
+    assert!(harness.consumer_group().is_empty());
+    assert_eq!(harness.consumer_group().state(), ConsumerGroupState::Empty);
 }
 
 #[test]
 fn a_member_that_does_not_give_up_its_partitions_is_fenced() {
-    let mut h = harness();
+    let mut harness = harness();
     let all = to_topic_partitions(
-        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+        harness
+            .heartbeat_ok(join_heartbeat("a", &["foo"]))
             .assignment
             .expect("an assignment"),
     );
-    h.advance(1_000);
-    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
-    h.heartbeat_ok(member_heartbeat("a", 2, &all));
+    harness.advance(1_000);
+    harness.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    harness.heartbeat_ok(member_heartbeat("a", 2, &all));
     for _ in 0..29 {
-        h.advance(1_000);
-        h.heartbeat_ok(member_heartbeat("a", 2, &all));
+        harness.advance(1_000);
+        harness.heartbeat_ok(member_heartbeat("a", 2, &all));
     }
-    h.advance(1_000);
+    harness.advance(1_000);
     assert_eq!(
-        error(&h.beat(member_heartbeat("a", 2, &all))),
+        error(&harness.beat(member_heartbeat("a", 2, &all))),
         ErrorCode::UnknownMemberId
     );
 }
 
 #[test]
 fn session_timeout_override_is_clamped_to_broker_limits() {
-    let mut h = harness();
-    let mut delta = MetadataDelta::new(std::sync::Arc::clone(h.shard.topics().image()));
+    let mut harness = harness();
+    let mut delta = MetadataDelta::new(std::sync::Arc::clone(harness.shard.topics().image()));
     let mut set = |name: &str, value: &str| {
         let record = ottla_wire::protocol::messages::ConfigRecord {
             resource_type: 32,
@@ -268,35 +279,37 @@ fn session_timeout_override_is_clamped_to_broker_limits() {
     set("consumer.session.timeout.ms", "50000");
 
     set("consumer.heartbeat.interval.ms", "99000");
-    let image = delta.apply(h.shard.topics().image().provenance);
-    h.shard
+    let image = delta.apply(harness.shard.topics().image().provenance);
+    harness
+        .shard
         .on_new_metadata_image(std::sync::Arc::new(image), &Default::default());
     assert_eq!(
-        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+        harness
+            .heartbeat_ok(join_heartbeat("a", &["foo"]))
             .heartbeat_interval_ms,
         15_000
     );
 
-    h.advance(49_999);
-    assert!(!h.consumer_group().is_empty());
-    h.advance(1);
-    assert!(h.consumer_group().is_empty());
+    harness.advance(49_999);
+    assert!(!harness.consumer_group().is_empty());
+    harness.advance(1);
+    assert!(harness.consumer_group().is_empty());
 }
 
 #[test]
 fn rejoining_static_member_keeps_its_partitions() {
-    let mut h = harness();
-    h.heartbeat_ok(with_instance(join_heartbeat("a", &["foo"]), "i"));
-    h.advance(1_000);
+    let mut harness = harness();
+    harness.heartbeat_ok(with_instance(join_heartbeat("a", &["foo"]), "i"));
+    harness.advance(1_000);
     assert_eq!(
-        error(&h.beat(with_instance(join_heartbeat("b", &["foo"]), "i"))),
+        error(&harness.beat(with_instance(join_heartbeat("b", &["foo"]), "i"))),
         ErrorCode::UnreleasedInstanceId
     );
 
-    let left = h.heartbeat_ok(with_instance(leave_heartbeat("a", -2), "i"));
+    let left = harness.heartbeat_ok(with_instance(leave_heartbeat("a", -2), "i"));
     assert_eq!(left.member_epoch, -2);
-    let epoch = h.consumer_group().common().group_epoch();
-    let response = h.heartbeat_ok(with_instance(join_heartbeat("b", &["foo"]), "i"));
+    let epoch = harness.consumer_group().common().group_epoch();
+    let response = harness.heartbeat_ok(with_instance(join_heartbeat("b", &["foo"]), "i"));
     assert_eq!(
         count_partitions(&to_topic_partitions(
             response.assignment.expect("an assignment")
@@ -304,89 +317,92 @@ fn rejoining_static_member_keeps_its_partitions() {
         6
     );
     assert_eq!(
-        h.consumer_group().common().group_epoch(),
+        harness.consumer_group().common().group_epoch(),
         epoch,
         "nobody else notices"
     );
     assert_eq!(
-        error(&h.beat(with_instance(
+        error(&harness.beat(with_instance(
             member_heartbeat("a", 2, &TopicPartitions::new()),
             "i"
         ))),
         ErrorCode::FencedInstanceId
     );
-    assert_eq!(h.restarted().consumer_group().members().count(), 1);
+    assert_eq!(harness.restarted().consumer_group().members().count(), 1);
 }
 
 #[test]
 fn a_static_member_that_does_not_come_back_is_fenced_after_its_session() {
-    let mut h = harness();
-    h.heartbeat_ok(with_instance(join_heartbeat("a", &["foo"]), "i"));
-    h.heartbeat_ok(with_instance(leave_heartbeat("a", -2), "i"));
-    h.advance(45_000);
-    assert!(h.consumer_group().is_empty());
+    let mut harness = harness();
+    harness.heartbeat_ok(with_instance(join_heartbeat("a", &["foo"]), "i"));
+    harness.heartbeat_ok(with_instance(leave_heartbeat("a", -2), "i"));
+    harness.advance(45_000);
+    assert!(harness.consumer_group().is_empty());
 }
 
 #[test]
 fn added_partitions_and_deleted_topics_change_the_assignment() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo", "bar"]));
-    h.set_topics(2, &[("foo", FOO, 8), ("bar", BAR, 3)]);
-    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 11);
-    h.set_topics(3, &[("foo", FOO, 8)]);
-    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 8);
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo", "bar"]));
+    harness.set_topics(2, &[("foo", FOO, 8), ("bar", BAR, 3)]);
+    assert_eq!(count_partitions(&harness.settle(&["a"])["a"].1), 11);
+    harness.set_topics(3, &[("foo", FOO, 8)]);
+    assert_eq!(count_partitions(&harness.settle(&["a"])["a"].1), 8);
     // A metadata update with unchanged topics does not bump the epoch.
-    let epoch = h.consumer_group().common().group_epoch();
-    h.set_topics(4, &[("foo", FOO, 8), ("other", Uuid::from_u128(5), 1)]);
-    h.settle(&["a"]);
-    assert_eq!(h.consumer_group().common().group_epoch(), epoch);
+    let epoch = harness.consumer_group().common().group_epoch();
+    harness.set_topics(4, &[("foo", FOO, 8), ("other", Uuid::from_u128(5), 1)]);
+    harness.settle(&["a"]);
+    assert_eq!(harness.consumer_group().common().group_epoch(), epoch);
 }
 
 #[test]
 fn most_requested_assignor_is_used() {
-    let mut h = harness();
+    let mut harness = harness();
     let with = |id: &str, assignor: &str| ConsumerGroupHeartbeatRequest {
         server_assignor: Some(assignor.to_owned()),
         ..join_heartbeat(id, &["foo"])
     };
-    h.heartbeat_ok(with("a", "range"));
-    assert_eq!(h.shard.describe_consumer_group("g").assignor_name, "range");
-    h.heartbeat_ok(with("b", "uniform"));
-    h.heartbeat_ok(with("c", "uniform"));
+    harness.heartbeat_ok(with("a", "range"));
     assert_eq!(
-        h.shard.describe_consumer_group("g").assignor_name,
+        harness.shard.describe_consumer_group("g").assignor_name,
+        "range"
+    );
+    harness.heartbeat_ok(with("b", "uniform"));
+    harness.heartbeat_ok(with("c", "uniform"));
+    assert_eq!(
+        harness.shard.describe_consumer_group("g").assignor_name,
         "uniform"
     );
 }
 
 #[test]
 fn a_full_group_takes_no_more_members() {
-    let mut h = harness_with(GroupCoordinatorConfig {
+    let mut harness = harness_with(GroupCoordinatorConfig {
         consumer_max_size: 1,
         ..GroupCoordinatorConfig::default()
     });
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
     assert_eq!(
-        error(&h.beat(join_heartbeat("b", &["foo"]))),
+        error(&harness.beat(join_heartbeat("b", &["foo"]))),
         ErrorCode::GroupMaxSizeReached
     );
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
 }
 
 #[test]
 fn a_regular_expression_is_resolved_and_follows_new_topics() {
-    let mut h = harness();
+    let mut harness = harness();
     let by_regex = |id: &str, regex: &str| ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: None,
         subscribed_topic_regex: Some(regex.to_owned()),
         ..join_heartbeat(id, &[])
     };
-    h.heartbeat_ok(by_regex("a", "fo+"));
+    harness.heartbeat_ok(by_regex("a", "fo+"));
 
-    let members = h.settle(&["a"]);
+    let members = harness.settle(&["a"]);
     assert_eq!(members["a"].1.keys().collect::<Vec<_>>(), [&FOO]);
 
-    h.set_topics(
+    harness.set_topics(
         2,
         &[
             ("foo", FOO, 6),
@@ -396,38 +412,44 @@ fn a_regular_expression_is_resolved_and_follows_new_topics() {
         ],
     );
 
-    h.advance(11_000);
+    harness.advance(11_000);
     assert_eq!(
-        count_partitions(&h.settle(&["a"])["a"].1),
+        count_partitions(&harness.settle(&["a"])["a"].1),
         8,
         "the whole name has to match"
     );
 
-    let restarted = h.restarted();
+    let restarted = harness.restarted();
     assert_eq!(
         restarted.consumer_group().resolved_regexes,
-        h.consumer_group().resolved_regexes
+        harness.consumer_group().resolved_regexes
     );
 
-    let response = h.beat(by_regex("b", "foo("));
+    let response = harness.beat(by_regex("b", "foo("));
     assert_eq!(error(&response), ErrorCode::InvalidRegularExpression);
     assert!(response.error_message.is_some_and(|message| {
         message.starts_with("SubscribedTopicRegex `foo(` is not a valid regular expression: ")
     }));
 
-    h.heartbeat_ok(leave_heartbeat("a", -1));
-    assert!(h.consumer_group().resolved_regexes.is_empty());
-    assert!(h.consumer_group().common().subscribed_topics().is_empty());
+    harness.heartbeat_ok(leave_heartbeat("a", -1));
+    assert!(harness.consumer_group().resolved_regexes.is_empty());
+    assert!(
+        harness
+            .consumer_group()
+            .common()
+            .subscribed_topics()
+            .is_empty()
+    );
 }
 
 #[test]
 fn name_and_regex_subscriptions_are_combined() {
-    let mut h = harness();
-    h.heartbeat_ok(ConsumerGroupHeartbeatRequest {
+    let mut harness = harness();
+    harness.heartbeat_ok(ConsumerGroupHeartbeatRequest {
         subscribed_topic_regex: Some("ba.".to_owned()),
         ..join_heartbeat("a", &["foo"])
     });
-    assert_eq!(count_partitions(&h.settle(&["a"])["a"].1), 9);
+    assert_eq!(count_partitions(&harness.settle(&["a"])["a"].1), 9);
 }
 
 #[test]
@@ -499,61 +521,68 @@ fn invalid_heartbeats_are_rejected() {
 
 #[test]
 fn commits_are_validated_by_member_and_assignment_epoch() {
-    let mut h = harness();
+    let mut harness = harness();
     let all = to_topic_partitions(
-        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+        harness
+            .heartbeat_ok(join_heartbeat("a", &["foo"]))
             .assignment
             .expect("an assignment"),
     );
-    let commit = |h: &mut Harness, member: &str, epoch: i32, partition: i32| {
-        let mut request = h.commit_request(member, epoch, "foo", partition, 5);
+    let commit = |harness: &mut Harness, member: &str, epoch: i32, partition: i32| {
+        let mut request = harness.commit_request(member, epoch, "foo", partition, 5);
         request.topics[0].topic_id = FOO;
-        h.commit(&request)
+        harness.commit(&request)
     };
-    assert_eq!(commit(&mut h, "a", 2, 0), Ok(0));
-    assert_eq!(commit(&mut h, "b", 2, 0), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(commit(&mut h, "a", 3, 0), Err(ErrorCode::StaleMemberEpoch));
+    assert_eq!(commit(&mut harness, "a", 2, 0), Ok(0));
     assert_eq!(
-        commit(&mut h, "", -1, 0),
+        commit(&mut harness, "b", 2, 0),
+        Err(ErrorCode::UnknownMemberId)
+    );
+    assert_eq!(
+        commit(&mut harness, "a", 3, 0),
+        Err(ErrorCode::StaleMemberEpoch)
+    );
+    assert_eq!(
+        commit(&mut harness, "", -1, 0),
         Err(ErrorCode::UnknownMemberId),
         "the group has members"
     );
 
-    h.advance(1_000);
-    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
-    h.heartbeat_ok(member_heartbeat("a", 2, &all));
-    let members = h.settle(&["a", "b"]);
+    harness.advance(1_000);
+    harness.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    harness.heartbeat_ok(member_heartbeat("a", 2, &all));
+    let members = harness.settle(&["a", "b"]);
     let of_a = *members["a"].1[&FOO].first().expect("some");
     let of_b = *members["b"].1[&FOO].first().expect("some");
     assert_eq!(members["a"].0, 3);
     assert_eq!(
-        commit(&mut h, "a", 2, of_a),
+        commit(&mut harness, "a", 2, of_a),
         Ok(0),
         "it has had the partition since epoch 2"
     );
     assert_eq!(
-        commit(&mut h, "a", 2, of_b),
+        commit(&mut harness, "a", 2, of_b),
         Err(ErrorCode::StaleMemberEpoch)
     );
     assert_eq!(
-        commit(&mut h, "b", 2, of_b),
+        commit(&mut harness, "b", 2, of_b),
         Err(ErrorCode::StaleMemberEpoch),
         "it got the partition later"
     );
 
-    h.api_version = 8;
+    harness.api_version = 8;
     assert_eq!(
-        commit(&mut h, "a", 3, of_a),
+        commit(&mut harness, "a", 3, of_a),
         Err(ErrorCode::UnsupportedVersion)
     );
 }
 
 #[test]
 fn offset_fetch_validates_member_id_and_epoch() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
 
-    let fetch = |h: &Harness, member: Option<&str>, epoch: i32| {
+    let fetch = |harness: &Harness, member: Option<&str>, epoch: i32| {
         let request = OffsetFetchRequestGroup {
             group_id: "g".to_owned(),
             member_id: member.map(str::to_owned),
@@ -565,35 +594,35 @@ fn offset_fetch_validates_member_id_and_epoch() {
             }]),
             ..OffsetFetchRequestGroup::default()
         };
-        ErrorCode::from_code(h.shard.fetch_offsets(&request, true).error_code)
+        ErrorCode::from_code(harness.shard.fetch_offsets(&request, true).error_code)
     };
-    assert_eq!(fetch(&h, None, -1), ErrorCode::None);
-    assert_eq!(fetch(&h, Some("a"), 2), ErrorCode::None);
-    assert_eq!(fetch(&h, Some("a"), 1), ErrorCode::StaleMemberEpoch);
-    assert_eq!(fetch(&h, Some("z"), 2), ErrorCode::UnknownMemberId);
+    assert_eq!(fetch(&harness, None, -1), ErrorCode::None);
+    assert_eq!(fetch(&harness, Some("a"), 2), ErrorCode::None);
+    assert_eq!(fetch(&harness, Some("a"), 1), ErrorCode::StaleMemberEpoch);
+    assert_eq!(fetch(&harness, Some("z"), 2), ErrorCode::UnknownMemberId);
 }
 
 #[test]
 fn only_empty_groups_can_be_deleted() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    let delete = |h: &mut Harness| {
-        let (results, effects) = h.shard.delete_groups(&["g".to_owned()]);
-        h.apply(effects);
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    let delete = |harness: &mut Harness| {
+        let (results, effects) = harness.shard.delete_groups(&["g".to_owned()]);
+        harness.apply(effects);
         ErrorCode::from_code(results[0].error_code)
     };
-    assert_eq!(delete(&mut h), ErrorCode::NonEmptyGroup);
-    h.heartbeat_ok(leave_heartbeat("a", -1));
-    assert_eq!(delete(&mut h), ErrorCode::None);
-    assert!(h.shard.group("g").is_none());
-    assert!(h.restarted().shard.group("g").is_none());
-    assert_eq!(delete(&mut h), ErrorCode::GroupIdNotFound);
+    assert_eq!(delete(&mut harness), ErrorCode::NonEmptyGroup);
+    harness.heartbeat_ok(leave_heartbeat("a", -1));
+    assert_eq!(delete(&mut harness), ErrorCode::None);
+    assert!(harness.shard.group("g").is_none());
+    assert!(harness.restarted().shard.group("g").is_none());
+    assert_eq!(delete(&mut harness), ErrorCode::GroupIdNotFound);
 }
 
 #[test]
 fn list_and_describe_report_a_consumer_group() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
 
     let listed = |states: &[&str], types: &[&str]| {
         let owned = |names: &[&str]| {
@@ -602,7 +631,10 @@ fn list_and_describe_report_a_consumer_group() {
                 .map(|&name| name.to_owned())
                 .collect::<Vec<_>>()
         };
-        h.shard.list_groups(&owned(states), &owned(types)).len()
+        harness
+            .shard
+            .list_groups(&owned(states), &owned(types))
+            .len()
     };
     assert_eq!(
         (
@@ -613,7 +645,7 @@ fn list_and_describe_report_a_consumer_group() {
         (1, 0, 0)
     );
 
-    let described = h.shard.describe_consumer_group("g");
+    let described = harness.shard.describe_consumer_group("g");
     assert_eq!(
         (
             described.group_state.as_str(),
@@ -632,9 +664,9 @@ fn list_and_describe_report_a_consumer_group() {
         ),
         (2, 1, "foo")
     );
-    assert_eq!(h.shard.describe_group("g", 5).group_state, "Dead");
+    assert_eq!(harness.shard.describe_group("g", 5).group_state, "Dead");
 
-    let described = h.shard.describe_group("g", 6);
+    let described = harness.shard.describe_group("g", 6);
     assert_eq!(
         ErrorCode::from_code(described.error_code),
         ErrorCode::GroupIdNotFound
@@ -647,37 +679,37 @@ fn list_and_describe_report_a_consumer_group() {
 
 #[test]
 fn offsets_of_a_group_without_members_expire_and_the_group_with_them() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    let mut request = h.commit_request("a", 2, "foo", 0, 5);
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    let mut request = harness.commit_request("a", 2, "foo", 0, 5);
     request.topics[0].topic_id = FOO;
-    assert_eq!(h.commit(&request), Ok(0));
+    assert_eq!(harness.commit(&request), Ok(0));
     // The checks for expired offsets begin when the shard is loaded.
-    let mut h = h.restarted();
-    h.advance(8 * 24 * 3_600_000);
+    let mut harness = harness.restarted();
+    harness.advance(8 * 24 * 3_600_000);
     assert!(
-        h.shard.group("g").is_none(),
+        harness.shard.group("g").is_none(),
         "its member was fenced long ago"
     );
-    assert!(!h.shard.offsets().has_any("g"));
+    assert!(!harness.shard.offsets().has_any("g"));
 }
 
 /// Returns a group whose member `a` has committed an offset of `foo` a month ago.
 fn group_with_old_offset() -> Harness {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    let mut request = h.commit_request("a", 2, "foo", 0, 5);
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    let mut request = harness.commit_request("a", 2, "foo", 0, 5);
     request.topics[0].topic_id = FOO;
-    assert_eq!(h.commit(&request), Ok(0));
-    h.now.wall_ms += 30 * 24 * 3_600_000;
-    h
+    assert_eq!(harness.commit(&request), Ok(0));
+    harness.now.wall_ms += 30 * 24 * 3_600_000;
+    harness
 }
 
 #[test]
 fn the_retention_of_old_offsets_begins_when_the_last_member_leaves() {
-    let mut h = group_with_old_offset();
-    h.heartbeat_ok(leave_heartbeat("a", -1));
-    h.assert_offsets_last_a_week();
+    let mut harness = group_with_old_offset();
+    harness.heartbeat_ok(leave_heartbeat("a", -1));
+    harness.assert_offsets_last_a_week();
 
     // The member's session expires.
     group_with_old_offset().assert_offsets_last_a_week();
@@ -685,27 +717,28 @@ fn the_retention_of_old_offsets_begins_when_the_last_member_leaves() {
 
 #[test]
 fn old_offsets_stay_while_a_new_members_regex_is_resolved() {
-    let mut h = group_with_old_offset();
-    h.heartbeat_ok(leave_heartbeat("a", -1));
+    let mut harness = group_with_old_offset();
+    harness.heartbeat_ok(leave_heartbeat("a", -1));
     let request = ConsumerGroupHeartbeatRequest {
         subscribed_topic_regex: Some("fo+".to_owned()),
         ..join_heartbeat("b", &[])
     };
-    let (_, effects) = h
-        .shard
-        .consumer_group_heartbeat(h.now, &h.client(), request);
-    h.apply(effects);
+    let (_, effects) =
+        harness
+            .shard
+            .consumer_group_heartbeat(harness.now, &harness.client(), request);
+    harness.apply(effects);
 
-    assert!(h.shard.expire_offsets(h.now).records.is_empty());
+    assert!(harness.shard.expire_offsets(harness.now).records.is_empty());
 }
 
 #[test]
 fn group_state_survives_coordinator_restart() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    h.advance(1_000);
-    h.heartbeat_ok(join_heartbeat("b", &["foo"]));
-    let mut restarted = h.restarted();
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.advance(1_000);
+    harness.heartbeat_ok(join_heartbeat("b", &["foo"]));
+    let mut restarted = harness.restarted();
     let members = restarted.settle(&["a", "b"]);
     assert_eq!(
         (
@@ -729,15 +762,16 @@ fn group_state_survives_coordinator_restart() {
 
 #[test]
 fn new_group_has_an_assignment_at_the_initial_epoch() {
-    let mut h = harness();
+    let mut harness = harness();
     let expression = ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: None,
         subscribed_topic_regex: Some("f.*".to_owned()),
         ..join_heartbeat("a", &[])
     };
-    let (response, effects) = h
-        .shard
-        .consumer_group_heartbeat(h.now, &h.client(), expression);
+    let (response, effects) =
+        harness
+            .shard
+            .consumer_group_heartbeat(harness.now, &harness.client(), expression);
     assert_eq!((response.error_code, response.member_epoch), (0, 1));
 
     // No target assignment is computed until the regex is resolved.
@@ -750,49 +784,51 @@ fn new_group_has_an_assignment_at_the_initial_epoch() {
     };
     assert_eq!(effects.records.iter().filter(is_target).count(), 0);
 
-    h.apply(effects);
+    harness.apply(effects);
     assert_eq!(
         (
-            h.consumer_group().common.group_epoch(),
-            h.consumer_group().common.assignment_epoch()
+            harness.consumer_group().common.group_epoch(),
+            harness.consumer_group().common.assignment_epoch()
         ),
         (1, 1)
     );
 
-    h.resolve_all_regexes();
-    let members = h.settle(&["a"]);
+    harness.resolve_all_regexes();
+    let members = harness.settle(&["a"]);
     assert_eq!((members["a"].0, count_partitions(&members["a"].1)), (2, 6));
 }
 
 #[test]
 fn assignor_change_triggers_a_new_assignment() {
-    let mut h = harness();
+    let mut harness = harness();
     let all = to_topic_partitions(
-        h.heartbeat_ok(join_heartbeat("a", &["foo"]))
+        harness
+            .heartbeat_ok(join_heartbeat("a", &["foo"]))
             .assignment
             .expect("an assignment"),
     );
-    h.advance(1_000);
+    harness.advance(1_000);
     let wanting = |name: &str| ConsumerGroupHeartbeatRequest {
         server_assignor: Some(name.to_owned()),
         ..member_heartbeat("a", 2, &all)
     };
     assert_eq!(
-        h.heartbeat_ok(wanting("uniform")).member_epoch,
+        harness.heartbeat_ok(wanting("uniform")).member_epoch,
         2,
         "it is the default"
     );
-    assert_eq!(h.heartbeat_ok(wanting("range")).member_epoch, 3);
+    assert_eq!(harness.heartbeat_ok(wanting("range")).member_epoch, 3);
 }
 
 #[test]
 fn first_member_of_an_empty_group_skips_the_assignment_interval() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    h.heartbeat_ok(leave_heartbeat("a", -1));
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("a", &["foo"]));
+    harness.heartbeat_ok(leave_heartbeat("a", -1));
     assert_eq!(
         count_partitions(&to_topic_partitions(
-            h.heartbeat_ok(join_heartbeat("b", &["foo"]))
+            harness
+                .heartbeat_ok(join_heartbeat("b", &["foo"]))
                 .assignment
                 .expect("an assignment")
         )),
@@ -802,9 +838,9 @@ fn first_member_of_an_empty_group_skips_the_assignment_interval() {
 
 #[test]
 fn a_member_that_takes_another_instance_id_frees_its_old_one() {
-    let mut h = harness();
+    let mut harness = harness();
     for (member, instance) in [("a", "old"), ("a", "new"), ("b", "old")] {
-        h.heartbeat_ok(ConsumerGroupHeartbeatRequest {
+        harness.heartbeat_ok(ConsumerGroupHeartbeatRequest {
             instance_id: Some(instance.to_owned()),
             ..join_heartbeat(member, &["foo"])
         });

@@ -107,14 +107,14 @@ pub(super) fn assert_epochs_ordered(group: &ConsumerGroup, seed: u64) {
     );
 }
 
-pub(super) fn every_member_has_a_session(h: &Harness, group: &ConsumerGroup, seed: u64) {
+pub(super) fn every_member_has_a_session(harness: &Harness, group: &ConsumerGroup, seed: u64) {
     for member in group.members() {
         let key = crate::group::TimerKey::Session {
             group_id: "g".to_owned(),
             member_id: member.member_id.clone(),
         };
         assert!(
-            h.shard.timers.is_set(&key),
+            harness.shard.timers.is_set(&key),
             "seed {seed}: {} would stay for ever",
             member.member_id
         );

@@ -113,32 +113,37 @@ fn decode_partitions(assignment: &Bytes) -> Vec<i32> {
 
 #[test]
 fn first_consumer_protocol_member_upgrades_the_group() {
-    let mut h = harness();
-    let old = h.classic_member();
-    let epoch = h
+    let mut harness = harness();
+    let old = harness.classic_member();
+    let epoch = harness
         .shard
         .classic_group("g")
         .expect("a classic group")
         .generation_id();
-    let new_epoch = h.heartbeat_ok(join_heartbeat("new", &["foo"])).member_epoch;
-    assert_eq!(h.group_type(), GroupType::Consumer);
+    let new_epoch = harness
+        .heartbeat_ok(join_heartbeat("new", &["foo"]))
+        .member_epoch;
+    assert_eq!(harness.group_type(), GroupType::Consumer);
     assert_eq!(
-        (h.consumer_group().common().group_epoch(), new_epoch),
+        (harness.consumer_group().common().group_epoch(), new_epoch),
         (epoch + 1, epoch + 1)
     );
 
-    let member = h.consumer_group().member(&old).expect("it is still there");
+    let member = harness
+        .consumer_group()
+        .member(&old)
+        .expect("it is still there");
     assert!(member.uses_classic_protocol());
-    assert_eq!(h.restarted().consumer_group().members().count(), 2);
+    assert_eq!(harness.restarted().consumer_group().members().count(), 2);
 
     // The old member gets its new assignment through the classic protocol.
     assert_eq!(
-        h.classic_heartbeat(&old, epoch),
+        harness.classic_heartbeat(&old, epoch),
         ErrorCode::RebalanceInProgress
     );
 
-    let waiter = h.send_join(classic_join(&old, &["foo"]));
-    let joined = h.take_join_response(waiter);
+    let waiter = harness.send_join(classic_join(&old, &["foo"]));
+    let joined = harness.take_join_response(waiter);
     assert_eq!(
         (
             joined.error_code,
@@ -148,50 +153,50 @@ fn first_consumer_protocol_member_upgrades_the_group() {
         (0, "", Some("range"))
     );
 
-    let synced = h.sync_classic(&old, joined.generation_id, Vec::new());
+    let synced = harness.sync_classic(&old, joined.generation_id, Vec::new());
     assert_eq!(decode_partitions(&synced.assignment).len(), 3);
     assert_eq!(
-        h.classic_heartbeat(&old, joined.generation_id),
+        harness.classic_heartbeat(&old, joined.generation_id),
         ErrorCode::None
     );
 
-    let new = h.heartbeat_ok(member_heartbeat("new", new_epoch, &TopicPartitions::new()));
+    let new = harness.heartbeat_ok(member_heartbeat("new", new_epoch, &TopicPartitions::new()));
     assert_eq!(
         count_partitions(&to_topic_partitions(new.assignment.expect("an assignment"))),
         3
     );
-    assert_eq!(h.consumer_group().state(), ConsumerGroupState::Stable);
+    assert_eq!(harness.consumer_group().state(), ConsumerGroupState::Stable);
 }
 
 #[test]
 fn a_join_that_waits_is_answered_when_the_group_becomes_a_consumer_group() {
-    let mut h = harness();
-    let old = h.classic_member();
-    let second = h.send_join(classic_join("", &["foo"]));
-    let second = h.take_join_response(second).member_id;
-    let waiter = h.send_join(classic_join(&second, &["foo"]));
-    assert!(!h.answers.contains_key(&waiter));
-    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    let mut harness = harness();
+    let old = harness.classic_member();
+    let second = harness.send_join(classic_join("", &["foo"]));
+    let second = harness.take_join_response(second).member_id;
+    let waiter = harness.send_join(classic_join(&second, &["foo"]));
+    assert!(!harness.answers.contains_key(&waiter));
+    harness.heartbeat_ok(join_heartbeat("new", &["foo"]));
     assert_eq!(
-        ErrorCode::from_code(h.take_join_response(waiter).error_code),
+        ErrorCode::from_code(harness.take_join_response(waiter).error_code),
         ErrorCode::RebalanceInProgress
     );
-    assert!(h.consumer_group().member(&old).is_some());
+    assert!(harness.consumer_group().member(&old).is_some());
 }
 
 #[test]
 fn group_downgrades_when_last_consumer_protocol_member_leaves() {
-    let mut h = harness();
-    let old = h.classic_member();
-    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
-    h.heartbeat_ok(leave_heartbeat("new", -1));
-    assert_eq!(h.group_type(), GroupType::Classic);
-    let group = h.shard.classic_group("g").expect("a classic group");
+    let mut harness = harness();
+    let old = harness.classic_member();
+    harness.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    harness.heartbeat_ok(leave_heartbeat("new", -1));
+    assert_eq!(harness.group_type(), GroupType::Classic);
+    let group = harness.shard.classic_group("g").expect("a classic group");
     assert_eq!(group.state(), ClassicGroupState::PreparingRebalance);
     assert!(group.has_member(&old) && group.is_leader(&old));
-    let waiter = h.send_join(classic_join(&old, &["foo"]));
-    assert_eq!(h.take_join_response(waiter).error_code, 0);
-    let restarted = h.restarted();
+    let waiter = harness.send_join(classic_join(&old, &["foo"]));
+    assert_eq!(harness.take_join_response(waiter).error_code, 0);
+    let restarted = harness.restarted();
     assert_eq!(restarted.group_type(), GroupType::Classic);
     assert!(
         restarted
@@ -204,21 +209,26 @@ fn group_downgrades_when_last_consumer_protocol_member_leaves() {
 
 #[test]
 fn group_downgrades_when_last_consumer_protocol_member_expires() {
-    let mut h = harness();
-    let old = h.classic_member();
-    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
-    let waiter = h.send_join(classic_join(&old, &["foo"]));
-    let generation_id = h.take_join_response(waiter).generation_id;
+    let mut harness = harness();
+    let old = harness.classic_member();
+    harness.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    let waiter = harness.send_join(classic_join(&old, &["foo"]));
+    let generation_id = harness.take_join_response(waiter).generation_id;
     assert_eq!(
-        h.sync_classic(&old, generation_id, Vec::new()).error_code,
+        harness
+            .sync_classic(&old, generation_id, Vec::new())
+            .error_code,
         0
     );
     for _ in 0..11 {
-        h.advance(4_000);
-        assert_eq!(h.classic_heartbeat(&old, generation_id), ErrorCode::None);
+        harness.advance(4_000);
+        assert_eq!(
+            harness.classic_heartbeat(&old, generation_id),
+            ErrorCode::None
+        );
     }
-    h.advance(1_000);
-    assert_eq!(h.group_type(), GroupType::Classic);
+    harness.advance(1_000);
+    assert_eq!(harness.group_type(), GroupType::Classic);
 }
 
 #[test]
@@ -228,13 +238,13 @@ fn migration_policy_is_enforced() {
         (MigrationPolicy::Downgrade, false),
         (MigrationPolicy::Upgrade, true),
     ] {
-        let mut h = harness_with(GroupCoordinatorConfig {
+        let mut harness = harness_with(GroupCoordinatorConfig {
             consumer_migration_policy: policy,
             ..GroupCoordinatorConfig::default()
         });
-        h.classic_member();
+        harness.classic_member();
 
-        let response = h.beat(join_heartbeat("new", &["foo"]));
+        let response = harness.beat(join_heartbeat("new", &["foo"]));
         let expected = if upgrades {
             ErrorCode::None
         } else {
@@ -247,8 +257,12 @@ fn migration_policy_is_enforced() {
         );
 
         if upgrades {
-            h.heartbeat_ok(leave_heartbeat("new", -1));
-            assert_eq!(h.group_type(), GroupType::Consumer, "it may not go back");
+            harness.heartbeat_ok(leave_heartbeat("new", -1));
+            assert_eq!(
+                harness.group_type(),
+                GroupType::Consumer,
+                "it may not go back"
+            );
         }
     }
 }
@@ -259,14 +273,18 @@ fn an_empty_group_changes_its_protocol_whatever_the_policy() {
         consumer_migration_policy: MigrationPolicy::Disabled,
         ..GroupCoordinatorConfig::default()
     };
-    let mut h = harness_with(config);
-    assert_eq!(h.commit(&h.commit_request("", -1, "foo", 0, 7)), Ok(0));
-    assert_eq!(h.group_type(), GroupType::Classic);
-
-    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
-    assert_eq!(h.group_type(), GroupType::Consumer);
+    let mut harness = harness_with(config);
     assert_eq!(
-        h.shard
+        harness.commit(&harness.commit_request("", -1, "foo", 0, 7)),
+        Ok(0)
+    );
+    assert_eq!(harness.group_type(), GroupType::Classic);
+
+    harness.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    assert_eq!(harness.group_type(), GroupType::Consumer);
+    assert_eq!(
+        harness
+            .shard
             .offsets()
             .get("g", "foo", 0)
             .map(|offset| offset.committed_offset),
@@ -274,10 +292,10 @@ fn an_empty_group_changes_its_protocol_whatever_the_policy() {
         "offsets stay"
     );
 
-    h.heartbeat_ok(leave_heartbeat("new", -1));
-    h.classic_member();
-    assert_eq!(h.group_type(), GroupType::Classic);
-    let restarted = h.restarted();
+    harness.heartbeat_ok(leave_heartbeat("new", -1));
+    harness.classic_member();
+    assert_eq!(harness.group_type(), GroupType::Classic);
+    let restarted = harness.restarted();
     assert_eq!(restarted.group_type(), GroupType::Classic);
     assert_eq!(
         restarted
@@ -291,49 +309,52 @@ fn an_empty_group_changes_its_protocol_whatever_the_policy() {
 
 #[test]
 fn classic_member_is_fenced_when_it_times_out() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
-    let waiter = h.send_join(classic_join("", &["foo"]));
-    let id = h.take_join_response(waiter).member_id;
-    let waiter = h.send_join(classic_join(&id, &["foo"]));
-    assert_eq!(h.take_join_response(waiter).error_code, 0);
-    h.advance(10_000);
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    let waiter = harness.send_join(classic_join("", &["foo"]));
+    let id = harness.take_join_response(waiter).member_id;
+    let waiter = harness.send_join(classic_join(&id, &["foo"]));
+    assert_eq!(harness.take_join_response(waiter).error_code, 0);
+    harness.advance(10_000);
     assert!(
-        h.consumer_group().member(&id).is_none(),
+        harness.consumer_group().member(&id).is_none(),
         "its own session timeout is ten seconds"
     );
 }
 
 #[test]
 fn invalid_requests_of_classic_members_get_specific_errors() {
-    let mut h = harness();
-    h.heartbeat_ok(join_heartbeat("new", &["foo"]));
+    let mut harness = harness();
+    harness.heartbeat_ok(join_heartbeat("new", &["foo"]));
     assert_eq!(
-        h.classic_heartbeat("new", 2),
+        harness.classic_heartbeat("new", 2),
         ErrorCode::UnknownMemberId,
         "it is not a classic member"
     );
-    assert_eq!(h.classic_heartbeat("nobody", 2), ErrorCode::UnknownMemberId);
+    assert_eq!(
+        harness.classic_heartbeat("nobody", 2),
+        ErrorCode::UnknownMemberId
+    );
 
-    let waiter = h.send_join(classic_join("", &["foo"]));
-    let id = h.take_join_response(waiter).member_id;
-    let waiter = h.send_join(JoinGroupRequest {
+    let waiter = harness.send_join(classic_join("", &["foo"]));
+    let id = harness.take_join_response(waiter).member_id;
+    let waiter = harness.send_join(JoinGroupRequest {
         protocol_type: "connect".to_owned(),
         ..classic_join(&id, &["foo"])
     });
     assert_eq!(
-        ErrorCode::from_code(h.take_join_response(waiter).error_code),
+        ErrorCode::from_code(harness.take_join_response(waiter).error_code),
         ErrorCode::InconsistentGroupProtocol
     );
 
-    let waiter = h.send_join(classic_join(&id, &["foo"]));
-    let joined = h.take_join_response(waiter);
+    let waiter = harness.send_join(classic_join(&id, &["foo"]));
+    let joined = harness.take_join_response(waiter);
     assert_eq!(
-        h.classic_heartbeat(&id, joined.generation_id + 1),
+        harness.classic_heartbeat(&id, joined.generation_id + 1),
         ErrorCode::IllegalGeneration
     );
     assert_eq!(
-        ErrorCode::from_code(h.sync_classic(&id, 99, Vec::new()).error_code),
+        ErrorCode::from_code(harness.sync_classic(&id, 99, Vec::new()).error_code),
         ErrorCode::IllegalGeneration
     );
 
@@ -348,29 +369,29 @@ fn invalid_requests_of_classic_members_get_specific_errors() {
         });
     }
 
-    let (response, effects) = h.shard.leave_group(h.now, &request);
-    h.apply(effects);
+    let (response, effects) = harness.shard.leave_group(harness.now, &request);
+    harness.apply(effects);
     let errors: Vec<ErrorCode> = response
         .members
         .iter()
         .map(|member| ErrorCode::from_code(member.error_code))
         .collect();
     assert_eq!(errors, [ErrorCode::UnknownMemberId, ErrorCode::None]);
-    assert_eq!(h.consumer_group().members().count(), 1);
+    assert_eq!(harness.consumer_group().members().count(), 1);
 }
 
 #[test]
 fn group_downgrades_when_last_consumer_protocol_member_is_replaced() {
-    let mut h = harness();
-    h.heartbeat_ok(with_instance(join_heartbeat("new", &["foo"]), "i"));
-    let waiter = h.send_join(JoinGroupRequest {
+    let mut harness = harness();
+    harness.heartbeat_ok(with_instance(join_heartbeat("new", &["foo"]), "i"));
+    let waiter = harness.send_join(JoinGroupRequest {
         group_instance_id: Some("i".to_owned()),
         ..classic_join("", &["foo"])
     });
-    let joined = h.take_join_response(waiter);
+    let joined = harness.take_join_response(waiter);
     assert_eq!(joined.error_code, 0);
-    assert_eq!(h.group_type(), GroupType::Classic);
-    let synced = h.sync_classic(&joined.member_id, joined.generation_id, Vec::new());
+    assert_eq!(harness.group_type(), GroupType::Classic);
+    let synced = harness.sync_classic(&joined.member_id, joined.generation_id, Vec::new());
     assert_eq!(
         (
             synced.error_code,
@@ -383,19 +404,19 @@ fn group_downgrades_when_last_consumer_protocol_member_is_replaced() {
 
 #[test]
 fn classic_join_can_trigger_a_regex_refresh() {
-    let mut h = harness();
+    let mut harness = harness();
     let expression = ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: None,
         subscribed_topic_regex: Some("fo.".to_owned()),
         ..join_heartbeat("a", &[])
     };
-    h.heartbeat_ok(expression);
+    harness.heartbeat_ok(expression);
 
-    let waiter = h.send_join(classic_join("", &["bar"]));
-    let id = h.take_join_response(waiter).member_id;
-    h.advance(11_000);
+    let waiter = harness.send_join(classic_join("", &["bar"]));
+    let id = harness.take_join_response(waiter).member_id;
+    harness.advance(11_000);
 
-    h.set_topics(
+    harness.set_topics(
         2,
         &[
             ("foo", FOO, 6),
@@ -404,9 +425,9 @@ fn classic_join_can_trigger_a_regex_refresh() {
         ],
     );
 
-    let waiter = h.send_join(classic_join(&id, &["bar"]));
-    assert_eq!(h.take_join_response(waiter).error_code, 0);
-    let resolution = h
+    let waiter = harness.send_join(classic_join(&id, &["bar"]));
+    assert_eq!(harness.take_join_response(waiter).error_code, 0);
+    let resolution = harness
         .shard
         .take_regex_resolution()
         .expect("there is a new topic");

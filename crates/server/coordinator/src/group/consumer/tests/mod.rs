@@ -32,9 +32,9 @@ fn harness() -> Harness {
 }
 
 fn harness_with(config: GroupCoordinatorConfig) -> Harness {
-    let mut h = Harness::with_config(config);
-    h.set_topics(1, &[("foo", FOO, 6), ("bar", BAR, 3)]);
-    h
+    let mut harness = Harness::with_config(config);
+    harness.set_topics(1, &[("foo", FOO, 6), ("bar", BAR, 3)]);
+    harness
 }
 
 fn join_heartbeat(member_id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {

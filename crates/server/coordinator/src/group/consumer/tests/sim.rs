@@ -69,7 +69,7 @@ struct Client {
 struct Sim {
     seed: u64,
     random: Random,
-    h: Harness,
+    harness: Harness,
     clients: Vec<Client>,
     topics: BTreeMap<&'static str, (Uuid, i32)>,
     version: i64,
@@ -124,7 +124,7 @@ impl Sim {
 
         let mut sim = Sim {
             seed,
-            h: Harness::with_config(config),
+            harness: Harness::with_config(config),
             clients: Vec::new(),
             topics: BTreeMap::new(),
             version: 0,
@@ -206,8 +206,8 @@ impl Sim {
         match self.random.below(49) {
             0 => self.restart(),
             40 if self.uncommitted_from.is_none() => {
-                self.uncommitted_from = Some(self.h.log.len());
-                self.h.held = Some(Vec::new());
+                self.uncommitted_from = Some(self.harness.log.len());
+                self.harness.held = Some(Vec::new());
             }
             40 | 41 => self.commit_the_log(),
             42..=45 => self.end_transaction(),
@@ -218,11 +218,11 @@ impl Sim {
             3 => self.resolve(),
             4 => {
                 let ms = self.random.below(50_000);
-                self.h.advance(ms);
+                self.harness.advance(ms);
             }
             5..=12 => {
                 let ms = self.random.below(4_000);
-                self.h.advance(ms);
+                self.harness.advance(ms);
             }
             _ => {
                 let at = self.random.below(self.clients.len() as u64) as usize;
@@ -233,7 +233,7 @@ impl Sim {
         self.deliver_responses();
         self.check();
 
-        match self.h.shard.group("g") {
+        match self.harness.shard.group("g") {
             Some(Group::Consumer(group)) if group.classic_members > 0 => self.seen.mixed += 1,
             Some(Group::Consumer(_)) => self.seen.consumer += 1,
             Some(Group::Classic(_)) => self.seen.classic += 1,
@@ -245,7 +245,7 @@ impl Sim {
     fn pause(&mut self) {
         let at = self.random.below(self.clients.len() as u64) as usize;
         for _ in 0..5 {
-            self.h.advance(12_000);
+            self.harness.advance(12_000);
             self.check();
             for other in (0..self.clients.len()).filter(|other| *other != at) {
                 self.deliver_responses();
@@ -263,8 +263,8 @@ impl Sim {
     /// Commits all uncommitted records.
     fn commit_the_log(&mut self) {
         if self.uncommitted_from.take().is_some() {
-            self.h.release(Ok(()));
-            self.acknowledged.settle(&self.h.shard);
+            self.harness.release(Ok(()));
+            self.acknowledged.settle(&self.harness.shard);
         }
     }
 
@@ -297,19 +297,27 @@ impl Sim {
             if round > 12 && self.is_converged() {
                 return;
             }
-            self.h.advance(5_000);
+            self.harness.advance(5_000);
             self.deliver_responses();
         }
 
         let states: Vec<_> = self
             .clients
             .iter()
-            .map(|c| (&c.member_id, c.protocol, c.epoch, c.doing, c.owned.clone()))
+            .map(|client| {
+                (
+                    &client.member_id,
+                    client.protocol,
+                    client.epoch,
+                    client.doing,
+                    client.owned.clone(),
+                )
+            })
             .collect();
         panic!(
             "seed {}: the group never comes to rest: {:?}\n{states:#?}",
             self.seed,
-            self.h.shard.group("g")
+            self.harness.shard.group("g")
         );
     }
 
@@ -391,11 +399,12 @@ impl Sim {
             request.subscribed_topic_regex.clone_from(&client.regex);
         }
 
-        let (response, effects) =
-            self.h
-                .shard
-                .consumer_group_heartbeat(self.h.now, &self.h.client(), request);
-        while let Some(resolution) = self.h.shard.take_regex_resolution() {
+        let (response, effects) = self.harness.shard.consumer_group_heartbeat(
+            self.harness.now,
+            &self.harness.client(),
+            request,
+        );
+        while let Some(resolution) = self.harness.shard.take_regex_resolution() {
             self.resolutions.push(resolution);
         }
 
@@ -448,10 +457,11 @@ impl Sim {
         };
         let mut request = leave_heartbeat(&client.member_id, epoch);
         request.instance_id.clone_from(&client.instance);
-        let (_, effects) =
-            self.h
-                .shard
-                .consumer_group_heartbeat(self.h.now, &self.h.client(), request);
+        let (_, effects) = self.harness.shard.consumer_group_heartbeat(
+            self.harness.now,
+            &self.harness.client(),
+            request,
+        );
         self.apply_or_fail(effects);
         self.clients[at] = self.new_client();
         if self.random.one_in(2) {
@@ -475,17 +485,18 @@ impl Sim {
             instance_id: left.instance.clone(),
             ..late
         };
-        let (response, effects) =
-            self.h
-                .shard
-                .consumer_group_heartbeat(self.h.now, &self.h.client(), request);
+        let (response, effects) = self.harness.shard.consumer_group_heartbeat(
+            self.harness.now,
+            &self.harness.client(),
+            request,
+        );
         let is_refused = response.error_code != ErrorCode::None.code();
 
         // A leave that did not reach the log has no effect.
         assert!(
             is_refused
                 || self
-                    .h
+                    .harness
                     .shard
                     .consumer_group("g")
                     .is_ok_and(|group| group.member(&left.member_id).is_some())
@@ -512,7 +523,7 @@ impl Sim {
                 self.random.below(10)
             } {
                 0 => {
-                    self.h
+                    self.harness
                         .leave(&[(client.member_id.as_str(), client.instance.as_deref())]);
                     self.clients[at] = self.new_client();
                 }
@@ -529,7 +540,7 @@ impl Sim {
                         group_instance_id: client.instance,
                         ..HeartbeatRequest::default()
                     };
-                    match self.h.shard.heartbeat(self.h.now, &request) {
+                    match self.harness.shard.heartbeat(self.harness.now, &request) {
                         _ if self.uncommitted_from.is_some() => {}
                         Ok(()) => {}
                         Err(ErrorCode::RebalanceInProgress) => self.join(at),
@@ -560,7 +571,7 @@ impl Sim {
             group_instance_id: client.instance,
             ..classic_join(&client.member_id, &topics)
         };
-        self.clients[at].doing = ClientState::Joining(self.h.send_join(request));
+        self.clients[at].doing = ClientState::Joining(self.harness.send_join(request));
     }
 
     fn deliver_responses(&mut self) {
@@ -572,7 +583,7 @@ impl Sim {
             let ClientState::Joining(waiter) = self.clients[at].doing else {
                 continue;
             };
-            let Some(ParkedResponse::Join(response)) = self.h.answers.remove(&waiter) else {
+            let Some(ParkedResponse::Join(response)) = self.harness.answers.remove(&waiter) else {
                 continue;
             };
 
@@ -585,7 +596,7 @@ impl Sim {
                         response
                             .members
                             .into_iter()
-                            .map(|m| (m.member_id, m.metadata))
+                            .map(|member| (member.member_id, member.metadata))
                             .collect()
                     } else {
                         Vec::new()
@@ -606,7 +617,7 @@ impl Sim {
 
     fn sync(&mut self, at: usize) {
         let client = self.clients[at].clone();
-        let waiter = self.h.waiter();
+        let waiter = self.harness.waiter();
         let request = SyncGroupRequest {
             group_id: "g".to_owned(),
             member_id: client.member_id.clone(),
@@ -615,10 +626,13 @@ impl Sim {
             assignments: self.assign(&client.members),
             ..SyncGroupRequest::default()
         };
-        let effects = self.h.shard.sync_group(self.h.now, request, waiter);
-        self.h.apply(effects);
+        let effects = self
+            .harness
+            .shard
+            .sync_group(self.harness.now, request, waiter);
+        self.harness.apply(effects);
         // If the leader has not sent the assignment yet, the client retries instead of waiting.
-        match self.h.answers.remove(&waiter) {
+        match self.harness.answers.remove(&waiter) {
             Some(ParkedResponse::Sync(response)) if self.uncommitted_from.is_none() => {
                 self.on_sync_response(at, &response)
             }
@@ -634,7 +648,7 @@ impl Sim {
                     let assignment = subscription::decode_assignment(&response.assignment)
                         .expect("an assignment");
                     for topic in assignment.assigned_partitions {
-                        if let Some(known) = self.h.shard.topics().topic(&topic.topic) {
+                        if let Some(known) = self.harness.shard.topics().topic(&topic.topic) {
                             owned.insert(known.id, topic.partitions.into_iter().collect());
                         }
                     }
@@ -657,7 +671,7 @@ impl Sim {
         for (&topic, &(_, partitions)) in &self.topics {
             let reads = |metadata: &Bytes| {
                 subscription::decode_topics(metadata)
-                    .is_some_and(|topics| topics.iter().any(|t| t == topic))
+                    .is_some_and(|topics| topics.iter().any(|name| name == topic))
             };
             let readers: Vec<&str> = members
                 .iter()
@@ -723,7 +737,7 @@ impl Sim {
     fn commit_for(&mut self, at: usize, id: Uuid, partition: i32) {
         let client = self.clients[at].clone();
         let Some(topic) = self
-            .h
+            .harness
             .shard
             .topics()
             .topic_by_id(id)
@@ -742,12 +756,16 @@ impl Sim {
         let is_accepted = if is_transactional {
             self.commit_in_transaction(&client, &topic, partition)
         } else {
-            let mut request =
-                self.h
-                    .commit_request(&client.member_id, client.epoch, &topic, partition, offset);
+            let mut request = self.harness.commit_request(
+                &client.member_id,
+                client.epoch,
+                &topic,
+                partition,
+                offset,
+            );
             request.topics[0].topic_id = id;
             request.group_instance_id.clone_from(&client.instance);
-            self.h.commit(&request) == Ok(0)
+            self.harness.commit(&request) == Ok(0)
         };
         if !is_accepted {
             return;
@@ -787,15 +805,16 @@ impl Sim {
             ..TxnOffsetCommitRequest::default()
         };
 
-        let Ok((response, effects)) = self
-            .h
-            .shard
-            .commit_transactional_offsets(self.h.now, 5, &request)
+        let Ok((response, effects)) =
+            self.harness
+                .shard
+                .commit_transactional_offsets(self.harness.now, 5, &request)
         else {
             return false;
         };
 
-        self.h.apply_in_transaction(Some(producer_id), effects);
+        self.harness
+            .apply_in_transaction(Some(producer_id), effects);
         let is_accepted = response.topics[0].partitions[0].error_code == 0;
         if is_accepted {
             self.acknowledged
@@ -812,7 +831,7 @@ impl Sim {
         }
         let producer_id = producers[self.random.below(producers.len() as u64) as usize];
         let commit = !self.random.one_in(3);
-        self.h.end_transaction(producer_id, commit);
+        self.harness.end_transaction(producer_id, commit);
         self.acknowledged.transaction_ended(producer_id, commit);
         self.seen.transactions += 1;
     }
@@ -821,7 +840,7 @@ impl Sim {
     fn apply_or_fail(&mut self, effects: Effects) -> bool {
         if self.is_calm || effects.records.is_empty() || !effects.replay || !self.random.one_in(25)
         {
-            self.h.apply(effects);
+            self.harness.apply(effects);
             return false;
         }
 
@@ -830,18 +849,19 @@ impl Sim {
             after_commit,
             ..
         } = effects;
-        self.h.apply(Effects {
+        self.harness.apply(Effects {
             completed,
             ..Effects::default()
         });
 
-        let failed = |after: AfterCommit, h: &mut Harness| {
-            h.shard
-                .committed(after, Err(ErrorCode::NotEnoughReplicas), h.now)
+        let failed = |after: AfterCommit, harness: &mut Harness| {
+            harness
+                .shard
+                .committed(after, Err(ErrorCode::NotEnoughReplicas), harness.now)
         };
         if let Some(after) = after_commit {
-            let effects = failed(after, &mut self.h);
-            self.h.apply(effects);
+            let effects = failed(after, &mut self.harness);
+            self.harness.apply(effects);
         }
 
         true
@@ -854,11 +874,12 @@ impl Sim {
             } else {
                 Some(resolve_regexes(&resolution))
             };
-            let effects = self
-                .h
-                .shard
-                .regexes_resolved(self.h.now, &resolution.group_id, resolved);
-            self.h.apply(effects);
+            let effects = self.harness.shard.regexes_resolved(
+                self.harness.now,
+                &resolution.group_id,
+                resolved,
+            );
+            self.harness.apply(effects);
         }
     }
 
@@ -892,7 +913,7 @@ impl Sim {
             .iter()
             .map(|(&name, &(id, partitions))| (name, id, partitions))
             .collect();
-        self.h.set_topics(self.version, &topics);
+        self.harness.set_topics(self.version, &topics);
     }
 
     fn replace_client(&mut self) {
@@ -905,7 +926,7 @@ impl Sim {
         self.seen.restarts += 1;
         if let Some(committed) = self.uncommitted_from.take() {
             let ends: Vec<usize> = self
-                .h
+                .harness
                 .batch_ends
                 .iter()
                 .copied()
@@ -913,15 +934,15 @@ impl Sim {
                 .collect();
             let kept = self.random.below(ends.len() as u64 + 1) as usize;
             self.seen.losses += usize::from(kept < ends.len());
-            self.h
+            self.harness
                 .truncate_log(if kept == 0 { committed } else { ends[kept - 1] });
         }
 
-        let waiters = self.h.waiters;
-        self.h = self.h.restarted();
-        self.h.waiters = waiters;
-        self.h.shard.random = Random::new(self.random.next_u64());
-        self.acknowledged.settle(&self.h.shard);
+        let waiters = self.harness.waiters;
+        self.harness = self.harness.restarted();
+        self.harness.waiters = waiters;
+        self.harness.shard.random = Random::new(self.random.next_u64());
+        self.acknowledged.settle(&self.harness.shard);
         self.resolutions.clear();
         self.group_epoch = 0;
 
@@ -941,7 +962,7 @@ impl Sim {
             .filter(|client| !client.has_crashed)
             .collect();
 
-        match self.h.shard.group("g") {
+        match self.harness.shard.group("g") {
             group if living.is_empty() => group.is_none_or(Group::is_empty),
             _ if living
                 .iter()
@@ -961,7 +982,7 @@ impl Sim {
     }
 
     fn check(&mut self) {
-        if let Ok(group) = self.h.shard.consumer_group("g") {
+        if let Ok(group) = self.harness.shard.consumer_group("g") {
             one_owner_per_partition(group, self.seed);
             if self.steps.is_multiple_of(4) {
                 derived_state_matches_members(group, self.seed);
@@ -971,7 +992,7 @@ impl Sim {
 
             // A classic member's session timer only starts once its join is committed.
             if self.uncommitted_from.is_none() {
-                every_member_has_a_session(&self.h, group, self.seed);
+                every_member_has_a_session(&self.harness, group, self.seed);
             }
 
             assert!(
@@ -984,13 +1005,13 @@ impl Sim {
             self.group_epoch = 0;
         }
 
-        if self.h.shard.group("g").is_none_or(Group::is_empty) {
+        if self.harness.shard.group("g").is_none_or(Group::is_empty) {
             self.acknowledged.group_is_empty();
         }
 
         self.no_two_clients_own_a_partition();
         self.acknowledged
-            .committed_offsets_never_go_back(&self.h.shard, self.seed);
+            .committed_offsets_never_go_back(&self.harness.shard, self.seed);
     }
 
     /// Checks only clients with a current member epoch. The others are about to be fenced.
@@ -1001,7 +1022,7 @@ impl Sim {
             .iter()
             .filter(|client| client.doing == ClientState::Working && !client.has_crashed)
         {
-            let epoch = match self.h.shard.group("g") {
+            let epoch = match self.harness.shard.group("g") {
                 Some(Group::Consumer(group)) => group
                     .member(&client.member_id)
                     .map(|member| member.member_epoch),
@@ -1034,7 +1055,7 @@ impl Sim {
                     && client.regex.as_ref().is_some_and(|regex| {
                         !regex.is_empty()
                             && ::regex::Regex::new(&format!("^(?:{regex})$"))
-                                .is_ok_and(|r| r.is_match(name))
+                                .is_ok_and(|compiled| compiled.is_match(name))
                     });
                 !client.has_crashed && (client.topics.iter().any(|topic| topic == name) || by_regex)
             };
@@ -1053,7 +1074,7 @@ impl Sim {
                 // A classic leader learns of new partitions from its own metadata, which this test
                 // does not simulate. A group that was just migrated keeps the assignment of its
                 // last leader.
-                let classic = match self.h.shard.group("g") {
+                let classic = match self.harness.shard.group("g") {
                     Some(Group::Consumer(group)) => group.common().assignment_timestamp_ms == 0,
                     _ => true,
                 };
@@ -1061,22 +1082,22 @@ impl Sim {
                     owned || classic,
                     "seed {}: nobody has {name}-{partition}: {:#?}",
                     self.seed,
-                    self.h.shard.group("g")
+                    self.harness.shard.group("g")
                 );
             }
         }
     }
 
     fn replay_gives_the_live_state(&self) {
-        let restarted = self.h.restarted();
+        let restarted = self.harness.restarted();
         assert_eq!(
-            self.h.shard.offsets(),
+            self.harness.shard.offsets(),
             restarted.shard.offsets(),
             "seed {}",
             self.seed
         );
 
-        match (self.h.shard.group("g"), restarted.shard.group("g")) {
+        match (self.harness.shard.group("g"), restarted.shard.group("g")) {
             (Some(Group::Consumer(live)), Some(Group::Consumer(loaded))) => {
                 let mut live = live.clone();
                 let mut loaded = loaded.clone();
@@ -1097,7 +1118,8 @@ impl Sim {
 #[ignore = "slow"]
 fn mixed_protocol_histories_keep_invariants_and_converge() {
     let mut seen = Coverage::default();
-    let test = "coordinator::group::consumer::tests::sim::mixed_protocol_histories_keep_invariants_and_converge";
+    let test = "coordinator::group::consumer::tests::sim::\
+                mixed_protocol_histories_keep_invariants_and_converge";
     let is_usual = histories::play(test, RUN_COUNT, |seed| {
         let mut sim = Sim::new(seed);
         let is_long = Sim::is_long(seed);
@@ -1131,7 +1153,7 @@ fn the_same_seed_gives_the_same_run() {
     let run = || {
         let mut sim = Sim::new(11);
         (0..200).for_each(|_| sim.step());
-        sim.h.log
+        sim.harness.log
     };
     assert_eq!(run(), run());
 }

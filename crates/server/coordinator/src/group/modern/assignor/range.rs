@@ -17,16 +17,17 @@ pub struct RangeAssignor;
 struct RangeSplitter {
     partitions: i32,
     subscribers: i32,
+    /// The first partition of the next range.
     next: i32,
     /// The number of members so far that got one partition more than the others.
-    larger: i32,
+    extras_given: i32,
 }
 
 impl RangeSplitter {
-    fn take(&mut self) -> std::ops::Range<i32> {
+    fn next_range(&mut self) -> std::ops::Range<i32> {
         let mut quota = self.partitions / self.subscribers;
-        if self.larger < self.partitions % self.subscribers {
-            self.larger += 1;
+        if self.extras_given < self.partitions % self.subscribers {
+            self.extras_given += 1;
             quota += 1;
         }
         let start = self.next;
@@ -47,8 +48,8 @@ impl PartitionAssignor for RangeAssignor {
         let mut topics: BTreeMap<Uuid, RangeSplitter> = BTreeMap::new();
         for member in group.members.values() {
             for &topic in member.subscribed_topics.iter() {
-                if let Some(ranges) = topics.get_mut(&topic) {
-                    ranges.subscribers += 1;
+                if let Some(splitter) = topics.get_mut(&topic) {
+                    splitter.subscribers += 1;
                 } else {
                     let partitions = group.partition_count(topic)?;
                     topics.insert(
@@ -57,7 +58,7 @@ impl PartitionAssignor for RangeAssignor {
                             partitions,
                             subscribers: 1,
                             next: 0,
-                            larger: 0,
+                            extras_given: 0,
                         },
                     );
                 }
@@ -77,10 +78,10 @@ impl PartitionAssignor for RangeAssignor {
         for (id, member) in members {
             let mut partitions = TopicPartitions::new();
             for topic in member.subscribed_topics.iter() {
-                let Some(ranges) = topics.get_mut(topic) else {
+                let Some(splitter) = topics.get_mut(topic) else {
                     continue;
                 };
-                let range = ranges.take();
+                let range = splitter.next_range();
                 if !range.is_empty() {
                     partitions.insert(*topic, range.collect());
                 }

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ottla_wire::common::uuid::Uuid;
 
 use super::{
-    GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions,
+    GroupSpec, MemberSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType,
+    TopicPartitions,
 };
 
 /// Kafka's `simple` assignor for share groups.
@@ -31,8 +32,8 @@ impl PartitionAssignor for SimpleAssignor {
             .values()
             .flat_map(|member| member.subscribed_topics.iter().copied())
             .collect();
-        let mut targets: BTreeMap<Uuid, Vec<(Uuid, i32)>> = BTreeMap::new();
 
+        let mut targets: BTreeMap<Uuid, Vec<(Uuid, i32)>> = BTreeMap::new();
         for &topic in &topics {
             let partitions = 0..group.partition_count(topic)?;
             let assignable =
@@ -46,17 +47,7 @@ impl PartitionAssignor for SimpleAssignor {
         let mut assigned: Vec<BTreeSet<(Uuid, i32)>> = group
             .members
             .values()
-            .map(|member| {
-                let held = member
-                    .assignment
-                    .iter()
-                    .filter(|(topic, _)| member.subscribed_topics.contains(topic));
-                let held = held.flat_map(|(&topic, partitions)| {
-                    partitions.iter().map(move |&partition| (topic, partition))
-                });
-                held.filter(|&(topic, partition)| group.is_partition_assignable(topic, partition))
-                    .collect()
-            })
+            .map(|member| retained_partitions(group, member))
             .collect();
 
         if group.subscription_type == SubscriptionType::Homogeneous {
@@ -70,7 +61,7 @@ impl PartitionAssignor for SimpleAssignor {
                     .values()
                     .enumerate()
                     .filter(|(_, member)| member.subscribed_topics.contains(&topic));
-                let members: Vec<usize> = members.map(|(at, _)| at).collect();
+                let members: Vec<usize> = members.map(|(index, _)| index).collect();
                 balance(&targets, &members, &mut assigned);
             }
         }
@@ -82,14 +73,24 @@ impl PartitionAssignor for SimpleAssignor {
             }
             topics
         };
-
-        Ok(group
-            .members
-            .keys()
-            .cloned()
+        let member_ids = group.members.keys().cloned();
+        Ok(member_ids
             .zip(assigned.into_iter().map(assignment))
             .collect())
     }
+}
+
+/// Returns the member's previous partitions that it still subscribes to and that may be assigned.
+fn retained_partitions(group: &GroupSpec<'_>, member: &MemberSpec) -> BTreeSet<(Uuid, i32)> {
+    member
+        .assignment
+        .iter()
+        .filter(|(topic, _)| member.subscribed_topics.contains(topic))
+        .flat_map(|(&topic, partitions)| {
+            partitions.iter().map(move |&partition| (topic, partition))
+        })
+        .filter(|&(topic, partition)| group.is_partition_assignable(topic, partition))
+        .collect()
 }
 
 /// Shares `targets` evenly among `members`, which are indexes into `assigned`.
@@ -98,66 +99,72 @@ fn balance(targets: &[(Uuid, i32)], members: &[usize], assigned: &mut [BTreeSet<
         return;
     }
 
-    let sharing = members.len().div_ceil(targets.len());
-
-    // Each partition goes to `sharing` members. The remainder is spread over the members.
-    let total = sharing * targets.len();
+    // Each partition gets the same number of members. The remainder is spread over the members.
+    let members_per_partition = members.len().div_ceil(targets.len());
+    let total = members_per_partition * targets.len();
+    let share_of_first = |count: usize| (total * count).div_ceil(members.len());
     let desired: Vec<usize> = (0..members.len())
-        .map(|at| (total * (at + 1)).div_ceil(members.len()) - (total * at).div_ceil(members.len()))
+        .map(|index| share_of_first(index + 1) - share_of_first(index))
         .collect();
-    let scope: BTreeSet<(Uuid, i32)> = targets.iter().copied().collect();
-    let mut counts = Vec::with_capacity(members.len());
 
+    // Take partitions away from the members that have too many.
+    let target_set: BTreeSet<(Uuid, i32)> = targets.iter().copied().collect();
+    let mut counts = Vec::with_capacity(members.len());
     for (&member, &desired) in members.iter().zip(&desired) {
-        let held: Vec<(Uuid, i32)> = assigned[member].intersection(&scope).copied().collect();
-        let surplus = held.len().saturating_sub(desired);
-        held.iter().take(surplus).for_each(|partition| {
+        let current: Vec<(Uuid, i32)> = assigned[member]
+            .intersection(&target_set)
+            .copied()
+            .collect();
+        let surplus = current.len().saturating_sub(desired);
+        for partition in &current[..surplus] {
             assigned[member].remove(partition);
-        });
-        counts.push(held.len() - surplus);
+        }
+        counts.push(current.len() - surplus);
     }
 
+    // Take members away from the partitions that have too many.
     let mut holders: BTreeMap<(Uuid, i32), BTreeSet<usize>> = targets
         .iter()
         .map(|&target| (target, BTreeSet::new()))
         .collect();
-    for (at, &member) in members.iter().enumerate() {
-        for target in assigned[member].intersection(&scope) {
+    for (index, &member) in members.iter().enumerate() {
+        for target in assigned[member].intersection(&target_set) {
             if let Some(holders) = holders.get_mut(target) {
-                holders.insert(at);
+                holders.insert(index);
             }
         }
     }
-
     for (target, holders) in &mut holders {
-        while holders.len() > sharing
-            && let Some(at) = holders.pop_first()
+        while holders.len() > members_per_partition
+            && let Some(index) = holders.pop_first()
         {
-            assigned[members[at]].remove(target);
-            counts[at] -= 1;
+            assigned[members[index]].remove(target);
+            counts[index] -= 1;
         }
     }
 
+    // Give the partitions that have too few members to the unfilled members in turn.
     let mut unfilled: VecDeque<usize> = (0..members.len())
-        .filter(|&at| counts[at] < desired[at])
+        .filter(|&index| counts[index] < desired[index])
         .collect();
     for (target, holders) in &mut holders {
-        let mut passed_over = 0;
-        while holders.len() < sharing && passed_over < unfilled.len() {
-            let Some(at) = unfilled.pop_front() else {
+        let mut skipped = 0;
+        while holders.len() < members_per_partition && skipped < unfilled.len() {
+            let Some(index) = unfilled.pop_front() else {
                 break;
             };
-            if !holders.insert(at) {
-                unfilled.push_back(at);
-                passed_over += 1;
+            let already_holds = !holders.insert(index);
+            if already_holds {
+                unfilled.push_back(index);
+                skipped += 1;
                 continue;
             }
 
-            passed_over = 0;
-            assigned[members[at]].insert(*target);
-            counts[at] += 1;
-            if counts[at] < desired[at] {
-                unfilled.push_back(at);
+            skipped = 0;
+            assigned[members[index]].insert(*target);
+            counts[index] += 1;
+            if counts[index] < desired[index] {
+                unfilled.push_back(index);
             }
         }
     }
@@ -251,7 +258,9 @@ mod tests {
             .to_vec();
         let assigned = assign(&image, Homogeneous, members);
         assert!(
-            assigned.values().all(|it| *it == partitions(T1, [0])),
+            assigned
+                .values()
+                .all(|assignment| *assignment == partitions(T1, [0])),
             "{assigned:?}"
         );
     }
@@ -307,13 +316,13 @@ mod tests {
 
             let had: BTreeSet<i32> = assigned
                 .values()
-                .filter_map(|it| it.get(&T1))
+                .filter_map(|assignment| assignment.get(&T1))
                 .flatten()
                 .copied()
                 .collect();
             assert_eq!(had.len() as i32, count);
             assert!(
-                assigned.values().all(|it| !it.is_empty()),
+                assigned.values().all(|assignment| !assignment.is_empty()),
                 "{count} partitions, {members} members: {assigned:?}"
             );
         }

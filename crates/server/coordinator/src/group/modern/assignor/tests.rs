@@ -105,10 +105,10 @@ impl TestGroup {
             }
         }
 
-        for topic in self.image.topics.iter().filter(|t| {
+        for topic in self.image.topics.iter().filter(|topic| {
             self.members
                 .values()
-                .any(|m| m.subscribed_topics.contains(&t.id))
+                .any(|member| member.subscribed_topics.contains(&topic.id))
         }) {
             for partition in topic.partitions.keys() {
                 assert!(
@@ -141,7 +141,12 @@ fn count_moved(
     let of = |(id, topics): (&String, &TopicPartitions)| -> usize {
         topics
             .iter()
-            .map(|(topic, partitions)| partitions.iter().filter(|p| !had(id, topic, p)).count())
+            .map(|(topic, partitions)| {
+                partitions
+                    .iter()
+                    .filter(|partition| !had(id, topic, partition))
+                    .count()
+            })
             .sum()
     };
     after.iter().map(of).sum()

@@ -37,15 +37,10 @@ impl PartitionAssignor for UniformAssignor {
 fn assign_homogeneous(
     group: &GroupSpec<'_>,
 ) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError> {
-    let Some(topics) = group
-        .members
-        .values()
-        .next()
-        .map(|member| &member.subscribed_topics)
-    else {
+    let Some(first_member) = group.members.values().next() else {
         return Ok(BTreeMap::new());
     };
-
+    let topics = &first_member.subscribed_topics;
     if topics.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -56,25 +51,23 @@ fn assign_homogeneous(
         let partitions = group.partition_count(topic)?;
         unassigned.extend(
             (0..partitions)
-                .filter(|&p| !group.is_partition_assigned(topic, p))
-                .map(|p| (topic, p)),
+                .filter(|&partition| !group.is_partition_assigned(topic, partition))
+                .map(|partition| (topic, partition)),
         );
         total += usize::try_from(partitions).unwrap_or(0);
     }
 
-    let members = group.members.len();
-    let quota = total / members;
-    let mut larger_left = total % members;
+    let member_count = group.members.len();
+    let quota = total / member_count;
+    let mut extras_left = total % member_count;
 
     let mut assignment = BTreeMap::new();
-    let mut wanting: Vec<(&String, usize)> = Vec::new();
-
+    let mut unfilled: Vec<(&String, usize)> = Vec::new();
     for (index, (id, member)) in group.members.iter().enumerate() {
         // Each member in turn may claim one of the extra partitions (the division's remainder). An
         // extra is consumed if the member takes it, or if all remaining members need one.
-        let mut left = quota;
-        let mut extra = larger_left > 0;
-        left += usize::from(extra);
+        let mut has_extra = extras_left > 0;
+        let mut capacity = if has_extra { quota + 1 } else { quota };
 
         let mut kept = TopicPartitions::new();
         for (&topic, partitions) in &member.assignment {
@@ -82,8 +75,8 @@ fn assign_homogeneous(
                 continue;
             }
             for &partition in partitions {
-                if left > 0 {
-                    left -= 1;
+                if capacity > 0 {
+                    capacity -= 1;
                     kept.entry(topic).or_default().insert(partition);
                 } else {
                     unassigned.push((topic, partition));
@@ -91,25 +84,28 @@ fn assign_homogeneous(
             }
         }
 
-        if left > 0 && extra && members - index > larger_left {
-            left -= 1;
-            extra = false;
+        // Leave the extra to a later member, which may be able to keep a partition with it.
+        if capacity > 0 && has_extra && member_count - index > extras_left {
+            capacity -= 1;
+            has_extra = false;
+        }
+        if has_extra {
+            extras_left -= 1;
         }
 
-        if left > 0 {
-            wanting.push((id, left));
+        if capacity > 0 {
+            unfilled.push((id, capacity));
         }
 
-        larger_left -= usize::from(extra);
         assignment.insert(id.clone(), kept);
     }
 
     let mut unassigned = unassigned.into_iter();
-    for (id, left) in wanting {
+    for (id, capacity) in unfilled {
         let Some(partitions) = assignment.get_mut(id) else {
             continue;
         };
-        for (topic, partition) in unassigned.by_ref().take(left) {
+        for (topic, partition) in unassigned.by_ref().take(capacity) {
             partitions.entry(topic).or_default().insert(partition);
         }
     }

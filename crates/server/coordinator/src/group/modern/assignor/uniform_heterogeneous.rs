@@ -7,7 +7,8 @@
 //! Invariant: `loads` holds the number of partitions that each member has in `owners`.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::{Collect, SharedSort};
@@ -32,8 +33,8 @@ pub(super) fn assign(
     for (index, member) in group.members.values().enumerate() {
         for &id in member.subscribed_topics.iter() {
             let topic = match topics.entry(id) {
-                std::collections::btree_map::Entry::Occupied(entry) => entry.into_mut(),
-                std::collections::btree_map::Entry::Vacant(entry) => {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
                     let partitions = usize::try_from(group.partition_count(id)?).unwrap_or(0);
                     entry.insert(Topic {
                         id,
@@ -50,20 +51,20 @@ pub(super) fn assign(
         return Ok(BTreeMap::new());
     }
 
+    // Members keep their previous partitions of the topics that they still subscribe to.
     let mut loads = vec![0usize; group.members.len()];
     for (index, member) in group.members.values().enumerate() {
-        for (topic, partitions) in member
-            .assignment
-            .iter()
-            .filter(|(topic, _)| member.subscribed_topics.contains(topic))
-        {
+        for (topic, partitions) in &member.assignment {
+            if !member.subscribed_topics.contains(topic) {
+                continue;
+            }
             let Some(topic) = topics.get_mut(topic) else {
                 continue;
             };
             for &partition in partitions {
-                if let Some(owner @ None) = usize::try_from(partition)
-                    .ok()
-                    .and_then(|p| topic.owners.get_mut(p))
+                if let Ok(partition) = usize::try_from(partition)
+                    && let Some(owner) = topic.owners.get_mut(partition)
+                    && owner.is_none()
                 {
                     *owner = Some(index);
                     loads[index] += 1;
@@ -84,6 +85,7 @@ pub(super) fn assign(
 
 /// Sorts topics with more partitions per subscriber first, then those with fewer subscribers.
 fn assignment_order(a: &Topic, b: &Topic) -> Ordering {
+    // Cross-multiplying compares the two ratios without rounding.
     let a_share = a.owners.len() * b.subscribers.len();
     let b_share = b.owners.len() * a.subscribers.len();
     b_share
@@ -92,14 +94,18 @@ fn assignment_order(a: &Topic, b: &Topic) -> Ordering {
         .then(a.id.cmp(&b.id))
 }
 
+/// Returns a topic's subscribers as (load, member), the least loaded first.
+fn subscribers_by_load(topic: &Topic, loads: &[usize]) -> BTreeSet<(usize, usize)> {
+    topic
+        .subscribers
+        .iter()
+        .map(|&member| (loads[member], member))
+        .collect_set()
+}
+
+/// Gives each partition without an owner to the least loaded subscriber.
 fn place_unassigned(topic: &mut Topic, loads: &mut [usize]) {
-    let mut queue = std::collections::BTreeSet::new();
-    queue.extend(
-        topic
-            .subscribers
-            .iter()
-            .map(|&member| (loads[member], member)),
-    );
+    let mut queue = subscribers_by_load(topic, loads);
     for owner in topic.owners.iter_mut().filter(|owner| owner.is_none()) {
         let Some((load, member)) = queue.pop_first() else {
             return;
@@ -135,42 +141,37 @@ fn balance_topic(topic: &mut Topic, loads: &mut [usize]) -> usize {
             .push(partition);
     }
 
-    let mut least = std::collections::BTreeSet::new();
-    least.extend(
-        topic
-            .subscribers
-            .iter()
-            .map(|&member| (loads[member], member)),
-    );
-
-    let mut most: std::collections::BTreeSet<(usize, usize)> = topic
+    // Any subscriber can receive a partition, but only an owner can give one up.
+    let mut receivers = subscribers_by_load(topic, loads);
+    let mut donors: BTreeSet<(usize, usize)> = topic
         .subscribers
         .iter()
         .filter(|member| partitions_of.contains_key(member))
         .map(|&member| (loads[member], member))
         .collect_set();
-    let mut moved = 0;
 
-    while let (Some(&(high, from)), Some(&(low, to))) = (most.last(), least.first()) {
-        if high <= low + 1 {
+    let mut moved = 0;
+    while let (Some(&(from_load, from)), Some(&(to_load, to))) = (donors.last(), receivers.first())
+    {
+        if from_load <= to_load + 1 {
             break;
         }
 
         let Some(partition) = partitions_of.get_mut(&from).and_then(Vec::pop) else {
             // This member owns no more partitions of this topic, so skip it.
-            most.pop_last();
+            donors.pop_last();
             continue;
         };
 
         topic.owners[partition] = Some(to);
         partitions_of.entry(to).or_default().push(partition);
 
-        for (member, load) in [(from, high - 1), (to, low + 1)] {
-            least.remove(&(loads[member], member));
-            most.remove(&(loads[member], member));
+        for (member, load) in [(from, from_load - 1), (to, to_load + 1)] {
+            receivers.remove(&(loads[member], member));
+            donors.remove(&(loads[member], member));
             loads[member] = load;
-            least.insert((load, member));
-            most.insert((load, member));
+            receivers.insert((load, member));
+            donors.insert((load, member));
         }
         moved += 1;
     }

@@ -29,43 +29,46 @@ fn update(name: &str, node_type: i8) -> Update {
     update
 }
 
-fn status(h: &Harness) -> i8 {
-    describe::describe_by_id(&h.shard, &h.shard, "g", true).topology_description_status
+fn status(harness: &Harness) -> i8 {
+    describe::describe_by_id(&harness.shard, &harness.shard, "g", true).topology_description_status
 }
 
 #[test]
 fn each_coordinator_requests_the_description_with_backoff() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
-    let mut asks = |h: &mut Harness| {
-        h.advance(30_000);
-        heartbeat_once(h, &mut a).topology_description_required
+    let mut asks = |harness: &mut Harness| {
+        harness.advance(30_000);
+        heartbeat_once(harness, &mut a).topology_description_required
     };
-    assert!(!asks(&mut h), "no plug-in");
+    assert!(!asks(&mut harness), "no plug-in");
 
-    h.shard.streams_settings.keeps_descriptions = true;
-    h.api_version = 0;
-    assert!(!asks(&mut h), "version 0");
-    h.api_version = 1;
-    assert_eq!([(); 4].map(|()| asks(&mut h)), [true, true, false, true]);
+    harness.shard.streams_settings.keeps_descriptions = true;
+    harness.api_version = 0;
+    assert!(!asks(&mut harness), "version 0");
+    harness.api_version = 1;
     assert_eq!(
-        describe::update_topology_description(&mut h.shard, update("source", 1)),
+        [(); 4].map(|()| asks(&mut harness)),
+        [true, true, false, true]
+    );
+    assert_eq!(
+        describe::update_topology_description(&mut harness.shard, update("source", 1)),
         Ok(())
     );
     assert_eq!(
-        ([(); 5].map(|()| asks(&mut h)), status(&h)),
+        ([(); 5].map(|()| asks(&mut harness)), status(&harness)),
         ([false; 5], 3)
     );
 
-    let mut h = h.restarted();
-    h.shard.streams_settings.keeps_descriptions = true;
-    assert_eq!((asks(&mut h), status(&h)), (true, 1));
+    let mut harness = harness.restarted();
+    harness.shard.streams_settings.keeps_descriptions = true;
+    assert_eq!((asks(&mut harness), status(&harness)), (true, 1));
 }
 
 #[test]
 fn invalid_description_is_not_stored() {
-    let mut h = harness(0);
-    heartbeat_once(&mut h, &mut Client::new("a", "p"));
+    let mut harness = new_harness(0);
+    heartbeat_once(&mut harness, &mut Client::new("a", "p"));
 
     for (request, code) in [
         (
@@ -93,31 +96,31 @@ fn invalid_description_is_not_stored() {
         (update(&"n".repeat(4 << 20), 1), ErrorCode::InvalidRequest),
     ] {
         assert_eq!(
-            describe::update_topology_description(&mut h.shard, request)
+            describe::update_topology_description(&mut harness.shard, request)
                 .map_err(|error| error.code),
             Err(code)
         );
-        assert_eq!(status(&h), 1);
+        assert_eq!(status(&harness), 1);
     }
 }
 
 #[test]
 fn description_epochs_written_by_kafka_are_preserved() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut apache = StreamsGroup::new("g");
     apache.stored_description_epoch = -2;
     apache.failed_description_epoch = 1;
-    h.shard.replay_record(
+    harness.shard.replay_record(
         0,
         None,
         records::group_metadata(&apache, 1, 0, -1, &BTreeMap::new()),
     );
-    heartbeat_once(&mut h, &mut a);
-    send(&mut h, a.leaving(-1));
+    heartbeat_once(&mut harness, &mut a);
+    send(&mut harness, a.leaving(-1));
 
-    let h = h.restarted();
-    let loaded = group(&h.shard);
+    let harness = harness.restarted();
+    let loaded = group(&harness.shard);
     assert_eq!(
         (
             loaded.group_epoch,

@@ -150,31 +150,34 @@ impl Client {
 }
 
 pub(super) fn send(
-    h: &mut Harness,
+    harness: &mut Harness,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsHeartbeatAnswer {
-    let (answer, effects) = h.shard.streams_group_heartbeat(h.now, &h.client(), request);
-    h.apply(effects);
+    let (answer, effects) =
+        harness
+            .shard
+            .streams_group_heartbeat(harness.now, &harness.client(), request);
+    harness.apply(effects);
     answer
 }
 
-fn heartbeat_once(h: &mut Harness, client: &mut Client) -> StreamsGroupHeartbeatResponse {
-    let answer = send(h, client.request());
+fn heartbeat_once(harness: &mut Harness, client: &mut Client) -> StreamsGroupHeartbeatResponse {
+    let answer = send(harness, client.request());
     client.follow(&answer.response);
     answer.response
 }
 
-fn run_until_stable(h: &mut Harness, clients: &mut [Client]) {
+fn run_until_stable(harness: &mut Harness, clients: &mut [Client]) {
     for _ in 0..5 {
         for client in &mut *clients {
-            assert_eq!(heartbeat_once(h, client).error_code, 0);
+            assert_eq!(heartbeat_once(harness, client).error_code, 0);
         }
     }
-    assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
+    assert_eq!(group(&harness.shard).state(), StreamsGroupState::Stable);
 }
 
-pub(super) fn set_topics(h: &mut Harness, topics: &[(&str, i32)]) {
-    let version = h.shard.topics().image().provenance.offset + 1;
+pub(super) fn set_topics(harness: &mut Harness, topics: &[(&str, i32)]) {
+    let version = harness.shard.topics().image().provenance.offset + 1;
     let id = |name: &str| Uuid::from_u128(name.bytes().map(u128::from).sum());
     let with_ids: Vec<(&str, Uuid, i32)> = topics
         .iter()
@@ -182,7 +185,7 @@ pub(super) fn set_topics(h: &mut Harness, topics: &[(&str, i32)]) {
         .collect();
     let image = image_with_topics(version, &with_ids);
     let changed = [SOURCE, CHANGELOG].map(str::to_owned).into();
-    h.shard.on_new_metadata_image(
+    harness.shard.on_new_metadata_image(
         Arc::clone(&image),
         &TopicsDelta {
             changed,
@@ -191,7 +194,7 @@ pub(super) fn set_topics(h: &mut Harness, topics: &[(&str, i32)]) {
     );
 }
 
-fn harness(initial_delay_ms: i32) -> Harness {
+fn new_harness(initial_delay_ms: i32) -> Harness {
     let config = GroupCoordinatorConfig {
         streams_initial_rebalance_delay_ms: Bounded {
             default: initial_delay_ms,
@@ -205,9 +208,9 @@ fn harness(initial_delay_ms: i32) -> Harness {
         },
         ..GroupCoordinatorConfig::default()
     };
-    let mut h = Harness::with_config(config);
-    set_topics(&mut h, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
-    h
+    let mut harness = Harness::with_config(config);
+    set_topics(&mut harness, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
+    harness
 }
 
 pub(super) fn group(shard: &GroupShard) -> &StreamsGroup {
@@ -240,21 +243,21 @@ fn error(response: &StreamsGroupHeartbeatResponse) -> (ErrorCode, &str) {
 
 #[test]
 fn a_new_group_waits_for_its_topics_and_for_its_members() {
-    let mut h = harness(3_000);
-    set_topics(&mut h, &[]);
+    let mut harness = new_harness(3_000);
+    set_topics(&mut harness, &[]);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    let first = send(&mut h, a.request());
+    let first = send(&mut harness, a.request());
     assert_eq!(statuses(&first.response), [5, 1]);
     assert!(first.topics_to_create.is_empty());
     a.follow(&first.response);
     assert_eq!(
-        (a.epoch, group(&h.shard).state()),
+        (a.epoch, group(&harness.shard).state()),
         (1, StreamsGroupState::NotReady)
     );
 
-    set_topics(&mut h, &[(SOURCE, TASKS)]);
-    let second = send(&mut h, a.request());
+    set_topics(&mut harness, &[(SOURCE, TASKS)]);
+    let second = send(&mut harness, a.request());
     assert_eq!(statuses(&second.response), [5, 3]);
     let [topic] = second.topics_to_create.as_slice() else {
         panic!("a topic to create")
@@ -268,65 +271,68 @@ fn a_new_group_waits_for_its_topics_and_for_its_members() {
         (CHANGELOG, TASKS, -1)
     );
 
-    set_topics(&mut h, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
-    assert_eq!(statuses(&heartbeat_once(&mut h, &mut a)), [5]);
-    assert_eq!(statuses(&heartbeat_once(&mut h, &mut b)), [5]);
-    assert_eq!(group(&h.shard).state(), StreamsGroupState::Assigning);
-    h.advance(3_000);
-    assert_eq!(group(&h.shard).state(), StreamsGroupState::Reconciling);
+    set_topics(&mut harness, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
+    assert_eq!(statuses(&heartbeat_once(&mut harness, &mut a)), [5]);
+    assert_eq!(statuses(&heartbeat_once(&mut harness, &mut b)), [5]);
+    assert_eq!(group(&harness.shard).state(), StreamsGroupState::Assigning);
+    harness.advance(3_000);
+    assert_eq!(
+        group(&harness.shard).state(),
+        StreamsGroupState::Reconciling
+    );
     for client in [&mut a, &mut b] {
-        assert_eq!(statuses(&heartbeat_once(&mut h, client)), [0i8; 0]);
+        assert_eq!(statuses(&heartbeat_once(&mut harness, client)), [0i8; 0]);
     }
     assert_eq!(
         (a.owned.active.clone(), b.owned.active.clone()),
         (tasks(&[0, 2]), tasks(&[1, 3]))
     );
-    assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
+    assert_eq!(group(&harness.shard).state(), StreamsGroupState::Stable);
 }
 
 #[test]
 fn new_member_gets_tasks_after_revocation() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
     assert_eq!(a.owned.active, tasks(&[0, 1, 2, 3]));
 
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut b);
     assert!(b.owned.active.is_empty());
     let before = a.epoch;
-    let revoking = heartbeat_once(&mut h, &mut a);
+    let revoking = heartbeat_once(&mut harness, &mut a);
     assert_eq!(
         (revoking.member_epoch, a.owned.active.clone()),
         (before, tasks(&[0, 1]))
     );
 
     // The coordinator has not yet seen the revocation.
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut b);
     assert!(b.owned.active.is_empty());
-    heartbeat_once(&mut h, &mut a);
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut a);
+    heartbeat_once(&mut harness, &mut b);
     assert_eq!(
         (b.owned.active.clone(), a.epoch, b.epoch),
         (tasks(&[2, 3]), 3, 3)
     );
-    assert_eq!(group(&h.shard).state(), StreamsGroupState::Stable);
+    assert_eq!(group(&harness.shard).state(), StreamsGroupState::Stable);
 
     // Nothing has changed, so the response contains nothing.
-    let quiet = heartbeat_once(&mut h, &mut a);
+    let quiet = heartbeat_once(&mut harness, &mut a);
     assert_eq!((quiet.active_tasks, quiet.status), (None, Some(Vec::new())));
 }
 
 #[test]
 fn member_that_does_not_revoke_in_time_is_fenced() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
-    heartbeat_once(&mut h, &mut b);
-    send(&mut h, a.request());
-    h.advance(REBALANCE_TIMEOUT_MS as u64);
-    let fenced = heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
+    heartbeat_once(&mut harness, &mut b);
+    send(&mut harness, a.request());
+    harness.advance(REBALANCE_TIMEOUT_MS as u64);
+    let fenced = heartbeat_once(&mut harness, &mut a);
     assert_eq!(
         error(&fenced),
         (
@@ -334,21 +340,24 @@ fn member_that_does_not_revoke_in_time_is_fenced() {
             "Member a is not a member of group g."
         )
     );
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut b);
     assert_eq!(b.owned.active, tasks(&[0, 1, 2, 3]));
 }
 
 #[test]
 fn members_are_removed_on_session_timeout_or_leave() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
-    heartbeat_once(&mut h, &mut b);
-    h.advance(SESSION_TIMEOUT_MS - 1);
-    heartbeat_once(&mut h, &mut b);
-    h.advance(1);
-    assert_eq!(group(&h.shard).members().keys().collect::<Vec<_>>(), ["b"]);
+    heartbeat_once(&mut harness, &mut a);
+    heartbeat_once(&mut harness, &mut b);
+    harness.advance(SESSION_TIMEOUT_MS - 1);
+    heartbeat_once(&mut harness, &mut b);
+    harness.advance(1);
+    assert_eq!(
+        group(&harness.shard).members().keys().collect::<Vec<_>>(),
+        ["b"]
+    );
 
     let leave = StreamsGroupHeartbeatRequest {
         member_epoch: -1,
@@ -356,41 +365,44 @@ fn members_are_removed_on_session_timeout_or_leave() {
         process_id: None,
         ..b.request()
     };
-    let left = send(&mut h, leave.clone()).response;
+    let left = send(&mut harness, leave.clone()).response;
     assert_eq!(
         (left.member_id.as_str(), left.member_epoch, left.error_code),
         ("b", -1, 0)
     );
-    assert_eq!(group(&h.shard).state(), StreamsGroupState::Empty);
+    assert_eq!(group(&harness.shard).state(), StreamsGroupState::Empty);
     assert_eq!(
-        error(&send(&mut h, leave).response).0,
+        error(&send(&mut harness, leave).response).0,
         ErrorCode::UnknownMemberId
     );
 }
 
 #[test]
 fn a_member_whose_leave_cannot_be_written_still_expires() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
-    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
     let leave = StreamsGroupHeartbeatRequest {
         member_epoch: -1,
         topology: None,
         process_id: None,
         ..a.request()
     };
-    let (_, unwritten) = h.shard.streams_group_heartbeat(h.now, &h.client(), leave);
+    let (_, unwritten) =
+        harness
+            .shard
+            .streams_group_heartbeat(harness.now, &harness.client(), leave);
     assert!(!unwritten.records.is_empty());
-    h.advance(SESSION_TIMEOUT_MS);
-    assert_eq!(group(&h.shard).state(), StreamsGroupState::Empty);
+    harness.advance(SESSION_TIMEOUT_MS);
+    assert_eq!(group(&harness.shard).state(), StreamsGroupState::Empty);
 }
 
 #[test]
 fn wrong_member_epochs_are_fenced() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
     let old = a.request();
     let ahead = StreamsGroupHeartbeatRequest {
         member_epoch: a.epoch + 1,
@@ -399,13 +411,13 @@ fn wrong_member_epochs_are_fenced() {
     let text = "The streams group member has a greater member epoch (3) than the one known by the \
                 group coordinator (2). The member must abandon all its partitions and rejoin.";
     assert_eq!(
-        error(&send(&mut h, ahead).response),
+        error(&send(&mut harness, ahead).response),
         (ErrorCode::FencedMemberEpoch, text)
     );
 
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut b);
     for _ in 0..2 {
-        heartbeat_once(&mut h, &mut a);
+        heartbeat_once(&mut harness, &mut a);
     }
 
     assert_eq!(a.epoch, 3);
@@ -414,7 +426,7 @@ fn wrong_member_epochs_are_fenced() {
     let text = "The streams group member has a smaller member epoch (2) than the one known by the \
                 group coordinator (3). The member must abandon all its partitions and rejoin.";
     assert_eq!(
-        error(&send(&mut h, old).response),
+        error(&send(&mut harness, old).response),
         (ErrorCode::FencedMemberEpoch, text)
     );
 
@@ -423,33 +435,33 @@ fn wrong_member_epochs_are_fenced() {
         member_epoch: 2,
         ..a.request()
     };
-    assert_eq!(error(&send(&mut h, lost).response).0, ErrorCode::None);
+    assert_eq!(error(&send(&mut harness, lost).response).0, ErrorCode::None);
 }
 
 #[test]
 fn lost_assignment_is_resent() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
-    let lost = send(&mut h, a.request()).response;
+    let lost = send(&mut harness, a.request()).response;
     a.epoch = lost.member_epoch;
-    let told = heartbeat_once(&mut h, &mut a);
+    let told = heartbeat_once(&mut harness, &mut a);
     assert_eq!(
         (told.member_epoch, a.owned.active.clone()),
         (lost.member_epoch, tasks(&[0, 1, 2, 3]))
     );
-    assert_eq!(heartbeat_once(&mut h, &mut a).active_tasks, None);
+    assert_eq!(heartbeat_once(&mut harness, &mut a).active_tasks, None);
 }
 
 #[test]
 fn topology_cannot_be_changed() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
-    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
     let joining = |epoch| StreamsGroupHeartbeatRequest {
         topology: Some(topology(epoch)),
         ..Client::new("b", "q").request()
     };
-    let updated = send(&mut h, joining(2)).response;
+    let updated = send(&mut harness, joining(2)).response;
     assert_eq!(
         error(&updated),
         (
@@ -457,7 +469,7 @@ fn topology_cannot_be_changed() {
             "Topology updates are not supported yet."
         )
     );
-    let stale = send(&mut h, joining(0)).response;
+    let stale = send(&mut harness, joining(0)).response;
     assert_eq!((stale.error_code, statuses(&stale)), (0, vec![0]));
     let detail = "The member's topology epoch 0 is behind the group's topology epoch 1.";
     assert_eq!(stale.status.unwrap_or_default()[0].status_detail, detail);
@@ -465,41 +477,41 @@ fn topology_cannot_be_changed() {
 
 #[test]
 fn topic_creation_and_deletion_are_detected() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
-    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
     assert_eq!(a.owned.active, tasks(&[0, 1, 2, 3]));
-    set_topics(&mut h, &[(CHANGELOG, TASKS)]);
-    assert_eq!(statuses(&heartbeat_once(&mut h, &mut a)), [1]);
-    assert_eq!(group(&h.shard).state(), StreamsGroupState::NotReady);
+    set_topics(&mut harness, &[(CHANGELOG, TASKS)]);
+    assert_eq!(statuses(&heartbeat_once(&mut harness, &mut a)), [1]);
+    assert_eq!(group(&harness.shard).state(), StreamsGroupState::NotReady);
     assert!(a.owned.active.is_empty());
-    set_topics(&mut h, &[(SOURCE, TASKS + 1), (CHANGELOG, TASKS)]);
-    assert_eq!(statuses(&heartbeat_once(&mut h, &mut a)), [2]);
-    set_topics(&mut h, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
-    heartbeat_once(&mut h, &mut a);
-    heartbeat_once(&mut h, &mut a);
+    set_topics(&mut harness, &[(SOURCE, TASKS + 1), (CHANGELOG, TASKS)]);
+    assert_eq!(statuses(&heartbeat_once(&mut harness, &mut a)), [2]);
+    set_topics(&mut harness, &[(SOURCE, TASKS), (CHANGELOG, TASKS)]);
+    heartbeat_once(&mut harness, &mut a);
+    heartbeat_once(&mut harness, &mut a);
     assert_eq!(
-        (a.owned.active.clone(), group(&h.shard).state()),
+        (a.owned.active.clone(), group(&harness.shard).state()),
         (tasks(&[0, 1, 2, 3]), StreamsGroupState::Stable)
     );
 }
 
 #[test]
 fn standby_replicas_are_given_when_the_group_asks_for_them() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
     for _ in 0..2 {
-        heartbeat_once(&mut h, &mut a);
-        heartbeat_once(&mut h, &mut b);
+        heartbeat_once(&mut harness, &mut a);
+        heartbeat_once(&mut harness, &mut b);
     }
 
     assert!(a.owned.standby.is_empty() && b.owned.standby.is_empty());
-    h.shard.config.streams_num_standby_replicas.default = 1;
+    harness.shard.config.streams_num_standby_replicas.default = 1;
 
     for _ in 0..3 {
-        heartbeat_once(&mut h, &mut a);
-        heartbeat_once(&mut h, &mut b);
+        heartbeat_once(&mut harness, &mut a);
+        heartbeat_once(&mut harness, &mut b);
     }
 
     assert_eq!(
@@ -507,7 +519,7 @@ fn standby_replicas_are_given_when_the_group_asks_for_them() {
         (b.owned.active.clone(), a.owned.active.clone())
     );
 
-    let configs = &group(&h.shard).last_assignment_configs;
+    let configs = &group(&harness.shard).last_assignment_configs;
     assert_eq!(
         configs.get("num.standby.replicas").map(String::as_str),
         Some("1")
@@ -516,8 +528,8 @@ fn standby_replicas_are_given_when_the_group_asks_for_them() {
 
 #[test]
 fn assignment_interval_is_respected() {
-    let mut h = harness(0);
-    h.shard.config.streams_assignment_interval_ms = Bounded {
+    let mut harness = new_harness(0);
+    harness.shard.config.streams_assignment_interval_ms = Bounded {
         default: 1_000,
         min: 0,
         max: 1_000,
@@ -525,40 +537,40 @@ fn assignment_interval_is_respected() {
 
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
-    let delayed = heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut a);
+    let delayed = heartbeat_once(&mut harness, &mut b);
     assert_eq!(statuses(&delayed), [5]);
     assert_eq!(
         delayed.status.unwrap_or_default()[0].status_detail,
         "Assignment delayed due to the configured assignment interval."
     );
 
-    h.advance(1_000);
-    assert_eq!(statuses(&heartbeat_once(&mut h, &mut b)), [0i8; 0]);
+    harness.advance(1_000);
+    assert_eq!(statuses(&heartbeat_once(&mut harness, &mut b)), [0i8; 0]);
     assert_eq!(
-        group(&h.shard).assignment_epoch,
-        group(&h.shard).group_epoch
+        group(&harness.shard).assignment_epoch,
+        group(&harness.shard).group_epoch
     );
 
     // A backward clock jump must not delay the assignment.
-    h.now.wall_ms -= 3_600_000;
+    harness.now.wall_ms -= 3_600_000;
     assert_eq!(
-        statuses(&heartbeat_once(&mut h, &mut Client::new("c", "r"))),
+        statuses(&heartbeat_once(&mut harness, &mut Client::new("c", "r"))),
         [0i8; 0]
     );
     assert_eq!(
-        group(&h.shard).assignment_epoch,
-        group(&h.shard).group_epoch
+        group(&harness.shard).assignment_epoch,
+        group(&harness.shard).group_epoch
     );
 }
 
 #[test]
 fn a_shutdown_reaches_every_member_until_all_are_gone() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut a);
+    heartbeat_once(&mut harness, &mut b);
 
     let leave = |client: &Client| StreamsGroupHeartbeatRequest {
         member_epoch: -1,
@@ -567,32 +579,32 @@ fn a_shutdown_reaches_every_member_until_all_are_gone() {
         ..client.request()
     };
     send(
-        &mut h,
+        &mut harness,
         StreamsGroupHeartbeatRequest {
             shutdown_application: true,
             ..leave(&a)
         },
     );
 
-    let told = heartbeat_once(&mut h, &mut b);
+    let told = heartbeat_once(&mut harness, &mut b);
     assert_eq!(statuses(&told), [4]);
     let detail = "Streams group member a encountered a fatal error and requested a shutdown for \
                   the entire application.";
     assert_eq!(told.status.unwrap_or_default()[0].status_detail, detail);
 
-    send(&mut h, leave(&b));
+    send(&mut harness, leave(&b));
     assert_eq!(
-        statuses(&heartbeat_once(&mut h, &mut Client::new("c", "p"))),
+        statuses(&heartbeat_once(&mut harness, &mut Client::new("c", "p"))),
         [0i8; 0]
     );
 }
 
 #[test]
 fn response_lists_partitions_by_endpoint() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut b);
 
     let endpoint = Some(Endpoint {
         host: "host".to_owned(),
@@ -600,7 +612,7 @@ fn response_lists_partitions_by_endpoint() {
         ..Default::default()
     });
     let joined = send(
-        &mut h,
+        &mut harness,
         StreamsGroupHeartbeatRequest {
             user_endpoint: endpoint,
             ..a.request()
@@ -608,12 +620,12 @@ fn response_lists_partitions_by_endpoint() {
     )
     .response;
     a.follow(&joined);
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut b);
 
-    heartbeat_once(&mut h, &mut b);
-    let given = heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut b);
+    let given = heartbeat_once(&mut harness, &mut a);
     assert_eq!(given.endpoint_information_epoch, 2);
-    let told = send(&mut h, b.request())
+    let told = send(&mut harness, b.request())
         .response
         .partitions_by_user_endpoint
         .unwrap_or_default();
@@ -645,25 +657,27 @@ fn response_lists_partitions_by_endpoint() {
         ..b.request()
     };
     assert_eq!(
-        send(&mut h, known).response.partitions_by_user_endpoint,
+        send(&mut harness, known)
+            .response
+            .partitions_by_user_endpoint,
         None
     );
 }
 
 #[test]
 fn tasks_that_do_not_exist_cannot_be_owned() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
-    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
     a.owned.active = tasks(&[4]);
     let text = "Task 4 for subtopology 0 is invalid. Number of tasks for this subtopology: 4";
     assert_eq!(
-        error(&send(&mut h, a.request()).response),
+        error(&send(&mut harness, a.request()).response),
         (ErrorCode::InvalidRequest, text)
     );
     a.owned.active = BTreeMap::from([("1".to_owned(), BTreeSet::from([0]))]);
     assert_eq!(
-        error(&send(&mut h, a.request()).response),
+        error(&send(&mut harness, a.request()).response),
         (
             ErrorCode::InvalidRequest,
             "Subtopology 1 does not exist in the topology."
@@ -673,18 +687,18 @@ fn tasks_that_do_not_exist_cannot_be_owned() {
 
 #[test]
 fn a_full_group_takes_no_new_member() {
-    let mut h = harness(0);
-    h.shard.config.streams_max_size = 1;
+    let mut harness = new_harness(0);
+    harness.shard.config.streams_max_size = 1;
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
     let text = "The streams group has reached its maximum capacity of 1 members.";
     assert_eq!(
-        error(&heartbeat_once(&mut h, &mut b)),
+        error(&heartbeat_once(&mut harness, &mut b)),
         (ErrorCode::GroupMaxSizeReached, text)
     );
     assert_eq!(
-        heartbeat_once(&mut h, &mut Client::new("a", "p")).error_code,
+        heartbeat_once(&mut harness, &mut Client::new("a", "p")).error_code,
         0,
         "a member may join again"
     );
@@ -718,13 +732,13 @@ fn invalid_heartbeats_are_rejected() {
     let refused: &[(bool, Change, &str)] = &[
         (
             true,
-            |r| r.instance_id = Some(String::new()),
+            |request| request.instance_id = Some(String::new()),
             "InstanceId can't be empty.",
         ),
         (
             true,
-            |r| {
-                r.topology.iter_mut().for_each(|topology| {
+            |request| {
+                request.topology.iter_mut().for_each(|topology| {
                     topology.subtopologies[0].source_topic_regex = vec!["a.*".to_owned()]
                 })
             },
@@ -732,54 +746,62 @@ fn invalid_heartbeats_are_rejected() {
         ),
         (
             true,
-            |r| r.member_id = " ".to_owned(),
+            |request| request.member_id = " ".to_owned(),
             "MemberId can't be empty.",
         ),
-        (true, |r| r.group_id.clear(), "GroupId can't be empty."),
         (
             true,
-            |r| r.rack_id = Some(String::new()),
+            |request| request.group_id.clear(),
+            "GroupId can't be empty.",
+        ),
+        (
+            true,
+            |request| request.rack_id = Some(String::new()),
             "RackId can't be empty.",
         ),
         (
             true,
-            |r| r.rebalance_timeout_ms = -1,
+            |request| request.rebalance_timeout_ms = -1,
             "RebalanceTimeoutMs must be provided in first request.",
         ),
         (
             true,
-            |r| r.active_tasks = Some(vec![TaskIds::default()]),
+            |request| request.active_tasks = Some(vec![TaskIds::default()]),
             "ActiveTasks must be empty when (re-)joining.",
         ),
         (
             true,
-            |r| r.standby_tasks = None,
+            |request| request.standby_tasks = None,
             "StandbyTasks must be empty when (re-)joining.",
         ),
         (
             true,
-            |r| r.warmup_tasks = None,
+            |request| request.warmup_tasks = None,
             "WarmupTasks must be empty when (re-)joining.",
         ),
         (
             true,
-            |r| r.topology = None,
+            |request| request.topology = None,
             "Topology must be non-null when (re-)joining.",
         ),
-        (false, |r| r.member_epoch = -2, "InstanceId can't be null."),
         (
             false,
-            |r| r.member_epoch = -3,
+            |request| request.member_epoch = -2,
+            "InstanceId can't be null.",
+        ),
+        (
+            false,
+            |request| request.member_epoch = -3,
             "MemberEpoch is -3, but must be greater than or equal to -2.",
         ),
         (
             false,
-            |r| r.active_tasks = None,
+            |request| request.active_tasks = None,
             "If one task-type is non-null, all must be non-null.",
         ),
         (
             false,
-            |r| r.topology = Some(Topology::default()),
+            |request| request.topology = Some(Topology::default()),
             "Topology can only be provided when (re-)joining.",
         ),
     ];
@@ -806,12 +828,12 @@ fn invalid_heartbeats_are_rejected() {
 
 #[test]
 fn only_empty_groups_change_their_type() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     assert_eq!(
         error(
             &send(
-                &mut h,
+                &mut harness,
                 StreamsGroupHeartbeatRequest {
                     member_epoch: 1,
                     topology: None,
@@ -825,27 +847,28 @@ fn only_empty_groups_change_their_type() {
     );
 
     // The offsets of a simple consumer create an empty classic group.
-    commit(&mut h, "", -1, 0).expect("nobody is there");
-    assert!(matches!(h.shard.group("g"), Some(Group::Classic(_))));
-    heartbeat_once(&mut h, &mut a);
-    assert!(matches!(h.shard.group("g"), Some(Group::Streams(_))));
+    commit(&mut harness, "", -1, 0).expect("nobody is there");
+    assert!(matches!(harness.shard.group("g"), Some(Group::Classic(_))));
+    heartbeat_once(&mut harness, &mut a);
+    assert!(matches!(harness.shard.group("g"), Some(Group::Streams(_))));
     assert_eq!(
-        h.shard
+        harness
+            .shard
             .offsets()
             .get("g", SOURCE, 0)
             .map(|offset| offset.committed_offset),
         Some(5)
     );
 
-    let mut h = harness(0);
-    let waiter = h.send_join(h.join_request(""));
-    let _ = h.answers.remove(&waiter);
-    h.send_join(ottla_wire::protocol::messages::JoinGroupRequest {
+    let mut harness = new_harness(0);
+    let waiter = harness.send_join(harness.join_request(""));
+    let _ = harness.answers.remove(&waiter);
+    harness.send_join(ottla_wire::protocol::messages::JoinGroupRequest {
         group_instance_id: Some("i".to_owned()),
-        ..h.join_request("")
+        ..harness.join_request("")
     });
 
-    let refused = heartbeat_once(&mut h, &mut Client::new("a", "p"));
+    let refused = heartbeat_once(&mut harness, &mut Client::new("a", "p"));
     assert_eq!(
         error(&refused),
         (
@@ -855,42 +878,63 @@ fn only_empty_groups_change_their_type() {
     );
 }
 
-fn commit(h: &mut Harness, member_id: &str, epoch: i32, partition: i32) -> Result<(), ErrorCode> {
-    let request: OffsetCommitRequest = h.commit_request(member_id, epoch, SOURCE, partition, 5);
-    h.commit(&request).map(|_| ())
+fn commit(
+    harness: &mut Harness,
+    member_id: &str,
+    epoch: i32,
+    partition: i32,
+) -> Result<(), ErrorCode> {
+    let request: OffsetCommitRequest =
+        harness.commit_request(member_id, epoch, SOURCE, partition, 5);
+    harness.commit(&request).map(|_| ())
 }
 
 #[test]
 fn commits_are_validated_by_task_assignment_epoch() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
-    heartbeat_once(&mut h, &mut b);
+    heartbeat_once(&mut harness, &mut a);
+    heartbeat_once(&mut harness, &mut b);
 
     for _ in 0..2 {
-        heartbeat_once(&mut h, &mut a);
-        heartbeat_once(&mut h, &mut b);
+        heartbeat_once(&mut harness, &mut a);
+        heartbeat_once(&mut harness, &mut b);
     }
 
     assert_eq!((a.epoch, b.epoch), (3, 3));
 
     // Member a has had task 0 since epoch 2, and member b task 2 since epoch 3.
-    assert_eq!(commit(&mut h, "a", 3, 0), Ok(()));
-    assert_eq!(commit(&mut h, "a", 2, 0), Ok(()));
-    assert_eq!(commit(&mut h, "a", 1, 0), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(commit(&mut h, "a", 4, 0), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(commit(&mut h, "a", 2, 2), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(commit(&mut h, "b", 2, 2), Err(ErrorCode::StaleMemberEpoch));
-    assert_eq!(commit(&mut h, "c", 3, 0), Err(ErrorCode::UnknownMemberId));
-
-    h.api_version = 8;
+    assert_eq!(commit(&mut harness, "a", 3, 0), Ok(()));
+    assert_eq!(commit(&mut harness, "a", 2, 0), Ok(()));
     assert_eq!(
-        commit(&mut h, "a", 3, 0),
+        commit(&mut harness, "a", 1, 0),
+        Err(ErrorCode::StaleMemberEpoch)
+    );
+    assert_eq!(
+        commit(&mut harness, "a", 4, 0),
+        Err(ErrorCode::StaleMemberEpoch)
+    );
+    assert_eq!(
+        commit(&mut harness, "a", 2, 2),
+        Err(ErrorCode::StaleMemberEpoch)
+    );
+    assert_eq!(
+        commit(&mut harness, "b", 2, 2),
+        Err(ErrorCode::StaleMemberEpoch)
+    );
+    assert_eq!(
+        commit(&mut harness, "c", 3, 0),
+        Err(ErrorCode::UnknownMemberId)
+    );
+
+    harness.api_version = 8;
+    assert_eq!(
+        commit(&mut harness, "a", 3, 0),
         Err(ErrorCode::UnsupportedVersion)
     );
 
-    let group = group(&h.shard);
+    let group = group(&harness.shard);
     assert_eq!(group.validate_offset_fetch(None, -1), Ok(()));
     assert_eq!(group.validate_offset_fetch(Some("a"), 3), Ok(()));
     assert_eq!(
@@ -906,7 +950,7 @@ fn commits_are_validated_by_task_assignment_epoch() {
 
 #[test]
 fn group_can_be_described_and_deleted_when_empty() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let tags = Some(vec![KeyValue {
         key: "zone".to_owned(),
@@ -915,7 +959,7 @@ fn group_can_be_described_and_deleted_when_empty() {
     }]);
 
     let joined = send(
-        &mut h,
+        &mut harness,
         StreamsGroupHeartbeatRequest {
             client_tags: tags,
             ..a.request()
@@ -925,9 +969,9 @@ fn group_can_be_described_and_deleted_when_empty() {
     a.follow(&joined);
 
     // As in Kafka, a new group is not configured before its next heartbeat.
-    heartbeat_once(&mut h, &mut a);
-    commit(&mut h, "a", a.epoch, 0).expect("a member");
-    let described = h.shard.describe_streams_group("g");
+    heartbeat_once(&mut harness, &mut a);
+    commit(&mut harness, "a", a.epoch, 0).expect("a member");
+    let described = harness.shard.describe_streams_group("g");
     assert_eq!(
         (
             described.group_state.as_str(),
@@ -964,7 +1008,7 @@ fn group_can_be_described_and_deleted_when_empty() {
         ([0, 1, 2, 3].as_slice(), &member.target_assignment)
     );
 
-    let unknown = h.shard.describe_streams_group("x");
+    let unknown = harness.shard.describe_streams_group("x");
     assert_eq!(
         (unknown.error_code, unknown.error_message.as_deref()),
         (
@@ -973,7 +1017,7 @@ fn group_can_be_described_and_deleted_when_empty() {
         )
     );
 
-    let listed = h.shard.list_groups(&[], &["streams".to_owned()]);
+    let listed = harness.shard.list_groups(&[], &["streams".to_owned()]);
     let shown: Vec<_> = listed
         .iter()
         .map(|group| {
@@ -986,15 +1030,15 @@ fn group_can_be_described_and_deleted_when_empty() {
         .collect();
     assert_eq!(shown, [("streams", "streams", "Stable")]);
 
-    let delete = |h: &mut Harness| {
-        let (results, effects) = h.shard.delete_groups(&["g".to_owned()]);
-        h.apply(effects);
+    let delete = |harness: &mut Harness| {
+        let (results, effects) = harness.shard.delete_groups(&["g".to_owned()]);
+        harness.apply(effects);
         ErrorCode::from_code(results[0].error_code)
     };
-    assert_eq!(delete(&mut h), ErrorCode::NonEmptyGroup);
+    assert_eq!(delete(&mut harness), ErrorCode::NonEmptyGroup);
 
     send(
-        &mut h,
+        &mut harness,
         StreamsGroupHeartbeatRequest {
             member_epoch: -1,
             topology: None,
@@ -1002,21 +1046,21 @@ fn group_can_be_described_and_deleted_when_empty() {
             ..a.request()
         },
     );
-    assert_eq!(delete(&mut h), ErrorCode::None);
-    assert!(h.shard.group("g").is_none() && !h.shard.offsets().has_any("g"));
-    assert!(h.restarted().shard.group("g").is_none());
+    assert_eq!(delete(&mut harness), ErrorCode::None);
+    assert!(harness.shard.group("g").is_none() && !harness.shard.offsets().has_any("g"));
+    assert!(harness.restarted().shard.group("g").is_none());
 }
 
 #[test]
 fn replay_restores_the_group() {
-    let mut h = harness(0);
+    let mut harness = new_harness(0);
     let mut a = Client::new("a", "p");
     let mut b = Client::new("b", "q");
-    heartbeat_once(&mut h, &mut a);
-    heartbeat_once(&mut h, &mut b);
-    heartbeat_once(&mut h, &mut a);
+    heartbeat_once(&mut harness, &mut a);
+    heartbeat_once(&mut harness, &mut b);
+    heartbeat_once(&mut harness, &mut a);
 
-    let types: Vec<i16> = h
+    let types: Vec<i16> = harness
         .log
         .iter()
         .map(|(key, _)| i16::from_be_bytes([key[0], key[1]]))
@@ -1025,10 +1069,10 @@ fn replay_restores_the_group() {
     // Member a's join writes these records: member, topology, group, target, target epoch, current
     // assignment. Then come the records for b's join and for a's task revocation.
     assert_eq!(types, [19, 23, 17, 21, 20, 22, 19, 17, 21, 21, 20, 22, 22]);
-    let again = h.restarted();
+    let again = harness.restarted();
     assert_eq!(
         without_soft_state(group(&again.shard)),
-        without_soft_state(group(&h.shard))
+        without_soft_state(group(&harness.shard))
     );
 
     // A compacted log may have records in any order, and tombstones for unknown keys.
@@ -1038,7 +1082,7 @@ fn replay_restores_the_group() {
         ottla_wire::common::random::Random::new(1),
     );
     let mut latest = BTreeMap::new();
-    for (key, value) in &h.log {
+    for (key, value) in &harness.log {
         latest.insert(key.clone(), value.clone());
     }
 
@@ -1051,7 +1095,7 @@ fn replay_restores_the_group() {
 
     assert_eq!(
         without_soft_state(group(&shard)),
-        without_soft_state(group(&h.shard))
+        without_soft_state(group(&harness.shard))
     );
 
     for record in records::remove_group(&StreamsGroup::new("nowhere"))
@@ -1063,7 +1107,7 @@ fn replay_restores_the_group() {
 
     assert_eq!(
         without_soft_state(group(&shard)),
-        without_soft_state(group(&h.shard))
+        without_soft_state(group(&harness.shard))
     );
 }
 
@@ -1082,15 +1126,20 @@ pub(super) fn without_soft_state(group: &StreamsGroup) -> StreamsGroup {
 #[test]
 fn the_retention_of_old_offsets_begins_when_the_last_member_leaves() {
     for leaves in [true, false] {
-        let mut h = harness(0);
+        let mut harness = new_harness(0);
         let mut clients = [Client::new("a", "p")];
-        run_until_stable(&mut h, &mut clients);
-        commit(&mut h, "a", clients[0].epoch, 0).expect("a member");
-        h.now.wall_ms += 30 * 24 * 3_600_000;
+        run_until_stable(&mut harness, &mut clients);
+        commit(&mut harness, "a", clients[0].epoch, 0).expect("a member");
+        harness.now.wall_ms += 30 * 24 * 3_600_000;
         if leaves {
-            assert_eq!(send(&mut h, clients[0].leaving(-1)).response.error_code, 0);
+            assert_eq!(
+                send(&mut harness, clients[0].leaving(-1))
+                    .response
+                    .error_code,
+                0
+            );
         }
 
-        h.assert_offsets_last_a_week();
+        harness.assert_offsets_last_a_week();
     }
 }
