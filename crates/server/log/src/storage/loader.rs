@@ -24,6 +24,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,7 +36,7 @@ use super::damage::{self, TaintedState};
 use super::epochs::LeaderEpochs;
 use super::errors::{StorageError, ignore_disk_full};
 use super::log::{AppendOrigin, LogOptions};
-use super::producer_state::{CompletedTxn, ProducerState, snapshot_producers};
+use super::producer_state::{ProducerState, snapshot_producers};
 use super::segment::{
     Boundary, DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, OffsetLookup, Segment, TIME_INDEX_SUFFIX,
     TXN_INDEX_SUFFIX, end_txn_marker, producer_batch, segment_path,
@@ -97,13 +98,11 @@ pub(super) fn new_empty_log(options: &LogOptions) -> LoadedLog {
     }
 }
 
-/// Loads the log in `options.dir`, which must exist.
+/// Loads the log in `options.dir`, which must exist. `is_start_known` says that the log has an
+/// entry in the log start offset checkpoint.
 pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedLog, StorageError> {
     let now_ms = options.clock.now_ms();
     let found = fs::list(&options.dir)?;
-    let unsynced_snapshots = RefCell::default();
-    let recovered = RefCell::default();
-    let recovered_producers = RefCell::default();
     let mut unsynced_tail = UnsyncedTail::from_files(&found);
     // A killed process may not have synced the marker.
     unsynced_tail.is_durable = options.had_clean_shutdown;
@@ -114,22 +113,23 @@ pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedL
     let is_roll_unsynced = !options.had_clean_shutdown
         && unsynced_tail.covers(synced_end)
         && segment_base_offsets(&found).contains(&synced_end);
-    let options = &LogOptions {
-        recovery_point: synced_end - i64::from(is_roll_unsynced),
-        ..options.clone()
-    };
-    LogLoader {
-        options,
+    let mut options = options.clone();
+    if is_roll_unsynced {
+        options.recovery_point -= 1;
+    }
+
+    let loader = LogLoader {
+        options: &options,
         lost_below: Cell::new(0),
         now_ms,
         found,
         unsynced_tail,
         listing_is_stale: false.into(),
-        unsynced_snapshots,
-        recovered,
-        recovered_producers,
-    }
-    .load(is_start_known)
+        unsynced_snapshots: RefCell::default(),
+        recovered: RefCell::default(),
+        recovered_producers: RefCell::default(),
+    };
+    loader.load(is_start_known)
 }
 
 /// Rebuilds the epochs of records before the first epoch entry. Such records reappear, without
@@ -148,8 +148,9 @@ fn restore_missing_epochs(
     else {
         return Ok(());
     };
+
     let mut earlier = epochs.without_entries();
-    for segment in segments.range(..known_from).map(|(_, segment)| segment) {
+    for (_, segment) in segments.range(..known_from) {
         // A compacted log can begin with a gap, which needs no epoch.
         let has_earlier = match segment.find(log_start_offset, segment.size_bytes())? {
             OffsetLookup::Batch(batch) => batch.base_offset < known_from,
@@ -160,6 +161,7 @@ fn restore_missing_epochs(
             segment.collect_epochs(&mut earlier)?;
         }
     }
+
     epochs.prepend(earlier);
     Ok(())
 }
@@ -209,21 +211,13 @@ impl LogLoader<'_> {
     }
 
     fn load(&self, is_start_known: bool) -> Result<LoadedLog, StorageError> {
-        let found = self.finish_swaps(self.handle_orphan_indexes()?)?;
-        let mut has_epochs = self.has_file(checkpoint::LEADER_EPOCH_CHECKPOINT);
-        let mut epochs = match if has_epochs {
-            LeaderEpochs::load(self.dir())
-        } else {
-            Ok(LeaderEpochs::new(self.dir()))
-        } {
-            Err(error) if error.reason.kind() == std::io::ErrorKind::InvalidData => {
-                tracing::warn!(%error, "rebuilding damaged leader epochs from the log");
-                has_epochs = false;
-                LeaderEpochs::new(self.dir())
-            }
-            loaded => loaded?,
-        };
+        let options = self.options;
+        let found = self.handle_orphan_indexes()?;
+        let found = self.finish_swaps(found)?;
 
+        let stored_epochs = self.read_epochs()?;
+        let has_epoch_file = stored_epochs.is_some();
+        let mut epochs = stored_epochs.unwrap_or_else(|| LeaderEpochs::new(self.dir()));
         let had_epochs = epochs.latest().is_some();
         let txn_indexes = if self.has_file(TXN_INDEX_LIST) {
             TxnIndexList::read(self.dir())?
@@ -234,169 +228,67 @@ impl LogLoader<'_> {
 
         let mut segments = self.open_segments(found, &txn_indexes, &mut epochs)?;
         if !had_epochs {
+            // Rebuilding indexes has added the epochs of only some segments, so start again.
             epochs = LeaderEpochs::new(self.dir());
-            segments
-                .values()
-                .try_for_each(|segment| segment.collect_epochs(&mut epochs))?;
+            for segment in segments.values() {
+                segment.collect_epochs(&mut epochs)?;
+            }
         }
 
-        if !self.options.had_clean_shutdown {
+        if options.had_clean_shutdown {
+            self.recover_last_segment_if_torn(&segments, &mut epochs)?;
+        } else {
             self.recover_unflushed(&mut segments, &txn_indexes, &mut epochs)?;
-        } else if let Some(last) = segments.values().next_back().cloned()
-            && last.read_end()?.1 < last.size_bytes()
-            && !last.has_bad_blocks()
-        {
-            tracing::warn!(path = %last.path().display(), "the log was closed cleanly but does not end with a whole batch");
-            let before = segments
-                .range(..last.base_offset())
-                .map(|(base, segment)| (*base, segment.clone()))
-                .collect();
-            self.recover_segment(&last, &before, &[], false, &mut epochs)?;
         }
-
         if is_start_known {
             ignore_disk_full(self.mark_lost_first_segments(&mut segments, &epochs))?;
         }
 
-        let mut log_end_offset = None;
+        let mut log_end_offset = options.log_start_offset;
         if let Some(last) = segments.values().next_back() {
-            // The segment was recovered, or ends with a whole batch or with unreadable ones.
-            let (mut end, position) = last.read_end()?;
-            let synced_end = self.options.recovery_point;
-            let is_unreadable = position < last.size_bytes() && last.has_bad_blocks();
-            if is_unreadable && !(self.options.had_clean_shutdown && end < synced_end) {
-                // The log end offset cannot be determined.
-                return Err(StorageError::from_bad_block(
-                    last.path(),
-                    block_at(position).start,
-                ));
-            }
-
-            if self.options.had_clean_shutdown
-                && end != synced_end
-                && (is_unreadable || last.would_end_at(synced_end)?)
-            {
-                end = synced_end;
-                last.set_end_offset(end);
-                last.survey(end - 1, u64::MAX)?;
-            }
-
-            last.set_end_offset(end);
-            if end < synced_end && !self.recovered.borrow().values().any(|is_cut| *is_cut) {
-                let what = format_args!(
-                    "(unexpected end of log): offsets {end} to {} were synced, and are gone",
-                    synced_end - 1
-                );
-                damage::report_damage(last.path(), last.size_bytes(), what);
-            }
-
-            if end >= self.options.log_start_offset {
-                log_end_offset = Some(end);
+            let end = self.find_log_end(last)?;
+            if end >= options.log_start_offset {
+                log_end_offset = end;
             } else {
-                let start = self.options.log_start_offset;
-                tracing::warn!(dir = %self.dir().display(), end, start, "the log ends before its start offset: deleting all segments");
-                self.delete(
-                    &std::mem::take(&mut segments)
-                        .into_keys()
-                        .collect::<Vec<_>>(),
-                )?;
-                self.listing_is_stale.set(true);
-                epochs.clear();
-                epochs.write_if_dirty()?;
-                self.new_producer_state()?
-                    .truncate_fully_and_start_at(self.options.log_start_offset)?;
+                self.delete_all_segments(end, &mut segments, &mut epochs)?;
             }
         }
 
-        if segments.is_empty() {
-            let base_offset = self.options.log_start_offset;
-            let segment =
-                Segment::new_empty(self.dir(), base_offset, &self.options.config, self.now_ms);
-            // Only the first segment's file name records a log start offset above 0. And a marker
-            // that is already durable lets a roll skip the sync that would persist this segment.
-            if base_offset > 0 || self.unsynced_tail.start().is_some() {
-                segment.create_files()?;
-                fs::sync_dir(self.dir())?;
-            }
-            segments.insert(base_offset, Arc::new(segment));
-        }
-
-        let recovery_point = match log_end_offset {
-            Some(end) if self.options.had_clean_shutdown => end,
-            // Not beyond the checkpoint, because only a flush may advance the recovery point.
-            Some(end) => self.options.recovery_point.min(end),
-            None => self
-                .options
-                .recovery_point
-                .min(self.options.log_start_offset),
+        // After a crash it stays at the checkpoint, because only a flush may advance it.
+        let recovery_point = if options.had_clean_shutdown && !segments.is_empty() {
+            log_end_offset
+        } else {
+            options.recovery_point.min(log_end_offset)
         };
+        if segments.is_empty() {
+            segments.insert(options.log_start_offset, self.new_first_segment()?);
+        }
 
-        let log_end_offset = log_end_offset.unwrap_or(self.options.log_start_offset);
-        let first_base_offset = segments.keys().next().copied().unwrap_or(0);
-        let log_start_offset = self.options.log_start_offset.max(first_base_offset);
+        let log_start_offset = options.log_start_offset.max(first_base_offset(&segments));
         restore_missing_epochs(&mut epochs, &segments, log_start_offset)?;
         epochs.truncate_on_load(log_end_offset);
-        epochs.truncate_from_start(self.options.log_start_offset);
+        epochs.truncate_from_start(options.log_start_offset);
 
-        // A tiered log starts at its checkpoint entry, or else at its first epoch. If the epochs
-        // are lost too, use the lowest possible start. An empty log may have no epochs.
-        let has_lost_epochs = !has_epochs || (!had_epochs && epochs.latest().is_some());
-        let first_epoch_start = epochs.earliest().map(|(_, start)| start);
-        let entry = Some(self.options.log_start_offset)
-            .filter(|start| is_start_known || has_lost_epochs || *start > 0);
-        let earlier_start = if has_lost_epochs || self.has_file(TIERED_MARKER_FILE) {
-            entry.or(first_epoch_start)
-        } else {
-            // The retention of an untiered log stores the epochs first, and the entry later.
-            first_epoch_start.or(entry)
-        };
-        let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
-
-        if let Some(start) =
-            earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed)
+        // An empty epoch file is no loss if the batches have no epochs either.
+        let has_lost_epochs = !has_epoch_file || (!had_epochs && epochs.latest().is_some());
+        let earlier_start = self
+            .tiered_start(&epochs, has_lost_epochs, is_start_known)
+            .filter(|start| *start < log_start_offset);
+        if let Some(start) = earlier_start
+            && has_lost_epochs
+            && !options.records_count_when_flushed
         {
             ignore_disk_full(self.checkpoint_start(start))?;
         }
-
         ignore_disk_full(epochs.write_if_dirty())?;
-        let mut producers = self.new_producer_state()?;
-        let was_cut = producers
-            .latest_snapshot_offset()
-            .is_some_and(|offset| offset > log_end_offset);
-        producers.remove_stray_snapshots(&segments.keys().copied().collect::<Vec<_>>())?;
 
-        // Rebuilding a segment's indexes may have removed the snapshots of later segments.
-        let clean = self.options.had_clean_shutdown && self.recovered.borrow().is_empty();
-
-        // A tiered log needs the snapshot at its first segment.
-        let start = earlier_start
-            .filter(|_| producers.has_snapshot(first_base_offset))
-            .unwrap_or(log_start_offset);
-        rebuild_producer_state(
-            &mut producers,
-            &segments,
-            start,
-            log_end_offset,
-            self.now_ms,
-            clean,
-        )?;
-
-        if let Some(recovered) = self.recovered_producers.take() {
-            producers.merge_cached_batches(recovered);
-        }
-
-        producers
-            .unsynced_snapshots
-            .append(&mut self.unsynced_snapshots.borrow_mut());
-        if was_cut {
-            fs::sync_dir(self.dir())?;
-        }
-
+        let producers =
+            self.load_producers(&segments, log_start_offset..log_end_offset, earlier_start)?;
         Ok(LoadedLog {
             segments,
             log_start_offset,
             earlier_start,
-            signs: self.signs(log_end_offset)?,
+            signs: self.tier_markers(log_end_offset)?,
             recovery_point,
             log_end_offset,
             producers,
@@ -404,6 +296,177 @@ impl LogLoader<'_> {
             unsynced_tail: self.unsynced_tail,
             txn_indexes,
         })
+    }
+
+    /// Reads the leader epoch checkpoint. Returns `None` if it is missing or damaged.
+    fn read_epochs(&self) -> Result<Option<LeaderEpochs>, StorageError> {
+        if !self.has_file(checkpoint::LEADER_EPOCH_CHECKPOINT) {
+            return Ok(None);
+        }
+        match LeaderEpochs::load(self.dir()) {
+            Err(error) if error.reason.kind() == std::io::ErrorKind::InvalidData => {
+                tracing::warn!(%error, "rebuilding damaged leader epochs from the log");
+                Ok(None)
+            }
+            loaded => loaded.map(Some),
+        }
+    }
+
+    /// Recovers the last segment of a cleanly closed log if it does not end with a whole batch.
+    fn recover_last_segment_if_torn(
+        &self,
+        segments: &Segments,
+        epochs: &mut LeaderEpochs,
+    ) -> Result<(), StorageError> {
+        let Some(last) = segments.values().next_back() else {
+            return Ok(());
+        };
+        let (_, end_position) = last.read_end()?;
+        if end_position >= last.size_bytes() || last.has_bad_blocks() {
+            return Ok(());
+        }
+
+        tracing::warn!(
+            path = %last.path().display(),
+            "the log was closed cleanly but does not end with a whole batch"
+        );
+        let before = segments_before(segments, last.base_offset());
+        self.recover_segment(last, &before, &[], false, epochs)
+    }
+
+    /// Sets and returns the end offset of the last segment, and reports lost synced records. The
+    /// segment was recovered, or ends with a whole batch or with unreadable ones.
+    fn find_log_end(&self, last: &Segment) -> Result<i64, StorageError> {
+        let was_clean = self.options.had_clean_shutdown;
+        let synced_end = self.options.recovery_point;
+        let (mut end, position) = last.read_end()?;
+
+        // Only the checkpoint of a clean stop tells where unreadable last batches end.
+        let is_unreadable = position < last.size_bytes() && last.has_bad_blocks();
+        if is_unreadable && !(was_clean && end < synced_end) {
+            let bad_block = block_at(position).start;
+            return Err(StorageError::from_bad_block(last.path(), bad_block));
+        }
+
+        // The checkpoint also reveals a bad base offset in the last batch, which no CRC covers.
+        if was_clean && end != synced_end && (is_unreadable || last.would_end_at(synced_end)?) {
+            end = synced_end;
+            last.set_end_offset(end);
+            last.survey(end - 1, u64::MAX)?;
+        }
+        last.set_end_offset(end);
+
+        // If recovery has truncated a segment, it has reported the loss already.
+        if end < synced_end && !self.recovered.borrow().values().any(|is_cut| *is_cut) {
+            let what = format_args!(
+                "(unexpected end of log): offsets {end} to {} were synced, and are gone",
+                synced_end - 1
+            );
+            damage::report_damage(last.path(), last.size_bytes(), what);
+        }
+
+        Ok(end)
+    }
+
+    /// Empties a log whose `end` lies before its start offset.
+    fn delete_all_segments(
+        &self,
+        end: i64,
+        segments: &mut Segments,
+        epochs: &mut LeaderEpochs,
+    ) -> Result<(), StorageError> {
+        let start = self.options.log_start_offset;
+        tracing::warn!(
+            dir = %self.dir().display(),
+            end,
+            start,
+            "the log ends before its start offset: deleting all segments"
+        );
+
+        let base_offsets: Vec<i64> = std::mem::take(segments).into_keys().collect();
+        self.delete(&base_offsets)?;
+        self.listing_is_stale.set(true);
+
+        epochs.clear();
+        epochs.write_if_dirty()?;
+        self.new_producer_state()?
+            .truncate_fully_and_start_at(start)
+    }
+
+    /// Returns an empty segment at the log start offset, for a log without segments.
+    fn new_first_segment(&self) -> Result<Arc<Segment>, StorageError> {
+        let base_offset = self.options.log_start_offset;
+        let segment =
+            Segment::new_empty(self.dir(), base_offset, &self.options.config, self.now_ms);
+
+        // Only the first segment's file name records a log start offset above 0. And a marker
+        // that is already durable lets a roll skip the sync that would persist this segment.
+        if base_offset > 0 || self.unsynced_tail.start().is_some() {
+            segment.create_files()?;
+            fs::sync_dir(self.dir())?;
+        }
+        Ok(Arc::new(segment))
+    }
+
+    /// Returns where the log starts if it is tiered: at its checkpoint entry, or else at its first
+    /// epoch. If the epochs are lost too, this is the lowest possible start.
+    fn tiered_start(
+        &self,
+        epochs: &LeaderEpochs,
+        has_lost_epochs: bool,
+        is_start_known: bool,
+    ) -> Option<i64> {
+        let first_epoch_start = epochs.earliest().map(|(_, start)| start);
+        let checkpointed = Some(self.options.log_start_offset)
+            .filter(|start| is_start_known || has_lost_epochs || *start > 0);
+
+        if has_lost_epochs || self.has_file(TIERED_MARKER_FILE) {
+            checkpointed.or(first_epoch_start)
+        } else {
+            // The retention of an untiered log stores the epochs first, and the entry later.
+            first_epoch_start.or(checkpointed)
+        }
+    }
+
+    /// Returns the producer state at the end of `local_offsets`, and removes stray snapshots.
+    fn load_producers(
+        &self,
+        segments: &Segments,
+        local_offsets: Range<i64>,
+        earlier_start: Option<i64>,
+    ) -> Result<ProducerState, StorageError> {
+        let mut producers = self.new_producer_state()?;
+        let has_snapshot_after_end = producers.latest_snapshot_offset() > Some(local_offsets.end);
+        let base_offsets: Vec<i64> = segments.keys().copied().collect();
+        producers.remove_stray_snapshots(&base_offsets)?;
+
+        // Rebuilding a segment's indexes may have removed the snapshots of later segments.
+        let is_clean = self.options.had_clean_shutdown && self.recovered.borrow().is_empty();
+        // A tiered log needs the snapshot at its first segment.
+        let start = earlier_start
+            .filter(|_| producers.has_snapshot(first_base_offset(segments)))
+            .unwrap_or(local_offsets.start);
+        rebuild_producer_state(
+            &mut producers,
+            segments,
+            start,
+            local_offsets.end,
+            self.now_ms,
+            is_clean,
+        )?;
+
+        if let Some(recovered) = self.recovered_producers.take() {
+            producers.merge_cached_batches(recovered);
+        }
+        producers
+            .unsynced_snapshots
+            .append(&mut self.unsynced_snapshots.borrow_mut());
+
+        // A crash must not bring back a snapshot of offsets that will be written again.
+        if has_snapshot_after_end {
+            fs::sync_dir(self.dir())?;
+        }
+        Ok(producers)
     }
 
     /// Puts an empty segment in the place of lost first segments. The log then keeps its start, so
@@ -433,7 +496,12 @@ impl LogLoader<'_> {
             return Ok(());
         }
 
-        tracing::warn!(dir = %self.dir().display(), start, first_base, "the first segments are missing");
+        tracing::warn!(
+            dir = %self.dir().display(),
+            start,
+            first_base,
+            "the first segments are missing"
+        );
         let empty = Segment::open(
             self.dir(),
             start,
@@ -443,6 +511,7 @@ impl LogLoader<'_> {
             "",
         )?;
         empty.set_end_offset(first_base);
+
         // Retention takes the age of an empty segment from its file.
         let timestamp = first.largest_timestamp().unwrap_or(self.now_ms);
         fs::set_modified_ms(empty.path(), timestamp)?;
@@ -451,7 +520,7 @@ impl LogLoader<'_> {
     }
 
     /// Returns the log's marker flags, and sets the lost-end flag if synced records are missing.
-    fn signs(&self, log_end_offset: i64) -> Result<TierMarkers, StorageError> {
+    fn tier_markers(&self, log_end_offset: i64) -> Result<TierMarkers, StorageError> {
         // After a clean stop the checkpoint is exact; the tail marker may predate a truncation.
         let synced_below = if self.options.had_clean_shutdown {
             self.options.recovery_point
@@ -462,6 +531,7 @@ impl LogLoader<'_> {
         if is_short {
             tier_markers::write_missing_tail_marker(self.dir(), true)?;
         }
+
         Ok(TierMarkers {
             has_lost_end: is_short || self.has_file(MISSING_TAIL_FILE),
             was_tiered: self.has_file(TIERED_MARKER_FILE),
@@ -477,61 +547,65 @@ impl LogLoader<'_> {
         epochs: &LeaderEpochs,
     ) -> Result<(), StorageError> {
         let bases = segment_base_offsets(found);
-        let start = epochs
-            .earliest()
-            .map_or(0, |(_, start)| start)
-            .max(self.options.log_start_offset);
-
-        let Some(&first) = bases
-            .first()
-            .filter(|first| start < **first && !self.options.config.cleanup_policy.compact)
-        else {
+        let Some(&first_base) = bases.first() else {
             return Ok(());
         };
+        let first_epoch_start = epochs.earliest().map_or(0, |(_, start)| start);
+        let start = first_epoch_start.max(self.options.log_start_offset);
+        let may_be_tiered = start < first_base && !self.options.config.cleanup_policy.compact;
+        if !may_be_tiered {
+            return Ok(());
+        }
 
         let mut producers = self.new_producer_state()?;
-        if producers.read_snapshot(first)?.is_some() {
+        if producers.read_snapshot(first_base)?.is_some() {
             return Ok(());
         }
 
         let mut aborted = Vec::new();
         for &base_offset in &bases {
-            self.open(base_offset)?
-                .collect_aborted(first, first, &mut aborted)
-                .or_else(|it| if it.is_damage() { Ok(false) } else { Err(it) })?;
+            let segment = self.open(base_offset)?;
+            if let Err(error) = segment.collect_aborted(first_base, first_base, &mut aborted)
+                && !error.is_damage()
+            {
+                return Err(error);
+            }
         }
 
-        let mut open: Vec<(i64, i64)> = aborted
+        // The producer id and first offset of each transaction that was open at `first_base`.
+        let mut open_txns: Vec<(i64, i64)> = aborted
             .iter()
             .map(|txn| (txn.producer_id, txn.first_offset))
             .collect();
-        for offset in found
+        let later_snapshots = found
             .iter()
             .filter_map(|path| ProducerState::snapshot_offset(path))
-            .filter(|offset| *offset > first)
-        {
-            let later = producers
-                .read_snapshot(offset)?
-                .and_then(|content| snapshot_producers(&content).ok())
-                .unwrap_or_default();
-            open.extend(
-                later
-                    .iter()
-                    .filter_map(|it| Some((it.producer_id, it.current_txn_first_offset?))),
-            );
+            .filter(|offset| *offset > first_base);
+        for offset in later_snapshots {
+            let Some(content) = producers.read_snapshot(offset)? else {
+                continue;
+            };
+            for producer in snapshot_producers(&content).unwrap_or_default() {
+                if let Some(first_offset) = producer.current_txn_first_offset {
+                    open_txns.push((producer.producer_id, first_offset));
+                }
+            }
         }
-
-        open.retain(|(_, first_offset)| (0..first).contains(first_offset));
-        if open.is_empty() {
+        open_txns.retain(|(_, first_offset)| (0..first_base).contains(first_offset));
+        if open_txns.is_empty() {
             return Ok(());
         }
 
-        tracing::warn!(dir = %self.dir().display(), offset = first, "rebuilding a missing or damaged producer snapshot");
+        tracing::warn!(
+            dir = %self.dir().display(),
+            offset = first_base,
+            "rebuilding a missing or damaged producer snapshot"
+        );
         self.listing_is_stale.set(true);
-        producers.store_snapshot(
-            first,
-            &self.new_producer_state()?.into_snapshot(open.into_iter()),
-        )
+        let snapshot = self
+            .new_producer_state()?
+            .into_snapshot(open_txns.into_iter());
+        producers.store_snapshot(first_base, &snapshot)
     }
 
     /// Checkpoints the log start offset, so that it is never inferred from rebuilt epochs.
@@ -567,56 +641,44 @@ impl LogLoader<'_> {
             .iter()
             .any(|path| file_name(path).ends_with(SWAP_SUFFIX));
 
-        for index in self
-            .found
-            .iter()
-            .filter(|path| file_name(path).ends_with(INDEX_SUFFIX))
-        {
+        for index in &self.found {
+            if !file_name(index).ends_with(INDEX_SUFFIX) {
+                continue;
+            }
             let Some(base_offset) = base_offset_of(index) else {
                 continue;
             };
-            let Err(at) = bases.binary_search(&base_offset) else {
+            // An index is an orphan if no segment has its base offset.
+            let Err(next_index) = bases.binary_search(&base_offset) else {
                 continue;
             };
+            let previous = bases[..next_index].last().copied();
 
             // If there is a `.deleted` index, the deleted files belong to a compacted-away segment.
             let has_deleted = |suffix| {
-                self.found.contains(&segment_path(
-                    self.dir(),
-                    base_offset,
-                    suffix,
-                    DELETED_SUFFIX,
-                ))
+                let path = segment_path(self.dir(), base_offset, suffix, DELETED_SUFFIX);
+                self.found.contains(&path)
             };
-
-            let is_deleted = is_swapping || (has_deleted(LOG_SUFFIX) && !has_deleted(INDEX_SUFFIX));
+            if is_swapping || (has_deleted(LOG_SUFFIX) && !has_deleted(INDEX_SUFFIX)) {
+                fs::remove_file(index)?;
+                has_changed = true;
+                continue;
+            }
 
             // The first segment's directory entry is always synced before the first roll.
-            let is_kept = |&next: &i64| {
-                next > self.options.log_start_offset && (at == 0 || next <= self.synced_below())
-            };
-            let is_lost = !is_deleted
-                && bases.get(at).is_some_and(is_kept)
-                && self.index_reveals_gap(base_offset, at.checked_sub(1).map(|at| bases[at]))?;
-
-            if is_lost {
+            if let Some(&next) = bases.get(next_index)
+                && next > self.options.log_start_offset
+                && (previous.is_none() || next <= self.synced_below())
+                && self.index_reveals_gap(base_offset, previous)?
+            {
                 fs::open_or_create(&segment_path(self.dir(), base_offset, LOG_SUFFIX, ""))?;
-                self.lost_below.set(bases[at]);
-            } else if is_deleted {
-                fs::remove_file(index)?;
+                self.lost_below.set(next);
+                has_changed = true;
             }
-            has_changed |= is_lost || is_deleted;
         }
 
-        // Detect segments that lost whole batches before recovery rebuilds the indexes that prove
-        // it.
-        for pair in bases
-            .windows(2)
-            .filter(|pair| !is_swapping && pair[1] <= self.synced_below())
-        {
-            if pair[1] > self.recovery_start() && self.open(pair[0])?.lacks_last_batches()? {
-                self.lost_below.set(pair[1]);
-            }
+        if !is_swapping {
+            self.find_shortened_segments(&bases)?;
         }
 
         if !has_changed {
@@ -625,6 +687,20 @@ impl LogLoader<'_> {
 
         fs::sync_dir(self.dir())?;
         fs::list(self.dir())
+    }
+
+    /// Detects synced segments that lost whole batches, before recovery rebuilds the indexes that
+    /// prove it.
+    fn find_shortened_segments(&self, bases: &[i64]) -> Result<(), StorageError> {
+        for (&base_offset, &next) in bases.iter().zip(bases.iter().skip(1)) {
+            if next <= self.synced_below()
+                && next > self.recovery_start()
+                && self.open(base_offset)?.lacks_last_batches()?
+            {
+                self.lost_below.set(next);
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether the orphaned indexes at `base_offset` prove that records are missing: they
@@ -659,17 +735,21 @@ impl LogLoader<'_> {
         let mut others = Vec::new();
         let mut has_deleted = false;
         for path in found {
-            match file_name(&path) {
-                _ if self.unsynced_tail.is_file(&path) => {}
-                name if name.ends_with(DELETED_SUFFIX)
-                    && !name.ends_with(SNAPSHOT_DELETED_SUFFIX) =>
-                {
-                    fs::remove_file(&path)?;
-                    has_deleted = true;
-                }
-                name if name.ends_with(CLEANED_SUFFIX) => cleaned.push(path),
-                name if name.ends_with(SWAP_SUFFIX) => swaps.push(path),
-                _ => others.push(path),
+            if self.unsynced_tail.is_file(&path) {
+                // The marker ends in `.deleted` too, but it is in use.
+                continue;
+            }
+
+            let name = file_name(&path);
+            if name.ends_with(DELETED_SUFFIX) && !name.ends_with(SNAPSHOT_DELETED_SUFFIX) {
+                fs::remove_file(&path)?;
+                has_deleted = true;
+            } else if name.ends_with(CLEANED_SUFFIX) {
+                cleaned.push(path);
+            } else if name.ends_with(SWAP_SUFFIX) {
+                swaps.push(path);
+            } else {
+                others.push(path);
             }
         }
 
@@ -692,11 +772,34 @@ impl LogLoader<'_> {
         }
 
         cleaned.iter().try_for_each(|path| fs::remove_file(path))?;
+        if swaps.is_empty() {
+            return Ok(others);
+        }
+
+        // Remove the segments that the swap files replace.
+        let replaced = self.offsets_replaced_by(&swaps)?;
+        self.listing_is_stale.set(true);
+        for path in fs::list(self.dir())? {
+            if !file_name(&path).ends_with(SWAP_SUFFIX)
+                && base_offset_of(&path).is_some_and(|base| replaced.contains(&base))
+            {
+                fs::remove_file(&path)?;
+            }
+        }
+
+        tracing::info!(dir = %self.dir().display(), "finishing an interrupted swap");
+        finish_swap(self.dir(), &swaps)?;
+        fs::list(self.dir())
+    }
+
+    /// Returns the offsets that the `.log.swap` files among `swaps` cover.
+    fn offsets_replaced_by(&self, swaps: &[PathBuf]) -> Result<Range<i64>, StorageError> {
         let mut first = i64::MAX;
         let mut end = i64::MIN;
-        for path in &swaps {
-            let name = file_name(path);
-            if let (Some(base_offset), true) = (base_offset_of(path), name.ends_with(".log.swap")) {
+        for path in swaps {
+            if let Some(base_offset) = base_offset_of(path)
+                && file_name(path).ends_with(".log.swap")
+            {
                 let segment = Segment::open(
                     self.dir(),
                     base_offset,
@@ -712,104 +815,101 @@ impl LogLoader<'_> {
                     .max(base_offset.saturating_add(1));
             }
         }
-
-        if swaps.is_empty() {
-            return Ok(others);
-        }
-
-        self.listing_is_stale.set(true);
-
-        // Remove the segments that the swap files replace.
-        for path in fs::list(self.dir())? {
-            if !file_name(&path).ends_with(SWAP_SUFFIX)
-                && base_offset_of(&path).is_some_and(|base| (first..end).contains(&base))
-            {
-                fs::remove_file(&path)?;
-            }
-        }
-
-        tracing::info!(dir = %self.dir().display(), "finishing an interrupted swap");
-        finish_swap(self.dir(), &swaps)?;
-        fs::list(self.dir())
+        Ok(first..end)
     }
 
+    /// Opens the segments among `found`, repairs their indexes, and removes indexes without a log.
     fn open_segments(
         &self,
         found: Vec<PathBuf>,
         txn_indexes: &TxnIndexList,
         epochs: &mut LeaderEpochs,
     ) -> Result<Segments, StorageError> {
-        let mut segments = Segments::new();
         let bases = segment_base_offsets(&found);
 
         // All segments from this offset on are recovered later anyway.
-        let unflushed_from = match self.options.had_clean_shutdown {
-            true => i64::MAX,
-            false => bases
+        let unflushed_from = if self.options.had_clean_shutdown {
+            i64::MAX
+        } else {
+            bases
                 .iter()
                 .copied()
                 .filter(|&base| base <= self.recovery_start())
                 .max()
-                .unwrap_or(i64::MIN),
+                .unwrap_or(i64::MIN)
         };
 
+        let mut segments = Segments::new();
         for path in &found {
             let Some(base_offset) = base_offset_of(path) else {
                 continue;
             };
 
             let name = file_name(path);
-            if [INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX]
+            let is_index = [INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX]
                 .iter()
-                .any(|suffix| name.ends_with(suffix))
-            {
-                if !fs::exists(&segment_path(self.dir(), base_offset, LOG_SUFFIX, "")) {
-                    tracing::warn!(path = %path.display(), "removing an index without its log");
-                    fs::remove_file(path)?;
-                }
-            } else if name.ends_with(LOG_SUFFIX) {
-                let segment = Arc::new(self.open(base_offset)?);
-                let next = bases.get(bases.partition_point(|&base| base <= base_offset));
-                next.inspect(|&&next| segment.set_end_offset(next));
-
-                let has_lost_entries =
-                    txn_indexes.had_more_entries(base_offset, segment.aborted_count());
-                let lacks_indexes = base_offset < unflushed_from
-                    && (has_lost_entries
-                        || txn_indexes.is_partly_replayed(base_offset)
-                        || !segment.indexes_are_sane()?);
-                if lacks_indexes
-                    && (next.is_some() || (!has_lost_entries && self.is_appendable(&segment)?))
-                    && segment.has_lost_records()?
-                {
-                    segment.mark_tainted(
-                        0,
-                        if has_lost_entries {
-                            TaintedState::AbortedTransactions
-                        } else {
-                            TaintedState::State
-                        },
-                    );
-                } else if lacks_indexes {
-                    // Bad indexes are expected on empty segments after Apache Kafka was killed.
-                    let is_empty = segment.size_bytes() == 0;
-                    if !is_empty {
-                        tracing::warn!(path = %path.display(), "rebuilding missing or malformed indexes");
-                    }
-                    self.recover_segment(&segment, &segments, &[], true, epochs)?;
-                    if !is_empty {
-                        // The segment usually lies before the recovery point, so no later flush
-                        // covers it.
-                        segment.flush()?;
-                        fs::sync_dir(self.dir())?;
-                    }
-                }
-
-                segments.insert(base_offset, segment);
+                .any(|suffix| name.ends_with(suffix));
+            if is_index && !fs::exists(&segment_path(self.dir(), base_offset, LOG_SUFFIX, "")) {
+                tracing::warn!(path = %path.display(), "removing an index without its log");
+                fs::remove_file(path)?;
             }
+            if !name.ends_with(LOG_SUFFIX) {
+                continue;
+            }
+
+            let segment = Arc::new(self.open(base_offset)?);
+            let next = bases.get(bases.partition_point(|&base| base <= base_offset));
+            if let Some(&next) = next {
+                segment.set_end_offset(next);
+            }
+
+            let has_lost_aborts =
+                txn_indexes.had_more_entries(base_offset, segment.aborted_count());
+            let lacks_indexes = base_offset < unflushed_from
+                && (has_lost_aborts
+                    || txn_indexes.is_partly_replayed(base_offset)
+                    || !segment.indexes_are_sane()?);
+            if lacks_indexes {
+                // A rebuild would truncate the segment at its damage, and so hide the loss.
+                let can_keep_damage =
+                    next.is_some() || (!has_lost_aborts && self.is_appendable(&segment)?);
+                if can_keep_damage && segment.has_lost_records()? {
+                    let tainted = if has_lost_aborts {
+                        TaintedState::AbortedTransactions
+                    } else {
+                        TaintedState::State
+                    };
+                    segment.mark_tainted(0, tainted);
+                } else {
+                    self.rebuild_indexes(path, &segment, &segments, epochs)?;
+                }
+            }
+
+            segments.insert(base_offset, segment);
         }
 
         Ok(segments)
+    }
+
+    /// Rebuilds the indexes of the segment at `path`, durably.
+    fn rebuild_indexes(
+        &self,
+        path: &Path,
+        segment: &Segment,
+        before: &Segments,
+        epochs: &mut LeaderEpochs,
+    ) -> Result<(), StorageError> {
+        // Bad indexes are expected on empty segments after Apache Kafka was killed.
+        if segment.size_bytes() == 0 {
+            return self.recover_segment(segment, before, &[], true, epochs);
+        }
+
+        tracing::warn!(path = %path.display(), "rebuilding missing or malformed indexes");
+        self.recover_segment(segment, before, &[], true, epochs)?;
+
+        // The segment usually lies before the recovery point, so no later flush covers it.
+        segment.flush()?;
+        fs::sync_dir(self.dir())
     }
 
     /// Returns whether the last segment is appendable despite a mismatched transaction index. A
@@ -840,20 +940,21 @@ impl LogLoader<'_> {
     ) -> Result<(), StorageError> {
         let progress = &self.options.progress;
         progress.segments_recovered.fetch_add(1, Ordering::Relaxed);
-        let read = |bytes| {
+        let on_read = |bytes| {
             progress.bytes_recovered.fetch_add(bytes, Ordering::Relaxed);
         };
-        let mut producers;
-        let mut is_cut = false;
-
+        let before_cut = |cut| self.prepare_truncation(segment, cut, later);
         // The metadata log is not repaired from other replicas.
         let skips_bad_blocks = !self.options.records_count_when_flushed;
-        let kept = loop {
-            producers = self.new_producer_state()?;
-            let kept =
+
+        // The segment is read again if a cut has invalidated the replayed state or the snapshots
+        // that were to be kept.
+        let mut is_cut = false;
+        let (mut producers, kept_snapshots) = loop {
+            let mut producers = self.new_producer_state()?;
+            let kept_snapshots =
                 keeps_snapshots.then(|| producers.ignore_snapshots_after(segment.base_offset()));
             self.listing_is_stale.set(true);
-
             rebuild_producer_state(
                 &mut producers,
                 before,
@@ -863,25 +964,28 @@ impl LogLoader<'_> {
                 false,
             )?;
 
-            let recovery =
-                segment.recover(&mut producers, epochs, skips_bad_blocks, &read, &|cut| {
-                    self.prepare_truncation(segment, cut, later)
-                })?;
+            let recovery = segment.recover(
+                &mut producers,
+                epochs,
+                skips_bad_blocks,
+                &on_read,
+                &before_cut,
+            )?;
             is_cut |= recovery.is_cut;
             if recovery.is_state_valid && !(is_cut && keeps_snapshots) {
-                break kept.unwrap_or_default();
+                break (producers, kept_snapshots.unwrap_or_default());
             }
             keeps_snapshots = false;
         };
 
-        *self
-            .recovered
+        self.recovered
             .borrow_mut()
             .entry(segment.base_offset())
-            .or_default() |= is_cut;
+            .and_modify(|was_cut| *was_cut |= is_cut)
+            .or_insert(is_cut);
 
         // With this snapshot, recovering the next segment need not read this one again.
-        if !kept.contains(&producers.map_end_offset()) {
+        if !kept_snapshots.contains(&producers.map_end_offset()) {
             producers.take_snapshot_if_there_is_space()?;
         }
 
@@ -901,27 +1005,21 @@ impl LogLoader<'_> {
         later: &[i64],
     ) -> Result<(), StorageError> {
         // The tail marker is unreliable for the last segment, because truncation does not move it.
-        if segment.has_bad_blocks()
+        let must_quarantine = segment.has_bad_blocks()
             || cut.offset < self.options.recovery_point
             || later
                 .first()
-                .is_some_and(|&next| next <= self.synced_below())
-        {
-            let keep = || {
-                let aside =
-                    damage::create_quarantine_dir(self.dir(), &self.options.topic_partition)?;
-                damage::quarantine(segment.path(), cut.position..segment.size_bytes(), &aside)?;
-                for path in later
-                    .iter()
-                    .map(|base_offset| segment_path(self.dir(), *base_offset, LOG_SUFFIX, ""))
-                {
-                    damage::quarantine(&path, 0..fs::size(&path)?.unwrap_or(0), &aside)?;
-                }
-                Ok::<_, StorageError>(aside)
-            };
+                .is_some_and(|&next| next <= self.synced_below());
+        if must_quarantine {
+            let aside = damage::create_quarantine_dir(self.dir(), &self.options.topic_partition)?;
+            damage::quarantine(segment.path(), cut.position..segment.size_bytes(), &aside)?;
+            for &base_offset in later {
+                let path = segment_path(self.dir(), base_offset, LOG_SUFFIX, "");
+                let size = fs::size(&path)?.unwrap_or(0);
+                damage::quarantine(&path, 0..size, &aside)?;
+            }
 
             let offset = cut.offset;
-            let aside = keep()?;
             let what = format_args!(
                 "(unrecoverable): truncating the log at offset {offset}, and keeping the rest in \
                  {}",
@@ -942,22 +1040,22 @@ impl LogLoader<'_> {
         {
             return Ok(false);
         }
+
         let (next_offset, end) = segment.read_end()?;
         let ends_there =
             next_offset == self.options.recovery_point && segment.cut_padding_at(end)?;
         Ok(ends_there && segment.indexes_end_below(self.options.recovery_point)?)
     }
 
+    /// Recovers the segments from the recovery point on, and cuts the log at the first bad batch
+    /// or hole.
     fn recover_unflushed(
         &self,
         segments: &mut Segments,
         txn_indexes: &TxnIndexList,
         epochs: &mut LeaderEpochs,
     ) -> Result<(), StorageError> {
-        let from = segments
-            .range(..=self.recovery_start())
-            .next_back()
-            .map_or(i64::MIN, |(base, _)| *base);
+        let from = floor_base_offset(segments, self.recovery_start());
         let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).collect();
 
         for (n, base_offset) in unflushed.iter().enumerate() {
@@ -968,14 +1066,15 @@ impl LogLoader<'_> {
                 continue;
             }
 
-            let before: Segments = segments
-                .range(..base_offset)
-                .map(|(base, segment)| (*base, segment.clone()))
-                .collect();
+            let before = segments_before(segments, *base_offset);
             if let Some(previous) = before.values().next_back() {
                 let end = previous.read_next_offset()?;
                 if !self.is_valid_successor(end, &segment) {
-                    tracing::warn!(path = %segment.path().display(), end, "segment is not contiguous with the previous one; truncating the log");
+                    tracing::warn!(
+                        path = %segment.path().display(),
+                        end,
+                        "segment is not contiguous with the previous one; truncating the log"
+                    );
                     self.delete(&unflushed[n..])?;
                     segments.split_off(base_offset);
                     break;
@@ -989,12 +1088,8 @@ impl LogLoader<'_> {
             }
 
             self.recover_segment(&segment, &before, &unflushed[n + 1..], false, epochs)?;
-            if self
-                .recovered
-                .borrow()
-                .get(base_offset)
-                .is_some_and(|is_cut| *is_cut)
-            {
+            let is_cut = self.recovered.borrow()[base_offset];
+            if is_cut {
                 segments.retain(|base, _| base <= base_offset);
                 break;
             }
@@ -1010,7 +1105,11 @@ impl LogLoader<'_> {
             return segment.base_offset() == end;
         }
         if !self.options.was_compacted && !self.options.config.cleanup_policy.compact {
-            tracing::warn!(path = %segment.path().display(), end, "found an offset gap before this segment, possibly from compaction");
+            tracing::warn!(
+                path = %segment.path().display(),
+                end,
+                "found an offset gap before this segment, possibly from compaction"
+            );
         }
         true
     }
@@ -1019,7 +1118,11 @@ impl LogLoader<'_> {
     fn delete(&self, base_offsets: &[i64]) -> Result<(), StorageError> {
         for base_offset in base_offsets.iter().rev() {
             let path = |suffix| segment_path(self.dir(), *base_offset, suffix, "");
-            tracing::info!(path = %path(LOG_SUFFIX).display(), "deleting a segment as part of recovery");
+            tracing::info!(
+                path = %path(LOG_SUFFIX).display(),
+                "deleting a segment as part of recovery"
+            );
+
             self.listing_is_stale.set(true);
             fs::remove_file(&path(LOG_SUFFIX))?;
             fs::sync_dir(self.dir())?;
@@ -1047,16 +1150,36 @@ impl LogLoader<'_> {
 /// the old segments.
 pub(super) fn finish_swap(dir: &Path, swaps: &[PathBuf]) -> Result<(), StorageError> {
     fs::sync_dir(dir)?;
+
     let (logs, indexes): (Vec<_>, Vec<_>) = swaps
         .iter()
         .partition(|path| file_name(path).ends_with(".log.swap"));
     for paths in [logs, indexes] {
-        paths
-            .iter()
-            .try_for_each(|path| fs::rename_unsynced(path, &path.with_extension("")))?;
+        for path in paths {
+            fs::rename_unsynced(path, &path.with_extension(""))?;
+        }
         fs::sync_dir(dir)?;
     }
     Ok(())
+}
+
+fn first_base_offset(segments: &Segments) -> i64 {
+    segments.keys().next().copied().unwrap_or(0)
+}
+
+/// Returns the largest base offset that is not above `offset`, or `i64::MIN` if there is none.
+fn floor_base_offset(segments: &Segments, offset: i64) -> i64 {
+    segments
+        .range(..=offset)
+        .next_back()
+        .map_or(i64::MIN, |(base, _)| *base)
+}
+
+fn segments_before(segments: &Segments, base_offset: i64) -> Segments {
+    segments
+        .range(..base_offset)
+        .map(|(base, segment)| (*base, segment.clone()))
+        .collect()
 }
 
 fn file_name(path: &Path) -> &str {
@@ -1101,6 +1224,7 @@ pub(super) fn rebuild_producer_state(
     now_ms: i64,
     from_clean_shutdown: bool,
 ) -> Result<(), StorageError> {
+    // As in Kafka, snapshots are taken at the last two segments and at the end.
     let mut snapshots_at: Vec<i64> = segments.keys().rev().take(2).copied().collect();
     snapshots_at.reverse();
     snapshots_at.push(end_offset);
@@ -1117,7 +1241,6 @@ pub(super) fn rebuild_producer_state(
 
     let was_empty = producers.is_empty() && producers.map_end_offset() >= end_offset;
     producers.truncate_and_reload(log_start_offset, end_offset, now_ms)?;
-
     if !was_empty {
         advance_producer_state(
             producers,
@@ -1143,33 +1266,32 @@ pub(super) fn advance_producer_state(
     snapshots_at: &[i64],
 ) -> Result<Vec<AbortedTxn>, StorageError> {
     let mut aborted = Vec::new();
-    if end_offset > producers.map_end_offset() {
-        let from = segments
-            .range(..=producers.map_end_offset())
-            .next_back()
-            .map_or(i64::MIN, |(base, _)| *base);
-        for (&base_offset, segment) in segments.range(from..end_offset.max(from)) {
-            let start = base_offset
-                .max(producers.map_end_offset())
-                .max(log_start_offset);
-            producers.set_map_end_offset(start);
-            if snapshots_at.contains(&base_offset) {
-                producers.take_snapshot_if_there_is_space()?;
-            }
+    if end_offset <= producers.map_end_offset() {
+        return Ok(aborted);
+    }
 
-            let Some(position) = segment.position_of(start)? else {
-                continue;
-            };
-            let has_passed_damage = segment.visit_headers(position, |header, control_batch| {
-                if header.base_offset >= end_offset {
-                    return Ok(false);
-                }
-                aborted.extend(replay_batch(producers, header, control_batch));
-                Ok(true)
-            })?;
-            if has_passed_damage {
-                segment.mark_tainted(position, TaintedState::State);
+    let from = floor_base_offset(segments, producers.map_end_offset());
+    for (&base_offset, segment) in segments.range(from..end_offset.max(from)) {
+        let start = base_offset
+            .max(producers.map_end_offset())
+            .max(log_start_offset);
+        producers.set_map_end_offset(start);
+        if snapshots_at.contains(&base_offset) {
+            producers.take_snapshot_if_there_is_space()?;
+        }
+
+        let Some(position) = segment.position_of(start)? else {
+            continue;
+        };
+        let has_passed_damage = segment.visit_headers(position, |header, control_batch| {
+            if header.base_offset >= end_offset {
+                return Ok(false);
             }
+            aborted.extend(replay_batch(producers, header, control_batch));
+            Ok(true)
+        })?;
+        if has_passed_damage {
+            segment.mark_tainted(position, TaintedState::State);
         }
     }
 
@@ -1193,27 +1315,21 @@ pub(super) fn replay_batch(
             producers.topic_partition(),
         )
         .ok()?;
-
     producers.update(append);
-    let completed = completed?;
-    let CompletedTxn {
-        producer_id,
-        first_offset,
-        last_offset,
-        ..
-    } = completed;
-    let last_stable_offset = producers.last_stable_offset_after(&completed);
-    producers.complete_txn(&completed);
-    completed.is_aborted.then_some(AbortedTxn {
-        producer_id,
-        first_offset,
-        last_offset,
+
+    let txn = completed?;
+    let last_stable_offset = producers.last_stable_offset_after(&txn);
+    producers.complete_txn(&txn);
+    txn.is_aborted.then_some(AbortedTxn {
+        producer_id: txn.producer_id,
+        first_offset: txn.first_offset,
+        last_offset: txn.last_offset,
         last_stable_offset,
     })
 }
 
-/// Returns a segment's existing files that have the extra suffix `second`, such as `.swap`.
-pub(super) fn segment_files(dir: &Path, base_offset: i64, second: &str) -> Vec<PathBuf> {
+/// Returns a segment's existing files that have the `extra_suffix`, such as `.swap`.
+pub(super) fn segment_files(dir: &Path, base_offset: i64, extra_suffix: &str) -> Vec<PathBuf> {
     [
         LOG_SUFFIX,
         INDEX_SUFFIX,
@@ -1221,7 +1337,7 @@ pub(super) fn segment_files(dir: &Path, base_offset: i64, second: &str) -> Vec<P
         TXN_INDEX_SUFFIX,
     ]
     .iter()
-    .map(|suffix| segment_path(dir, base_offset, suffix, second))
+    .map(|suffix| segment_path(dir, base_offset, suffix, extra_suffix))
     .filter(|path| fs::exists(path))
     .collect()
 }
