@@ -64,14 +64,12 @@ impl CheckpointFiles {
         if !self.texts.contains_key(name) {
             let entries = checkpoint::read_offsets_or_none(&dir.join(name))?;
             // The file may be missing or corrupt if it has no entries, so force the next write.
-            self.texts.insert(
-                name,
-                if entries.is_empty() {
-                    String::new()
-                } else {
-                    format_entries(&entries)
-                },
-            );
+            let text = if entries.is_empty() {
+                String::new()
+            } else {
+                format_entries(&entries)
+            };
+            self.texts.insert(name, text);
         }
         Ok(find_offset(&self.texts[name], topic_partition))
     }
@@ -113,7 +111,7 @@ impl CheckpointFiles {
     }
 }
 
-fn format_entries(entries: &PartitionOffsets) -> String {
+pub(super) fn format_entries(entries: &PartitionOffsets) -> String {
     checkpoint::offsets_text(
         entries
             .iter()
@@ -123,17 +121,20 @@ fn format_entries(entries: &PartitionOffsets) -> String {
 
 /// Binary-searches a sorted checkpoint for a partition's offset.
 fn find_offset(text: &str, wanted: &TopicPartition) -> Option<i64> {
+    // Skip the lines with the version and the number of entries.
     let mut lines = text.splitn(3, '\n').nth(2)?;
     while !lines.is_empty() {
+        // Find the start of the line in the middle.
         let begin = lines.as_bytes()[..lines.len() / 2]
             .iter()
             .rposition(|byte| *byte == b'\n')
             .map_or(0, |at| at + 1);
         let (line, after) = lines[begin..].split_once('\n')?;
+
         let mut fields = line.split(' ');
-        match (fields.next()?, fields.next()?.parse::<i32>().ok()?)
-            .cmp(&(wanted.topic.as_str(), wanted.partition))
-        {
+        let topic = fields.next()?;
+        let partition: i32 = fields.next()?.parse().ok()?;
+        match (topic, partition).cmp(&(wanted.topic.as_str(), wanted.partition)) {
             Ordering::Less => lines = after,
             Ordering::Equal => return fields.next()?.parse().ok(),
             Ordering::Greater => lines = &lines[..begin],
@@ -170,6 +171,7 @@ impl DirCheckpoints {
         name: &'static str,
         text: impl Fn() -> String,
     ) -> Result<(), StorageError> {
+        // `text` may take other locks, so it runs without this one, and again after a change.
         loop {
             let changes = self.files.lock().changes;
             let text = text();
@@ -197,7 +199,7 @@ impl DirCheckpoints {
                 .is_some_and(|entry| entry > offset)
             {
                 files.change_or_remove(dir, name, |entries| {
-                    entries.extend([(topic_partition.clone(), offset)])
+                    entries.insert(topic_partition.clone(), offset);
                 })?;
             }
         }
@@ -260,7 +262,7 @@ impl DirCheckpoints {
             return Ok(());
         }
         files.change(dir, name, |entries| {
-            entries.extend([(topic_partition.clone(), offset)])
+            entries.insert(topic_partition.clone(), offset);
         })
     }
 }

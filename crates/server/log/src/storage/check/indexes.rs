@@ -6,17 +6,43 @@ use super::{AbortMarker, AbortMarkers, LogScan};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::inspect::{
-    IndexEntry, IndexFile, InspectError, LogBatch, OffsetIndexFile, TimeIndexFile, TxnIndexFile,
+    AbortedTransaction, IndexEntry, IndexFile, InspectError, LogBatch, OffsetIndexFile,
+    TimeIndexFile, TxnIndexFile,
 };
 use crate::storage::segment::{INDEX_SUFFIX, TIME_INDEX_SUFFIX, segment_path};
+
+/// The byte position of a problem in an index, if it has one, and its description.
+type IndexProblem = (Option<u64>, String);
+
+/// The entries of an index that disagree with the batches.
+#[derive(Default)]
+struct WrongEntries {
+    /// The number of the first wrong entry, and its problem.
+    first: Option<(u64, String)>,
+    count: u64,
+}
+
+impl WrongEntries {
+    fn add(&mut self, entry: u64, problem: String) {
+        self.count += 1;
+        self.first.get_or_insert((entry, problem));
+    }
+
+    /// Describes the first wrong entry, and says how many others there are.
+    fn summarize(self, entry_size: u64) -> Option<IndexProblem> {
+        let (entry, mut problem) = self.first?;
+        if self.count > 1 {
+            problem += &format!(" (and {} more entries are wrong)", self.count - 1);
+        }
+        Some((Some(entry * entry_size), problem))
+    }
+}
 
 /// Validates an offset index during a scan of its segment's batches.
 pub(super) struct IndexChecker {
     index: Result<OffsetIndexFile, String>,
     next: u64,
-    /// The first wrong entry and its problem.
-    wrong: Option<(u64, String)>,
-    wrong_entries: u64,
+    wrong: WrongEntries,
 }
 
 impl IndexChecker {
@@ -25,22 +51,16 @@ impl IndexChecker {
         IndexChecker {
             index,
             next: 0,
-            wrong: None,
-            wrong_entries: 0,
+            wrong: WrongEntries::default(),
         }
     }
 
-    fn record_problem(&mut self, entry: u64, problem: String) {
-        self.wrong_entries += 1;
-        self.wrong.get_or_insert((entry, problem));
-    }
-
+    /// Checks the entries up to the end of `batch`, which must be the segment's next one.
     pub(super) fn check_against_batch(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
         let Ok(index) = &mut self.index else {
             return Ok(());
         };
 
-        let mut problems = Vec::new();
         while self.next < index.len() {
             let entry = match index.entry(self.next) {
                 Err(error) if error.is_unreadable() => {
@@ -65,33 +85,28 @@ impl IndexChecker {
                     batch.header.last_offset(),
                     batch.position
                 );
-                problems.push((self.next - 1, problem));
+                self.wrong.add(self.next - 1, problem);
             }
         }
 
-        problems
-            .into_iter()
-            .for_each(|(entry, problem)| self.record_problem(entry, problem));
         Ok(())
     }
 
     /// Returns the index error, if any. Call it after scanning the whole segment.
-    pub(super) fn problem(mut self, size: u64) -> Option<(Option<u64>, String)> {
-        let left = match &mut self.index {
+    pub(super) fn problem(mut self, size: u64) -> Option<IndexProblem> {
+        let unmatched = match &mut self.index {
             Err(problem) => return Some((None, problem.clone())),
             Ok(index) if self.next < index.len() => index.entry(self.next).ok(),
             Ok(_) => None,
         };
-        if let Some(entry) = left {
-            self.record_problem(
-                self.next,
-                format!(
-                    "entry {} points to byte {} of {size}",
-                    self.next, entry.position
-                ),
+        if let Some(entry) = unmatched {
+            let problem = format!(
+                "entry {} points to byte {} of {size}",
+                self.next, entry.position
             );
+            self.wrong.add(self.next, problem);
         }
-        summarize_problems(self.wrong, self.wrong_entries, 8)
+        self.wrong.summarize(8)
     }
 }
 
@@ -100,9 +115,7 @@ pub(super) struct TimeIndexChecker {
     index: Result<TimeIndexFile, String>,
     next: u64,
     last_timestamp: i64,
-    /// The first wrong entry and its problem.
-    wrong: Option<(u64, String)>,
-    wrong_entries: u64,
+    wrong: WrongEntries,
 }
 
 impl TimeIndexChecker {
@@ -112,15 +125,16 @@ impl TimeIndexChecker {
             index,
             next: 0,
             last_timestamp: i64::MIN,
-            wrong: None,
-            wrong_entries: 0,
+            wrong: WrongEntries::default(),
         }
     }
 
+    /// Checks the entries up to the end of `batch`, which must be the segment's next one.
     pub(super) fn check_against_batch(&mut self, batch: &LogBatch) -> Result<(), StorageError> {
         let Ok(index) = &mut self.index else {
             return Ok(());
         };
+
         while self.next < index.len() {
             let entry = match index.entry(self.next) {
                 Err(error) if error.is_unreadable() => {
@@ -155,28 +169,26 @@ impl TimeIndexChecker {
                 continue;
             };
 
-            self.wrong_entries += 1;
-            self.wrong.get_or_insert((self.next - 1, problem));
+            self.wrong.add(self.next - 1, problem);
         }
 
         Ok(())
     }
 
-    pub(super) fn problem(mut self) -> Option<(Option<u64>, String)> {
-        let left = match &mut self.index {
+    pub(super) fn problem(mut self) -> Option<IndexProblem> {
+        let unmatched = match &mut self.index {
             Err(problem) => return Some((None, problem.clone())),
             Ok(index) if self.next < index.len() => index.entry(self.next).ok(),
             Ok(_) => None,
         };
-        if let Some(entry) = left {
-            self.wrong_entries += 1;
+        if let Some(entry) = unmatched {
             let problem = format!(
                 "entry {} is of offset {}, which the segment does not hold",
                 self.next, entry.offset
             );
-            self.wrong.get_or_insert((self.next, problem));
+            self.wrong.add(self.next, problem);
         }
-        summarize_problems(self.wrong, self.wrong_entries, 12)
+        self.wrong.summarize(12)
     }
 }
 
@@ -185,48 +197,24 @@ fn open_index<E: IndexEntry<SIZE>, const SIZE: usize>(
     path: &Path,
     base: i64,
 ) -> Result<IndexFile<E, SIZE>, String> {
-    let missing = |error: StorageError| match error.reason.kind() {
+    let describe = |error: StorageError| match error.reason.kind() {
         std::io::ErrorKind::NotFound => "the file is missing".to_owned(),
         _ => error.reason.to_string(),
     };
-    let mut index = IndexFile::open(path, base).map_err(missing)?;
-    index.trim_padding().map_err(missing)?;
+    let mut index = IndexFile::open(path, base).map_err(describe)?;
+    index.trim_padding().map_err(describe)?;
     index.sanity_check().map_err(|error| error.to_string())?;
     Ok(index)
 }
 
-/// Returns the first of `count` wrong entries, with its position in the file.
-fn summarize_problems(
-    first: Option<(u64, String)>,
-    count: u64,
-    entry_size: u64,
-) -> Option<(Option<u64>, String)> {
-    first.map(|(entry, problem)| {
-        let problem = if count > 1 {
-            format!("{problem} (and {} more entries are wrong)", count - 1)
-        } else {
-            problem
-        };
-        (Some(entry * entry_size), problem)
-    })
-}
-
-/// Compares a transaction index with the abort markers of its segment. Returns the first problem
-/// and its position.
+/// Compares a transaction index with the abort markers of the segment that `scan` has just read.
+/// Returns the first problem.
 pub(super) fn txn_index_problem(
     path: &Path,
     base: i64,
-    end: i64,
     mut markers: AbortMarkers,
-    walk: &LogScan,
-) -> Result<Option<(Option<u64>, String)>, StorageError> {
-    let LogScan {
-        first_base,
-        log_start_offset,
-        is_compacted,
-        ..
-    } = *walk;
-
+    scan: &LogScan,
+) -> Result<Option<IndexProblem>, StorageError> {
     const ENTRY_SIZE: u64 = 34;
 
     if fs::exists(path) {
@@ -240,71 +228,77 @@ pub(super) fn txn_index_problem(
         }
 
         for n in 0..index.len() {
-            let at = Some(n * ENTRY_SIZE);
-            let entry = match index.entry(n) {
-                Ok(entry) => entry,
+            let problem = match index.entry(n) {
+                Ok(entry) => {
+                    let marker = markers.remove(&entry.last_offset);
+                    txn_entry_problem(n, &entry, marker, base, scan)
+                }
                 Err(InspectError::Storage(error)) => return Err(error),
-                Err(error) => return Ok(Some((at, error.to_string()))),
+                Err(error) => Some(error.to_string()),
             };
-            let marker = markers.remove(&entry.last_offset);
-            let fits = marker.as_ref().is_some_and(|marker| {
-                let begins = |first_offset| {
-                    first_offset == entry.first_offset
-                        || (0..first_base).contains(&entry.first_offset)
-                };
-                marker.producer_id == entry.producer_id && marker.first_offset.is_none_or(begins)
-            });
-
-            if entry.version < 0
-                || entry.last_offset < base
-                || entry.last_offset >= end
-                || !(fits || is_compacted)
-            {
-                let problem = format!(
-                    "entry {n} is of a transaction of producer {} from offset {} to {}, of which \
-                     the log knows nothing",
-                    entry.producer_id, entry.first_offset, entry.last_offset
-                );
-                return Ok(Some((at, problem)));
-            }
-
-            // Entries that may depend on transactions from before the log start cannot be verified.
-            let is_known = |marker: &AbortMarker| {
-                entry.last_stable_offset >= first_base
-                    && !is_compacted
-                    && marker.first_offset.is_some()
-            };
-
-            if let Some(marker) = marker.filter(is_known)
-                && marker.last_stable_offset != entry.last_stable_offset
-            {
-                let problem = format!(
-                    "entry {n} says that the last stable offset was {}, not {}",
-                    entry.last_stable_offset, marker.last_stable_offset
-                );
-                return Ok(Some((at, problem)));
+            if let Some(problem) = problem {
+                return Ok(Some((Some(n * ENTRY_SIZE), problem)));
             }
         }
     }
 
-    // A transaction that began before the log start does not need an index entry.
-    let missing = markers.into_iter().find_map(|(offset, marker)| {
-        Some((
-            offset,
-            marker.producer_id,
-            marker
-                .first_offset
-                .filter(|first_offset| *first_offset >= log_start_offset)?,
-        ))
-    });
+    if scan.is_compacted {
+        return Ok(None);
+    }
 
-    Ok(missing
-        .filter(|_| !is_compacted)
-        .map(|(offset, producer_id, first_offset)| {
+    // The remaining markers have no entry. A transaction from before the log start needs none.
+    for (offset, marker) in markers {
+        if let Some(first_offset) = marker.first_offset
+            && first_offset >= scan.log_start_offset
+        {
             let problem = format!(
-                "the aborted transaction of producer {producer_id} from offset {first_offset} to \
-                 {offset} is missing: its records would be read"
+                "the aborted transaction of producer {} from offset {first_offset} to {offset} is \
+                 missing: its records would be read",
+                marker.producer_id
             );
-            (None, problem)
-        }))
+            return Ok(Some((None, problem)));
+        }
+    }
+
+    Ok(None)
+}
+
+/// Compares entry `n` of a transaction index with the abort marker at its last offset.
+fn txn_entry_problem(
+    n: u64,
+    entry: &AbortedTransaction,
+    marker: Option<AbortMarker>,
+    base: i64,
+    scan: &LogScan,
+) -> Option<String> {
+    let is_in_segment = (base..scan.next_offset).contains(&entry.last_offset);
+    let began_before_log = (0..scan.first_base).contains(&entry.first_offset);
+    let matches_marker = marker.as_ref().is_some_and(|marker| {
+        marker.producer_id == entry.producer_id
+            && (began_before_log
+                || marker
+                    .first_offset
+                    .is_none_or(|first| first == entry.first_offset))
+    });
+    if entry.version < 0 || !is_in_segment || !(matches_marker || scan.is_compacted) {
+        return Some(format!(
+            "entry {n} is of a transaction of producer {} from offset {} to {}, of which the log \
+             knows nothing",
+            entry.producer_id, entry.first_offset, entry.last_offset
+        ));
+    }
+
+    // Entries that may depend on transactions from before the log start cannot be verified.
+    let marker = marker?;
+    let is_verifiable = entry.last_stable_offset >= scan.first_base
+        && !scan.is_compacted
+        && marker.first_offset.is_some();
+    if is_verifiable && marker.last_stable_offset != entry.last_stable_offset {
+        return Some(format!(
+            "entry {n} says that the last stable offset was {}, not {}",
+            entry.last_stable_offset, marker.last_stable_offset
+        ));
+    }
+
+    None
 }

@@ -7,7 +7,7 @@ use ottla_wire::common::clock::SystemClock;
 
 use super::CheckedLog;
 use crate::storage::config::LogConfig;
-use crate::storage::dir_checkpoints::DirCheckpoints;
+use crate::storage::dir_checkpoints::{CHECKPOINT_FILES, DirCheckpoints};
 use crate::storage::dir_names::stray_dir_name;
 use crate::storage::errors::StorageError;
 use crate::storage::log::{Log, LogOptions};
@@ -18,17 +18,17 @@ use crate::storage::{checkpoint, fs};
 
 /// Runs crash recovery on the whole log, ignoring its checkpoints.
 pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
-    let epochs = log.dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT);
+    // Recovery rebuilds bad leader epochs from the batches, except those of remote segments.
+    let epoch_file = log.dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT);
     if !log.remote_epochs.is_empty() {
         fs::write_atomically(
-            &epochs,
+            &epoch_file,
             checkpoint::epochs_text(&log.remote_epochs).as_bytes(),
         )?;
     } else if log.bad_epochs {
-        if let Some(dir) = log.dir.parent().filter(|_| {
-            log.checkpointed_start < log.log_start_offset
-                && !log.dir.ends_with(CLUSTER_METADATA_DIR)
-        }) {
+        let may_be_tiered = log.checkpointed_start < log.log_start_offset
+            && !log.dir.ends_with(CLUSTER_METADATA_DIR);
+        if may_be_tiered && let Some(dir) = log.dir.parent() {
             // The rebuilt epochs begin at the first segment, which is not a tiered log's start.
             let checkpoints = DirCheckpoints::default();
             checkpoints.attach(dir);
@@ -38,7 +38,7 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
                 log.checkpointed_start,
             )?;
         }
-        fs::remove_file(&epochs)?;
+        fs::remove_file(&epoch_file)?;
     }
 
     let options = LogOptions {
@@ -67,13 +67,7 @@ pub fn set_aside(log: &CheckedLog) -> Result<PathBuf, StorageError> {
 
 /// Replaces unreadable checkpoints of a log directory by new ones.
 pub fn repair_checkpoints(dir: &Path) -> Result<(), StorageError> {
-    let names = [
-        checkpoint::RECOVERY_POINT_CHECKPOINT,
-        checkpoint::LOG_START_OFFSET_CHECKPOINT,
-        checkpoint::HIGH_WATERMARK_CHECKPOINT,
-        checkpoint::CLEANER_OFFSET_CHECKPOINT,
-    ];
-    for path in names.map(|name| dir.join(name)) {
+    for path in CHECKPOINT_FILES.map(|name| dir.join(name)) {
         if checkpoint::read_offsets(&path).is_err() {
             fs::write_atomically(&path, checkpoint::offsets_text([]).as_bytes())?;
         }

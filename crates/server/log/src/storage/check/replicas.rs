@@ -45,11 +45,11 @@ pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError
         .iter()
         .any(|replica| replica.log.dir.ends_with(CLUSTER_METADATA_DIR));
     let was_compacted = !is_metadata && replicas.iter().any(|replica| replica.log.was_compacted);
+
     let mut comparison = ReplicaComparison {
-        rest: Vec::new(),
+        agreeing: Vec::new(),
         differences: Vec::new(),
     };
-
     for replica in replicas {
         let compacted_to = if was_compacted {
             replica.log.compacted_to
@@ -57,11 +57,11 @@ pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError
             0
         };
         comparison
-            .rest
+            .agreeing
             .push(ReplicaBatches::open(*replica, compacted_to)?);
     }
 
-    while comparison.rest.len() > 1 && comparison.step()? {}
+    while comparison.agreeing.len() > 1 && comparison.step()? {}
 
     // Metadata log end offsets always differ, because the last nodes to stop keep appending.
     if !is_metadata {
@@ -73,94 +73,102 @@ pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError
 
 struct ReplicaComparison<'a> {
     /// The replicas without a difference so far.
-    rest: Vec<ReplicaBatches<'a>>,
+    agreeing: Vec<ReplicaBatches<'a>>,
     differences: Vec<Difference>,
 }
 
 impl ReplicaComparison<'_> {
     /// Compares the batches at the next offset. Returns false at the end of all replicas.
     fn step(&mut self) -> Result<bool, StorageError> {
-        let first = self.rest[0].header().copied();
+        let first = self.agreeing[0].header().copied();
         if self
-            .rest
+            .agreeing
             .iter()
             .all(|replica| replica.header() == first.as_ref())
         {
-            self.rest.iter_mut().try_for_each(ReplicaBatches::advance)?;
+            self.agreeing
+                .iter_mut()
+                .try_for_each(ReplicaBatches::advance)?;
             return Ok(first.is_some());
         }
 
-        let headers = || self.rest.iter().filter_map(ReplicaBatches::header);
-        let Some((offset, Reverse(last))) = headers()
+        // Compare the offsets of the batch that begins first. Of several, take the longest.
+        let earliest = self
+            .agreeing
+            .iter()
+            .filter_map(ReplicaBatches::header)
             .map(|header| (header.base_offset, Reverse(header.last_offset())))
-            .min()
-        else {
+            .min();
+        let Some((offset, Reverse(last))) = earliest else {
             return Ok(false);
         };
-
-        let most = self
-            .rest
-            .iter()
-            .map(|replica| replica.record_count(last))
-            .max();
-        let least = self
-            .rest
-            .iter()
-            .filter(|replica| replica.may_have_compacted(offset))
-            .map(|replica| replica.record_count(last))
-            .min();
-
-        if let Some(compacted) = least.zip(most).map(|(least, most)| least..most) {
-            let copies = self
-                .rest
-                .iter_mut()
-                .filter(|replica| compacted.contains(&replica.record_count(last)));
-            copies.for_each(|replica| replica.may_have_copied_compacted(last));
-        }
-
-        let mut groups = self.groups(last)?;
+        self.allow_copied_compaction(offset, last);
 
         // Prefer the newest epoch, then the majority: an outlier is more likely to be corrupt.
-        groups.shared_sort_by_key(|group| Reverse((self.rest[group[0]].epoch(), group.len())));
-
+        let mut groups = self.groups(last)?;
+        groups.shared_sort_by_key(|group| Reverse((self.agreeing[group[0]].epoch(), group.len())));
         let winners = groups.remove(0);
+
         let mut differing = Vec::new();
         for group in groups {
             self.differences.push(Difference::from_differing_batches(
-                &self.all(&group),
-                &self.all(&winners),
+                &self.replicas_at(&group),
+                &self.replicas_at(&winners),
             ));
             differing.extend(group);
         }
 
-        for n in 0..self.rest.len() {
-            let has_batch = winners.contains(&n) || differing.contains(&n);
-            if !has_batch && self.rest[n].must_have_offsets(offset, last) {
+        for index in 0..self.agreeing.len() {
+            let has_batch = winners.contains(&index) || differing.contains(&index);
+            if !has_batch && self.agreeing[index].must_have_offsets(offset, last) {
                 self.differences.push(Difference::from_missing_batch(
-                    &self.rest[n],
+                    &self.agreeing[index],
                     offset,
-                    &self.all(&winners),
+                    &self.replicas_at(&winners),
                 ));
-                differing.push(n);
+                differing.push(index);
             }
         }
 
-        for n in winners {
-            self.rest[n].advance()?;
+        for index in winners {
+            self.agreeing[index].advance()?;
         }
 
+        // Remove from the back, so that the other indexes stay valid.
         differing.sort_unstable();
-        differing
-            .into_iter()
-            .rev()
-            .for_each(|n| drop(self.rest.remove(n)));
+        for index in differing.into_iter().rev() {
+            self.agreeing.remove(index);
+        }
         Ok(true)
     }
 
-    /// Groups the replicas by the content of their current batch, up to offset `last`.
+    /// Lets a replica lack as many records of the batch from `offset` to `last` as another may have
+    /// compacted, because it may have copied the batch from there.
+    fn allow_copied_compaction(&mut self, offset: i64, last: i64) {
+        let record_count = |replica: &ReplicaBatches<'_>| replica.record_count(last);
+        let most = self.agreeing.iter().map(record_count).max();
+        let fewest_compacted = self
+            .agreeing
+            .iter()
+            .filter(|replica| replica.may_have_compacted(offset))
+            .map(record_count)
+            .min();
+        let (Some(fewest), Some(most)) = (fewest_compacted, most) else {
+            return;
+        };
+
+        for replica in &mut self.agreeing {
+            if (fewest..most).contains(&record_count(replica)) {
+                replica.assume_compacted_to(last);
+            }
+        }
+    }
+
+    /// Groups the replicas by the content of their current batch, up to offset `last`. A group
+    /// holds indexes into `agreeing`.
     fn groups(&self, last: i64) -> Result<Vec<Vec<usize>>, StorageError> {
         let mut groups: Vec<Vec<usize>> = Vec::new();
-        for (n, replica) in self.rest.iter().enumerate() {
+        for (index, replica) in self.agreeing.iter().enumerate() {
             if replica
                 .header()
                 .is_none_or(|header| header.base_offset > last)
@@ -169,20 +177,21 @@ impl ReplicaComparison<'_> {
             }
 
             let mut found = None;
-            for (at, group) in groups.iter().enumerate() {
+            for (group_index, group) in groups.iter().enumerate() {
                 // Compare with every member, because matching is not transitive after compaction.
-                let mut others = group
-                    .iter()
-                    .map(|&other| replica.is_consistent_with(&self.rest[other]));
-                if others.try_fold(true, |all, agrees| agrees.map(|agrees| all && agrees))? {
-                    found = Some(at);
+                let mut matches_all = true;
+                for &member in group {
+                    matches_all &= replica.is_consistent_with(&self.agreeing[member])?;
+                }
+                if matches_all {
+                    found = Some(group_index);
                     break;
                 }
             }
 
             match found {
-                Some(at) => groups[at].push(n),
-                None => groups.push(vec![n]),
+                Some(group_index) => groups[group_index].push(index),
+                None => groups.push(vec![index]),
             }
         }
 
@@ -192,11 +201,14 @@ impl ReplicaComparison<'_> {
     /// Reports shorter replicas. Each still has all records below its own high watermark.
     fn compare_ends(&mut self) {
         let end = |replica: &ReplicaBatches<'_>| replica.log().end_offset;
-        let Some(last) = self.rest.iter().map(end).max() else {
+        let Some(last) = self.agreeing.iter().map(end).max() else {
             return;
         };
-        let (longest, shorter): (Vec<_>, Vec<_>) =
-            self.rest.iter().partition(|replica| end(replica) == last);
+
+        let (longest, shorter): (Vec<_>, Vec<_>) = self
+            .agreeing
+            .iter()
+            .partition(|replica| end(replica) == last);
         self.differences.extend(
             shorter
                 .into_iter()
@@ -204,7 +216,7 @@ impl ReplicaComparison<'_> {
         );
     }
 
-    fn all(&self, replicas: &[usize]) -> Vec<&ReplicaBatches<'_>> {
-        replicas.iter().map(|&n| &self.rest[n]).collect()
+    fn replicas_at(&self, indexes: &[usize]) -> Vec<&ReplicaBatches<'_>> {
+        indexes.iter().map(|&index| &self.agreeing[index]).collect()
     }
 }

@@ -11,6 +11,7 @@ use crate::storage::checkpoint::{
     self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
 };
+use crate::storage::dir_checkpoints::format_entries;
 use crate::storage::errors::StorageError;
 use crate::storage::inspect::LogFile;
 use crate::storage::log::tier::TierConfig;
@@ -23,111 +24,135 @@ use crate::storage::{fs, log_dirs, partition_metadata};
 /// records that they replace, and keeps `stray`. Returns the new log end offset.
 #[doc(hidden)]
 pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
-    let refusal = |reason: String| StorageError::new(stray, io::Error::other(reason));
-    let named = TruncatedRecords::partition_of(stray).ok_or_else(|| {
-        refusal("the directory contains no records truncated by a follower".to_owned())
+    let (checked, cut) = find_log_to_restore(stray, logs)?;
+    let topic_partition = &checked.topic_partition;
+
+    // Verify all batches before anything is changed.
+    for_each_batch(stray, &mut |_| Ok(()))?;
+    let log = open_for_restore(stray, checked, &cut)?;
+
+    let log_dir = checked.dir.parent().unwrap_or(Path::new("."));
+    log_dirs::remove_clean_shutdown(log_dir)?;
+    let update_checkpoint = |name: &str, update: &dyn Fn(Option<i64>) -> Option<i64>| {
+        let path = log_dir.join(name);
+        let mut offsets = checkpoint::read_offsets(&path)?;
+        if let Some(offset) = update(offsets.remove(topic_partition)) {
+            offsets.insert(topic_partition.clone(), offset);
+        }
+        fs::write_atomically(&path, format_entries(&offsets).as_bytes())
+    };
+
+    // No checkpoint may cover the offsets that are about to change.
+    for name in [
+        RECOVERY_POINT_CHECKPOINT,
+        LOG_START_OFFSET_CHECKPOINT,
+        CLEANER_OFFSET_CHECKPOINT,
+    ] {
+        update_checkpoint(name, &|entry| Some(entry?.min(cut.first_offset)))?;
+    }
+
+    // The tail is quarantined only if it has committed records, so count all of it as committed.
+    log.update_high_watermark(log.log_end_offset());
+    log.quarantine_and_truncate(cut.first_offset)?;
+    for_each_batch(stray, &mut |batch| {
+        log.append_as_follower(batch)
+            .map(drop)
+            .map_err(|error| refusal(stray, error.to_string()))
     })?;
+    log.flush()?;
+    log.close()?;
+
+    let high_watermark = cut.high_watermark.min(log.log_end_offset());
+    update_checkpoint(HIGH_WATERMARK_CHECKPOINT, &|_| Some(high_watermark))?;
+    Ok(log.log_end_offset())
+}
+
+/// Returns the undamaged log that the records in `stray` were cut from, and their description.
+fn find_log_to_restore<'a>(
+    stray: &Path,
+    logs: &'a [CheckedLog],
+) -> Result<(&'a CheckedLog, TruncatedRecords), StorageError> {
+    let Some(named) = TruncatedRecords::partition_of(stray) else {
+        let reason = "the directory contains no records truncated by a follower";
+        return Err(refusal(stray, reason.to_owned()));
+    };
     let cut = TruncatedRecords::read(stray)?;
 
-    // The topic name in the directory name may be truncated.
-    let is_its = |log: &&CheckedLog| {
+    // The topic name in the directory name may be truncated, so compare the topic ids.
+    let is_same_partition = |log: &&CheckedLog| {
         log.topic_partition.partition == named.partition
             && partition_metadata::read(&log.dir).is_ok_and(|id| id.is_some() && id == cut.topic_id)
     };
-    let missing = || {
-        refusal(format!(
+    let Some(checked) = logs.iter().find(is_same_partition) else {
+        let reason = format!(
             "the directories have no log of {named} with the same topic id; assign the partition \
              to this broker first"
-        ))
+        );
+        return Err(refusal(stray, reason));
     };
-    let checked = logs.iter().find(is_its).ok_or_else(missing)?;
 
     if checked.is_damaged {
         // Opening the log recovers all of it, which would destroy every record after the damage.
-        let dir = checked.dir.display();
-        let offset = checked.end_offset;
-        return Err(refusal(format!(
-            "{dir} is damaged at offset {offset}; check without --restore to see what --repair \
-             would lose"
-        )));
+        let reason = format!(
+            "{} is damaged at offset {}; check without --restore to see what --repair would lose",
+            checked.dir.display(),
+            checked.end_offset
+        );
+        return Err(refusal(stray, reason));
     }
 
-    for_each_batch(stray, &mut |_| Ok(()))?;
+    Ok((checked, cut))
+}
 
-    let topic_partition = &checked.topic_partition;
-    let first_offset = cut.first_offset;
-    let options = LogOptions::new(
+/// Opens the log, and fails unless the truncated records can continue its local segments.
+fn open_for_restore(
+    stray: &Path,
+    checked: &CheckedLog,
+    cut: &TruncatedRecords,
+) -> Result<Log, StorageError> {
+    let defaults = LogOptions::new(
         &checked.dir,
-        topic_partition.clone(),
+        checked.topic_partition.clone(),
         Arc::default(),
         SystemClock::shared(),
     );
     let log = Log::open(LogOptions {
         log_start_offset: checked.checkpointed_start,
         was_compacted: true,
-        ..options
+        ..defaults
     })?;
-    let local_start = log.local_log_start_offset();
 
-    if log.earliest_start() < first_offset.min(local_start)
-        && log.epoch_of(local_start - 1).is_some()
-    {
+    let first_offset = cut.first_offset;
+    let local_start = log.local_log_start_offset();
+    let is_tiered = log.earliest_start() < first_offset.min(local_start)
+        && log.epoch_of(local_start - 1).is_some();
+    if is_tiered {
         if first_offset < local_start {
             let reason = format!(
                 "offset {first_offset} of the log is in tiered storage by now; kafka-dump-log can \
                  still print the truncated records"
             );
-            return Err(refusal(reason));
+            return Err(refusal(stray, reason));
         }
         log.set_tier_config(Some(TierConfig::default()))?;
     }
 
-    let follows = first_offset <= log.log_start_offset()
+    let epochs_match = first_offset <= log.log_start_offset()
         || cut.previous_epoch < 0
         || log.epoch_of(first_offset - 1) == Some(cut.previous_epoch);
-    if first_offset > log.log_end_offset() || !follows {
-        return Err(refusal(format!(
+    if first_offset > log.log_end_offset() || !epochs_match {
+        let reason = format!(
             "the log lacks the records before offset {first_offset}; restore the earlier \
              truncation first"
-        )));
+        );
+        return Err(refusal(stray, reason));
     }
 
-    // No checkpoint may cover the offsets that are about to change.
-    let log_dir = checked.dir.parent().unwrap_or(Path::new("."));
-    log_dirs::remove_clean_shutdown(log_dir)?;
+    Ok(log)
+}
 
-    let change = |name: &str, new: &dyn Fn(Option<i64>) -> Option<i64>| {
-        let mut offsets = checkpoint::read_offsets(&log_dir.join(name))?;
-        let offset = new(offsets.remove(topic_partition));
-        offsets.extend(offset.map(|offset| (topic_partition.clone(), offset)));
-        fs::write_atomically(
-            &log_dir.join(name),
-            checkpoint::offsets_text(offsets.iter().map(|(name, &offset)| (name, offset)))
-                .as_bytes(),
-        )
-    };
-
-    for name in [
-        RECOVERY_POINT_CHECKPOINT,
-        LOG_START_OFFSET_CHECKPOINT,
-        CLEANER_OFFSET_CHECKPOINT,
-    ] {
-        change(name, &|known| known.map(|offset| offset.min(first_offset)))?;
-    }
-
-    log.update_high_watermark(log.log_end_offset());
-    log.quarantine_and_truncate(first_offset)?;
-    for_each_batch(stray, &mut |batch| {
-        log.append_as_follower(batch)
-            .map(drop)
-            .map_err(|error| refusal(error.to_string()))
-    })?;
-    log.flush()?;
-    log.close()?;
-    change(HIGH_WATERMARK_CHECKPOINT, &|_| {
-        Some(cut.high_watermark.min(log.log_end_offset()))
-    })?;
-    Ok(log.log_end_offset())
+fn refusal(path: &Path, reason: String) -> StorageError {
+    StorageError::new(path, io::Error::other(reason))
 }
 
 /// Passes the truncated batches to `visit` in order. Fails at a corrupt one.
@@ -143,12 +168,7 @@ fn for_each_batch(
         let mut batches = file.batches(0, u64::MAX);
         while batches.position() < file.size_bytes() && !batches.is_at_padding()? {
             let position = batches.position();
-            let damaged = || {
-                StorageError::new(
-                    path,
-                    io::Error::other(format!("the batch at byte {position} is damaged")),
-                )
-            };
+            let damaged = || refusal(path, format!("the batch at byte {position} is damaged"));
             let batch = batches.next_batch().ok().flatten().ok_or_else(damaged)?;
             if !batches.is_valid(&batch)? {
                 return Err(damaged());

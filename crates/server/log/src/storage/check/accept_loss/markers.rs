@@ -35,6 +35,13 @@ enum TxnEvidence {
     Aborts(i64),
 }
 
+/// A transaction whose end has not been seen yet.
+struct OpenTxn {
+    producer_epoch: i16,
+    /// The last offset at which it is known to be open.
+    open_at: i64,
+}
+
 /// Returns the lost markers that consumers need, by offset.
 pub(super) fn infer_lost_markers(
     dir: &Path,
@@ -45,58 +52,63 @@ pub(super) fn infer_lost_markers(
         .flat_map(|(_, damage)| damage)
         .map(|damage| &damage.offsets)
         .collect();
+
     let mut markers = BTreeMap::new();
     let mut open = BTreeMap::new();
+    // The lost commit markers, each with the offsets at which it may have been.
     let mut commits = Vec::new();
-
-    for (offset, fact) in collect_evidence(dir, segments)? {
-        let mut commit = |(producer_id, (after, producer_epoch)): (i64, (i64, i16))| {
-            commits.push((
-                after + 1..offset,
-                TxnMarker {
-                    producer_id,
-                    producer_epoch,
-                    commits: true,
-                },
-            ));
+    for (offset, evidence) in collect_evidence(dir, segments)? {
+        let mut commit = |producer_id, txn: OpenTxn| {
+            let marker = TxnMarker {
+                producer_id,
+                producer_epoch: txn.producer_epoch,
+                commits: true,
+            };
+            commits.push((txn.open_at + 1..offset, marker));
         };
 
-        match fact {
-            TxnEvidence::Snapshot(others) => open
-                .extract_if(.., |producer_id, _| !others.contains(producer_id))
-                .for_each(commit),
-            TxnEvidence::Begins(producer_id) => open
-                .remove_entry(&producer_id)
-                .into_iter()
-                .for_each(&mut commit),
-            TxnEvidence::IsOpen(producer_id, producer_epoch) => {
-                open.insert(producer_id, (offset, producer_epoch));
+        match evidence {
+            TxnEvidence::Snapshot(still_open) => {
+                for (producer_id, txn) in open.extract_if(.., |id, _| !still_open.contains(id)) {
+                    commit(producer_id, txn);
+                }
             }
-            TxnEvidence::Ends(producer_id) => drop(open.remove(&producer_id)),
+            TxnEvidence::Begins(producer_id) => {
+                if let Some(previous) = open.remove(&producer_id) {
+                    commit(producer_id, previous);
+                }
+            }
+            TxnEvidence::IsOpen(producer_id, producer_epoch) => {
+                let txn = OpenTxn {
+                    producer_epoch,
+                    open_at: offset,
+                };
+                open.insert(producer_id, txn);
+            }
+            TxnEvidence::Ends(producer_id) => {
+                open.remove(&producer_id);
+            }
             TxnEvidence::Aborts(producer_id) => {
-                if let Some((_, producer_epoch)) = open
-                    .remove(&producer_id)
-                    .filter(|_| lost.iter().any(|it| it.contains(&offset)))
+                if let Some(txn) = open.remove(&producer_id)
+                    && lost.iter().any(|range| range.contains(&offset))
                 {
-                    markers.insert(
-                        offset,
-                        TxnMarker {
-                            producer_id,
-                            producer_epoch,
-                            commits: false,
-                        },
-                    );
+                    let marker = TxnMarker {
+                        producer_id,
+                        producer_epoch: txn.producer_epoch,
+                        commits: false,
+                    };
+                    markers.insert(offset, marker);
                 }
             }
         }
     }
 
     // The commits are sorted by range end, so greedy assignment finds an offset for each.
-    for (between, marker) in commits {
-        let mut places = lost
+    for (possible, marker) in commits {
+        let mut candidates = lost
             .iter()
-            .flat_map(|it| it.start.max(between.start)..it.end.min(between.end));
-        if let Some(offset) = places.find(|offset| !markers.contains_key(offset)) {
+            .flat_map(|range| range.start.max(possible.start)..range.end.min(possible.end));
+        if let Some(offset) = candidates.find(|offset| !markers.contains_key(offset)) {
             markers.insert(offset, marker);
         }
     }
@@ -109,7 +121,9 @@ fn collect_evidence(
     dir: &Path,
     segments: &[(Segment, Vec<Damage>)],
 ) -> Result<Vec<(i64, TxnEvidence)>, StorageError> {
-    let (listed, mut aborted, mut facts) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
+    let listed = TxnIndexList::read(dir)?;
+    let mut aborted = Vec::new();
+    let mut evidence = Vec::new();
     for (segment, _) in segments {
         if listed.had_more_entries(segment.base_offset(), segment.aborted_count()) {
             return Err(invalid_data_error(
@@ -122,12 +136,14 @@ fn collect_evidence(
         segment.visit_headers(0, |header, control_batch| {
             let offset = header.base_offset;
             let producer_id = header.producer_id;
-            let fact = if header.is_control() {
-                TxnEvidence::Ends(producer_id)
-            } else {
-                TxnEvidence::IsOpen(producer_id, header.producer_epoch)
-            };
-            facts.extend(header.is_transactional().then_some((offset, fact)));
+            if header.is_transactional() {
+                let state = if header.is_control() {
+                    TxnEvidence::Ends(producer_id)
+                } else {
+                    TxnEvidence::IsOpen(producer_id, header.producer_epoch)
+                };
+                evidence.push((offset, state));
+            }
 
             // An unindexed abort means that the transaction has no records in this log.
             let is_abort = control_batch
@@ -138,7 +154,7 @@ fn collect_evidence(
                     .binary_search_by_key(&offset, |abort| abort.last_offset)
                     .is_err()
             {
-                facts.push((offset, TxnEvidence::Begins(producer_id)));
+                evidence.push((offset, TxnEvidence::Begins(producer_id)));
             }
 
             Ok(true)
@@ -146,7 +162,7 @@ fn collect_evidence(
     }
 
     for abort in aborted {
-        facts.extend([
+        evidence.extend([
             (abort.first_offset, TxnEvidence::Begins(abort.producer_id)),
             (abort.last_offset, TxnEvidence::Aborts(abort.producer_id)),
         ]);
@@ -158,28 +174,23 @@ fn collect_evidence(
         };
 
         // Startup also skips a corrupt snapshot.
-        let Ok(producers) = snapshot_producers(&fs::empty_if_unreadable(|| fs::read(&path))?)
-        else {
+        let content = fs::empty_if_unreadable(|| fs::read(&path))?;
+        let Ok(producers) = snapshot_producers(&content) else {
             continue;
         };
 
         let mut open = BTreeSet::new();
-        for (first_offset, it) in producers
-            .iter()
-            .filter_map(|it| Some((it.current_txn_first_offset?, it)))
-        {
-            facts.extend([
-                (first_offset, TxnEvidence::Begins(it.producer_id)),
-                (
-                    offset - 1,
-                    TxnEvidence::IsOpen(it.producer_id, it.producer_epoch),
-                ),
-            ]);
-            open.insert(it.producer_id);
+        for producer in producers {
+            if let Some(first_offset) = producer.current_txn_first_offset {
+                let id = producer.producer_id;
+                evidence.push((first_offset, TxnEvidence::Begins(id)));
+                evidence.push((offset - 1, TxnEvidence::IsOpen(id, producer.producer_epoch)));
+                open.insert(id);
+            }
         }
-        facts.push((offset, TxnEvidence::Snapshot(open)));
+        evidence.push((offset, TxnEvidence::Snapshot(open)));
     }
 
-    facts.sort_unstable();
-    Ok(facts)
+    evidence.sort_unstable();
+    Ok(evidence)
 }

@@ -41,7 +41,7 @@ impl<'a> ReplicaBatches<'a> {
         replica: Replica<'a>,
         compacted_to: i64,
     ) -> Result<ReplicaBatches<'a>, StorageError> {
-        let base = |path: PathBuf| {
+        let base_offset_of = |path: PathBuf| {
             path.file_name()?
                 .to_str()?
                 .strip_suffix(LOG_SUFFIX)?
@@ -51,7 +51,7 @@ impl<'a> ReplicaBatches<'a> {
 
         let segments = fs::list(&replica.log.dir)?
             .into_iter()
-            .filter_map(base)
+            .filter_map(base_offset_of)
             .collect();
         let mut batches = ReplicaBatches {
             replica,
@@ -86,7 +86,7 @@ impl<'a> ReplicaBatches<'a> {
     }
 
     /// Returns the current batch's file and position, or the log directory at the log end.
-    pub(super) fn place(&self) -> (PathBuf, Option<u64>) {
+    pub(super) fn location(&self) -> (PathBuf, Option<u64>) {
         match (&self.open, self.ahead.front()) {
             (Some(segment), Some(batch)) => (segment.path.clone(), Some(batch.position)),
             _ => (self.log().dir.clone(), None),
@@ -109,6 +109,8 @@ impl<'a> ReplicaBatches<'a> {
                 }
                 return Ok(());
             };
+
+            // The valid batches end here, and the check of the log has reported the rest.
             if header.base_offset < self.next_offset || header.base_offset >= self.log().end_offset
             {
                 self.segments.clear();
@@ -116,6 +118,8 @@ impl<'a> ReplicaBatches<'a> {
                 self.open = None;
                 return Ok(());
             }
+
+            // Skip the batches below the log start offset.
             if header.last_offset() >= self.log().log_start_offset {
                 return Ok(());
             }
@@ -174,18 +178,18 @@ impl<'a> ReplicaBatches<'a> {
 
     /// Records that another replica compacted up to `last_offset`. A follower may have fetched that
     /// compacted batch into its active segment.
-    pub(super) fn may_have_copied_compacted(&mut self, last_offset: i64) {
+    pub(super) fn assume_compacted_to(&mut self, last_offset: i64) {
         self.compacted_to = self.compacted_to.max(last_offset + 1);
     }
 
     /// Returns whether it is an error that this replica lacks offsets that another one has.
     pub(super) fn must_have_offsets(&self, first_offset: i64, last_offset: i64) -> bool {
         let was_deleted = last_offset < self.log().log_start_offset;
-        let is_due = match self.header() {
+        let is_expected = match self.header() {
             Some(_) => first_offset >= self.compacted_to,
             None => first_offset < self.log().high_watermark,
         };
-        is_due && !was_deleted
+        is_expected && !was_deleted
     }
 
     /// Returns whether the current batches of two replicas match, allowing for compaction.
@@ -201,10 +205,10 @@ impl<'a> ReplicaBatches<'a> {
         if mine == theirs || !is_compacted {
             return Ok(mine == theirs);
         }
-        match (
-            BatchView::parse(&self.bytes()?),
-            BatchView::parse(&other.bytes()?),
-        ) {
+
+        let my_bytes = self.bytes()?;
+        let their_bytes = other.bytes()?;
+        match (BatchView::parse(&my_bytes), BatchView::parse(&their_bytes)) {
             (Ok(mine), Ok(theirs)) => Ok(records::are_consistent(&mine, &theirs)),
             _ => Ok(false),
         }

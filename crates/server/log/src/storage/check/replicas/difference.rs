@@ -29,9 +29,7 @@ impl Difference {
         replicas: &[&ReplicaBatches<'_>],
         winners: &[&ReplicaBatches<'_>],
     ) -> Difference {
-        let (log, Some(batch), Some(winner)) =
-            (replicas[0].log(), replicas[0].header(), winners[0].header())
-        else {
+        let (Some(batch), Some(winner)) = (replicas[0].header(), winners[0].header()) else {
             unreachable!("only replicas with a batch are compared")
         };
 
@@ -41,33 +39,22 @@ impl Difference {
         let was_committed = replicas
             .iter()
             .any(|replica| replica.log().high_watermark > offset);
-        let there = format_nodes(winners);
+        let winner_nodes = format_nodes(winners);
 
-        let (is_fault, what) = if epoch >= newest {
-            (
-                true,
-                format!(
-                    "differs from {there} at {}",
-                    format_offsets(offset, batch.last_offset())
-                ),
-            )
+        let is_fault = epoch >= newest || was_committed;
+        let what = if epoch >= newest {
+            let offsets = format_offsets(offset, batch.last_offset());
+            format!("differs from {winner_nodes} at {offsets}")
         } else if was_committed {
-            let gone = format!(
-                "its committed records of leader epoch {epoch} were replaced by others of epoch \
-                 {newest}"
-            );
-            (
-                true,
-                format!("differs from {there} from offset {offset} on: {gone}"),
+            format!(
+                "differs from {winner_nodes} from offset {offset} on: its committed records of \
+                 leader epoch {epoch} were replaced by others of epoch {newest}"
             )
         } else {
-            let tail = format_offsets(offset, log.end_offset - 1);
-            (
-                false,
-                format!(
-                    "has records that {there} replaced, {tail}, none known as committed: they are \
-                     truncated when the nodes run"
-                ),
+            let tail = format_offsets(offset, replicas[0].log().end_offset - 1);
+            format!(
+                "has records that {winner_nodes} replaced, {tail}, none known as committed: they \
+                 are truncated when the nodes run"
             )
         };
 
@@ -96,10 +83,12 @@ impl Difference {
         replica: &ReplicaBatches<'_>,
         longest: &[&ReplicaBatches<'_>],
     ) -> Difference {
-        let (end, last) = (replica.log().end_offset, longest[0].log().end_offset);
+        let end = replica.log().end_offset;
+        let longest_end = longest[0].log().end_offset;
         let was_committed = longest
             .iter()
             .any(|replica| replica.log().high_watermark > end);
+
         // After a crash, the checkpoints lag behind what was committed.
         let rest = if was_committed {
             "it fetches the rest when the nodes run"
@@ -107,7 +96,7 @@ impl Difference {
             "the next leader decides whether the rest stays"
         };
         let what = format!(
-            "ends at offset {end}, and on {} at {last}: {rest}",
+            "ends at offset {end}, and on {} at {longest_end}: {rest}",
             format_nodes(longest)
         );
         Difference::new(false, end, &[replica], longest, &what)
@@ -125,7 +114,7 @@ impl Difference {
         };
         let topic_partition = replicas[0].log().topic_partition.clone();
         let problem = format!("{topic_partition} on {} {what}", format_nodes(replicas));
-        let (path, position) = replicas[0].place();
+        let (path, position) = replicas[0].location();
         Difference {
             is_fault,
             topic_partition,

@@ -8,22 +8,29 @@ pub(super) fn are_consistent(one: &BatchView<'_>, other: &BatchView<'_>) -> bool
     if immutable_header_fields(one.header()) != immutable_header_fields(other.header()) {
         return false;
     }
+
     let mut ours = one.records().map_while(Result::ok).peekable();
     let mut theirs = other.records().map_while(Result::ok).peekable();
     while let (Some(our), Some(their)) = (ours.peek(), theirs.peek()) {
-        if our.offset == their.offset && our != their {
+        let order = our.offset.cmp(&their.offset);
+        if order.is_eq() && our != their {
             return false;
         }
-        let is_behind = our.offset <= their.offset;
-        let is_ahead = our.offset >= their.offset;
-        ours.next_if(|_| is_behind);
-        theirs.next_if(|_| is_ahead);
+
+        // Advance the side that is behind, or both.
+        if order.is_le() {
+            ours.next();
+        }
+        if order.is_ge() {
+            theirs.next();
+        }
     }
+
     true
 }
 
 /// Returns the fields that compaction never changes.
-fn immutable_header_fields(header: &BatchHeader) -> (i64, i64, i32, i64, i16, bool, bool) {
+fn immutable_header_fields(header: &BatchHeader) -> impl PartialEq {
     (
         header.base_offset,
         header.last_offset(),

@@ -298,7 +298,7 @@ fn compaction_on_only_one_node_is_not_reported() {
         let paths = fs::list(&node.fixture.options().dir).expect("listed");
         paths
             .iter()
-            .filter(|path| path.extension().is_some_and(|it| it == "log"))
+            .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
             .map(|path| fs::size(path).expect("a size"))
             .sum()
     };
