@@ -2,8 +2,9 @@
 //! `LogCleanerManager`, KIP-354, KIP-534.
 //!
 //! ```text
-//!   | clean (compacted before) | dirty                     | not yet: active segment, open transactions, min.compaction.lag.ms
-//!   log start                  first dirty offset          end
+//!   | clean (compacted before) | dirty              | not yet: active segment, open
+//!   |                          |                    | transactions, min.compaction.lag.ms
+//!   log start                  first dirty offset   end
 //! ```
 //!
 //! A round first reads the keys of the dirty part into a map of last offsets (`offset_map`,
@@ -29,7 +30,8 @@
 //! Invariant: a round ends before its new segment fills the disk. (Kafka fails the directory.)
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -105,7 +107,10 @@ pub(super) enum CleanError {
         position: u64,
         error: BatchError,
     },
-    #[error("the compacted segment {path} would be larger than 2147483647 bytes", path = .path.display())]
+    #[error(
+        "the compacted segment {path} would be larger than 2147483647 bytes",
+        path = .path.display()
+    )]
     TooLarge { path: PathBuf },
 }
 
@@ -152,15 +157,14 @@ impl Cleaner<'_> {
         }
 
         // The active segment is never included.
-        let whole = |segment: &&Arc<Segment>| segment.base_offset() < cleanable.end_offset;
         let inactive: Vec<Arc<Segment>> = segments[..segments.len().saturating_sub(1)]
             .iter()
-            .filter(whole)
+            .filter(|segment| segment.base_offset() < cleanable.end_offset)
             .cloned()
             .collect();
-        inactive
-            .iter()
-            .try_for_each(|segment| self.verify(log, segment))?;
+        for segment in &inactive {
+            self.verify(log, segment)?;
+        }
 
         let mut round = CompactionResult {
             end_offset: cleanable.first_dirty_offset,
@@ -219,7 +223,7 @@ impl Cleaner<'_> {
     }
 
     /// Throttles after `bytes` of I/O. Fails if the cleaning has been aborted.
-    fn pause(&self, log: &Log, bytes: usize) -> Result<(), CleanError> {
+    fn throttle_io(&self, log: &Log, bytes: usize) -> Result<(), CleanError> {
         let wait_ms = self.throttle.observe(
             bytes as u64,
             self.config.io_max_bytes_per_second,
@@ -241,46 +245,32 @@ impl Cleaner<'_> {
         while at.position < segment.size_bytes() && !segment.is_damaged() {
             let next = segment.verify(at, at.position + (1 << 20))?;
             if next.position <= at.position && !segment.is_damaged() {
+                // The segment was truncated meanwhile.
                 return Err(CleanError::Aborted);
             }
-            self.pause(log, next.position.saturating_sub(at.position) as usize)?;
+            self.throttle_io(log, next.position.saturating_sub(at.position) as usize)?;
             at = next;
         }
-        segment
-            .damage()
-            .pop()
-            .map_or(Ok(()), |damage| Err(StorageError::from(damage).into()))
+
+        match segment.damage().pop() {
+            Some(damage) => Err(CleanError::Storage(damage.into())),
+            None => Ok(()),
+        }
     }
 
-    /// Calls `visit` for each batch in `[from, to)`. Fails on bytes that are not a valid batch.
-    fn visit(
+    /// Calls `visit` with each batch in `bytes` and its position, until it returns false. Fails on
+    /// bytes that are not a valid batch.
+    fn visit_batches(
         &self,
         log: &Log,
         segment: &Segment,
-        (from, to): (u64, u64),
-        mut visit: impl FnMut(&BatchView<'_>) -> Result<bool, CleanError>,
+        bytes: Range<u64>,
+        mut visit: impl FnMut(&BatchView<'_>, u64) -> Result<bool, CleanError>,
     ) -> Result<(), CleanError> {
-        segment.visit_whole_batches(from, to, |batch, position| {
-            let batch = match batch {
-                Ok(batch) => batch,
-                Err(error) => {
-                    return Err(CleanError::Unreadable {
-                        path: segment.path().to_owned(),
-                        position,
-                        error,
-                    });
-                }
-            };
-            self.pause(log, batch.bytes().len())?;
-
-            visit(&batch).map_err(|error| match error {
-                CleanError::Unreadable { path, error, .. } => CleanError::Unreadable {
-                    path,
-                    position,
-                    error,
-                },
-                other => other,
-            })
+        segment.visit_whole_batches(bytes.start, bytes.end, |batch, position| {
+            let batch = batch.map_err(|error| unreadable(segment, position, error))?;
+            self.throttle_io(log, batch.bytes().len())?;
+            visit(&batch, position)
         })
     }
 
@@ -295,62 +285,47 @@ impl Cleaner<'_> {
     ) -> Result<OffsetMap, CleanError> {
         let memory_bytes = self.config.dedupe_buffer_size_bytes / self.config.threads.max(1) as u64;
         let mut map = OffsetMap::new(memory_bytes, self.config.dedupe_buffer_load_factor);
-        for (n, segment) in segments.iter().enumerate() {
-            let next = segments
-                .get(n + 1)
+
+        for (index, segment) in segments.iter().enumerate() {
+            let next_base = segments
+                .get(index + 1)
                 .map_or(cleanable.end_offset, |next| next.base_offset());
-            if next <= cleanable.first_dirty_offset {
+            if next_base <= cleanable.first_dirty_offset {
                 continue;
             }
 
             let size = segment.size_bytes();
             let mut is_full = false;
             if let Some(start) = segment.translate_offset(cleanable.first_dirty_offset, size)? {
-                self.visit(log, segment, (start.position, size), |batch| {
+                self.visit_batches(log, segment, start.position..size, |batch, position| {
                     let header = batch.header();
                     round.map_bytes_read += batch.bytes().len() as u64;
 
                     if header.is_control() {
+                        // The tracker must see each marker, though none is discarded in this pass.
                         transactions.is_discardable_marker(batch);
                     } else if !transactions.is_aborted(header) {
                         // Differs: only whole batches are mapped, and at least one, to guarantee
                         // progress.
-                        if !map.is_empty()
-                            && map.would_overflow(usize::try_from(header.record_count).unwrap_or(0))
-                        {
+                        let record_count = usize::try_from(header.record_count).unwrap_or(0);
+                        if !map.is_empty() && map.would_overflow(record_count) {
                             is_full = true;
                             return Ok(false);
                         }
-
-                        let keyed =
-                            batch.visit_records::<BatchError>(Default::default(), |record| {
-                                if let Some(key) = record
-                                    .key
-                                    .filter(|_| record.offset >= cleanable.first_dirty_offset)
-                                {
-                                    map.put(key, record.offset);
-                                }
-                                Ok(())
-                            });
-
-                        keyed.map_err(|error| CleanError::Unreadable {
-                            path: segment.path().to_owned(),
-                            position: 0,
-                            error,
-                        })?;
+                        add_keys(&mut map, batch, cleanable.first_dirty_offset)
+                            .map_err(|error| unreadable(segment, position, error))?;
                     }
 
                     map.set_latest_offset(header.last_offset());
                     Ok(true)
                 })?;
             }
-
             if is_full {
                 break;
             }
 
             // Includes offsets without records, left by an earlier round or a moved log start.
-            map.set_latest_offset(next - 1);
+            map.set_latest_offset(next_base - 1);
         }
 
         Ok(map)
@@ -368,7 +343,6 @@ impl Cleaner<'_> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else {
             return Ok(());
         };
-
         let dir = log.dir();
         let base_offset = first.base_offset();
 
@@ -376,13 +350,11 @@ impl Cleaner<'_> {
             .last_data_offsets()
             .into_iter()
             .map(|(id, (producer_epoch, offset))| {
-                (
-                    id,
-                    LastProducerRecord {
-                        producer_epoch,
-                        data_offset: (offset >= 0).then_some(offset),
-                    },
-                )
+                let last_record = LastProducerRecord {
+                    producer_epoch,
+                    data_offset: (offset >= 0).then_some(offset),
+                };
+                (id, last_record)
             })
             .collect();
 
@@ -395,37 +367,32 @@ impl Cleaner<'_> {
             true,
             CLEANED_SUFFIX,
         )
-        .map_err(|error| self.abandon_cleaned_segment(&dir, base_offset, error.into()))?;
+        .map_err(|error| abandon_cleaned_segment(&dir, base_offset, error.into()))?;
 
-        let written = self
+        let replaced = self
             .write_group(log, group, survivors, &cleaned, min_free_bytes)
             .and_then(|()| {
+                // Retention falls back to the modification time, so compaction must keep it.
                 fs::set_modified_ms(cleaned.path(), fs::modified_ms(last.path())?)?;
                 Ok(log.replace_segments(group, &cleaned, truncations)?)
             });
 
-        match written {
+        match replaced {
             Ok(true) => Ok(()),
-            Ok(false) => Err(self.abandon_cleaned_segment(&dir, base_offset, CleanError::Aborted)),
+            Ok(false) => Err(abandon_cleaned_segment(
+                &dir,
+                base_offset,
+                CleanError::Aborted,
+            )),
             // The I/O error took the directory offline. The next startup removes temporary files.
             Err(CleanError::Storage(error)) if !error.is_full() && !self.is_aborted(log) => {
                 Err(CleanError::Storage(error))
             }
-            Err(error) => Err(self.abandon_cleaned_segment(&dir, base_offset, error)),
+            Err(error) => Err(abandon_cleaned_segment(&dir, base_offset, error)),
         }
     }
 
-    fn abandon_cleaned_segment(
-        &self,
-        dir: &std::path::Path,
-        base_offset: i64,
-        error: CleanError,
-    ) -> CleanError {
-        // A failure here means that the whole directory is already gone.
-        let _ = remove_leftover_files(dir, base_offset);
-        error
-    }
-
+    /// Writes the surviving batches of `group` to `cleaned`, and syncs it.
     fn write_group(
         &self,
         log: &Log,
@@ -434,27 +401,20 @@ impl Cleaner<'_> {
         cleaned: &Segment,
         min_free_bytes: u64,
     ) -> Result<(), CleanError> {
-        let chunk = (self.config.io_buffer_size_bytes / self.config.threads.max(1) / 2)
+        let chunk_bytes = (self.config.io_buffer_size_bytes / self.config.threads.max(1) / 2)
             .clamp(16 << 10, 1 << 20);
         let mut pending = Vec::new();
         for segment in group {
-            self.visit(log, segment, (0, segment.size_bytes()), |batch| {
+            self.visit_batches(log, segment, 0..segment.size_bytes(), |batch, position| {
                 survivors
                     .filter(batch, &mut pending)
-                    .map_err(|error| CleanError::Unreadable {
-                        path: segment.path().to_owned(),
-                        position: 0,
-                        error,
-                    })?;
+                    .map_err(|error| unreadable(segment, position, error))?;
 
-                if pending.len() >= chunk {
+                if pending.len() >= chunk_bytes {
                     let needed = min_free_bytes + pending.len() as u64;
                     if usable_space(&log.dir()).is_some_and(|(_, free)| free < needed) {
-                        return Err(StorageError::new(
-                            cleaned.path(),
-                            ErrorKind::StorageFull.into(),
-                        )
-                        .into());
+                        let full = StorageError::new(cleaned.path(), ErrorKind::StorageFull.into());
+                        return Err(full.into());
                     }
                     self.write(log, cleaned, &mut pending)?;
                 }
@@ -470,12 +430,14 @@ impl Cleaner<'_> {
         Ok(())
     }
 
+    /// Appends the batches in `pending` to `segment`, and empties `pending`.
     fn write(&self, log: &Log, segment: &Segment, pending: &mut Vec<u8>) -> Result<(), CleanError> {
         if segment.size_bytes() + pending.len() as u64 > i32::MAX as u64 {
             return Err(CleanError::TooLarge {
                 path: segment.path().to_owned(),
             });
         }
+
         let batches: Vec<StampedBatch<'_>> = Batches::new(pending)
             .map_while(Result::ok)
             .map(|batch| StampedBatch::from_view(&batch))
@@ -484,14 +446,46 @@ impl Cleaner<'_> {
             segment.append(&batches, true)?;
             segment.write_back()?;
         }
+
         let bytes = pending.len();
         drop(batches);
         pending.clear();
-        self.pause(log, bytes)
+        self.throttle_io(log, bytes)
     }
 }
 
-fn remove_leftover_files(dir: &std::path::Path, base_offset: i64) -> Result<(), StorageError> {
+fn unreadable(segment: &Segment, position: u64, error: BatchError) -> CleanError {
+    CleanError::Unreadable {
+        path: segment.path().to_owned(),
+        position,
+        error,
+    }
+}
+
+/// Adds the keys of the batch's records from `first_offset` on to `map`.
+fn add_keys(
+    map: &mut OffsetMap,
+    batch: &BatchView<'_>,
+    first_offset: i64,
+) -> Result<(), BatchError> {
+    batch.visit_records(Default::default(), |record| {
+        if let Some(key) = record.key
+            && record.offset >= first_offset
+        {
+            map.put(key, record.offset);
+        }
+        Ok(())
+    })
+}
+
+/// Removes the files of an unfinished new segment, and returns `error`.
+fn abandon_cleaned_segment(dir: &Path, base_offset: i64, error: CleanError) -> CleanError {
+    // A failure here means that the whole directory is already gone.
+    let _ = remove_leftover_files(dir, base_offset);
+    error
+}
+
+fn remove_leftover_files(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
     segment_files(dir, base_offset, CLEANED_SUFFIX)
         .iter()
         .try_for_each(|path| fs::remove_file(path))
@@ -506,36 +500,40 @@ fn group_segments(
     end_offset: i64,
 ) -> Vec<Vec<Arc<Segment>>> {
     let mut groups: Vec<Vec<Arc<Segment>>> = Vec::new();
+    // The sizes and the base offset of the last group.
     let mut bytes = 0;
-    let mut index_bytes = (0, 0);
-    let mut first = 0;
+    let mut index_bytes = 0;
+    let mut time_index_bytes = 0;
+    let mut group_base = 0;
+
     for (n, segment) in segments.iter().enumerate() {
         let size = segment.size_bytes();
         let (index, time_index) = segment.index_sizes_bytes();
 
         // Relative offsets have 31 bits. The base offset of the next segment limits the offsets in
         // this one.
-        let last = segments
+        let next_base = segments
             .get(n + 1)
-            .map_or(end_offset, |next| next.base_offset())
-            - 1;
+            .map_or(end_offset, |next| next.base_offset());
         let fits = bytes + size <= max_bytes
-            && index_bytes.0 + index <= max_index_bytes
-            && index_bytes.1 + time_index <= max_index_bytes
-            && (size == 0 || last - first <= i64::from(i32::MAX));
+            && index_bytes + index <= max_index_bytes
+            && time_index_bytes + time_index <= max_index_bytes
+            && (size == 0 || next_base - 1 - group_base <= i64::from(i32::MAX));
 
         match groups.last_mut() {
             Some(group) if fits => group.push(segment.clone()),
             _ => {
                 groups.push(vec![segment.clone()]);
                 bytes = 0;
-                index_bytes = (0, 0);
-                first = segment.base_offset();
+                index_bytes = 0;
+                time_index_bytes = 0;
+                group_base = segment.base_offset();
             }
         }
 
         bytes += size;
-        index_bytes = (index_bytes.0 + index, index_bytes.1 + time_index);
+        index_bytes += index;
+        time_index_bytes += time_index;
     }
 
     groups

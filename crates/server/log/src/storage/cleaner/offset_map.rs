@@ -12,9 +12,34 @@ const SHARD_COUNT: usize = 256;
 const ENTRY_BYTES: u64 = 24;
 const MIN_SHARD_SLOTS: usize = 8;
 
-/// The key's hash, and the offset plus one (0 if the slot is free).
-type Slot = [u64; 3];
+/// The 128-bit hash of a key.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct KeyHash {
+    high: u64,
+    low: u64,
+}
 
+impl KeyHash {
+    /// The top byte selects one of the [`SHARD_COUNT`] shards.
+    fn shard(self) -> usize {
+        (self.high >> 56) as usize
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Slot {
+    hash: KeyHash,
+    /// 0 if the slot is free.
+    offset_plus_one: u64,
+}
+
+impl Slot {
+    fn is_free(&self) -> bool {
+        self.offset_plus_one == 0
+    }
+}
+
+/// A hash table with linear probing.
 #[derive(Default)]
 struct Shard {
     slots: Vec<Slot>,
@@ -23,56 +48,69 @@ struct Shard {
 
 impl Shard {
     /// Returns the slot index for `hash`, occupied or free. The shard must have a free slot.
-    fn place(&self, hash: (u64, u64)) -> usize {
-        let mut n = ((u128::from(hash.1) * self.slots.len() as u128) >> 64) as usize;
-        while self.slots[n][2] != 0 && (self.slots[n][0], self.slots[n][1]) != hash {
-            n = if n + 1 == self.slots.len() { 0 } else { n + 1 };
+    fn slot_index(&self, hash: KeyHash) -> usize {
+        // This scales the hash to the number of slots without a division.
+        let mut index = ((u128::from(hash.low) * self.slots.len() as u128) >> 64) as usize;
+        while !self.slots[index].is_free() && self.slots[index].hash != hash {
+            index = if index + 1 == self.slots.len() {
+                0
+            } else {
+                index + 1
+            };
         }
-        n
+        index
     }
 
     /// Inserts or updates an entry. Returns whether the key is new.
-    fn put(&mut self, hash: (u64, u64), offset: i64, limit: usize) -> bool {
+    fn put(&mut self, hash: KeyHash, offset: i64, limit: usize) -> bool {
         // Keep the load factor at or below 90%.
         if (self.len + 1) * 10 > self.slots.len() * 9 {
             self.grow(limit);
         }
-        let place = self.place(hash);
-        let is_new = self.slots[place][2] == 0;
-        self.slots[place] = [hash.0, hash.1, offset as u64 + 1];
-        self.len += usize::from(is_new);
+
+        let index = self.slot_index(hash);
+        let is_new = self.slots[index].is_free();
+        self.slots[index] = Slot {
+            hash,
+            offset_plus_one: offset as u64 + 1,
+        };
+        if is_new {
+            self.len += 1;
+        }
         is_new
     }
 
     fn grow(&mut self, limit: usize) {
-        let now = self.slots.len();
-        let half_more = (now + now / 2).max(MIN_SHARD_SLOTS);
+        let current = self.slots.len();
+        let half_more = (current + current / 2).max(MIN_SHARD_SLOTS);
         // A shard exceeds its share of keys only by chance, so it then grows in small steps.
         let wanted = if half_more <= limit {
             half_more
         } else {
-            limit.max(now + now / 8 + 1)
+            limit.max(current + current / 8 + 1)
         };
-        let old = std::mem::replace(&mut self.slots, vec![[0; 3]; wanted]);
-        for slot in old.into_iter().filter(|slot| slot[2] != 0) {
-            let place = self.place((slot[0], slot[1]));
-            self.slots[place] = slot;
+
+        let old = std::mem::replace(&mut self.slots, vec![Slot::default(); wanted]);
+        for slot in old.into_iter().filter(|slot| !slot.is_free()) {
+            let index = self.slot_index(slot.hash);
+            self.slots[index] = slot;
         }
     }
 
-    fn get(&self, hash: (u64, u64)) -> Option<i64> {
+    fn get(&self, hash: KeyHash) -> Option<i64> {
         if self.slots.is_empty() {
             return None;
         }
-        let slot = &self.slots[self.place(hash)];
-        (slot[2] != 0).then(|| slot[2] as i64 - 1)
+        let slot = &self.slots[self.slot_index(hash)];
+        (!slot.is_free()).then(|| slot.offset_plus_one as i64 - 1)
     }
 }
 
 pub(super) struct OffsetMap {
     hashers: (RandomState, RandomState),
-    parts: Vec<Shard>,
-    part_limit: usize,
+    shards: Vec<Shard>,
+    /// Each shard's share of the slots.
+    shard_limit: usize,
     len: usize,
     max_len: usize,
     /// The last offset that has been scanned into the map. Initially -1.
@@ -86,27 +124,32 @@ impl OffsetMap {
         let slots = (memory_bytes / ENTRY_BYTES).max(1);
         OffsetMap {
             hashers: (RandomState::new(), RandomState::new()),
-            parts: (0..SHARD_COUNT).map(|_| Shard::default()).collect(),
-            part_limit: (slots as usize / SHARD_COUNT).max(MIN_SHARD_SLOTS),
+            shards: (0..SHARD_COUNT).map(|_| Shard::default()).collect(),
+            shard_limit: (slots as usize / SHARD_COUNT).max(MIN_SHARD_SLOTS),
             len: 0,
             max_len: ((slots as f64 * load_factor.clamp(0.01, 1.0)) as usize).max(1),
             latest_offset: -1,
         }
     }
 
-    fn hash(&self, key: &[u8]) -> (u64, u64) {
-        (self.hashers.0.hash_one(key), self.hashers.1.hash_one(key))
+    fn hash(&self, key: &[u8]) -> KeyHash {
+        KeyHash {
+            high: self.hashers.0.hash_one(key),
+            low: self.hashers.1.hash_one(key),
+        }
     }
 
     pub(super) fn put(&mut self, key: &[u8], offset: i64) {
         let hash = self.hash(key);
-        self.len +=
-            usize::from(self.parts[(hash.0 >> 56) as usize].put(hash, offset, self.part_limit));
+        let is_new = self.shards[hash.shard()].put(hash, offset, self.shard_limit);
+        if is_new {
+            self.len += 1;
+        }
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<i64> {
         let hash = self.hash(key);
-        self.parts[(hash.0 >> 56) as usize].get(hash)
+        self.shards[hash.shard()].get(hash)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -133,9 +176,9 @@ impl OffsetMap {
 
     #[cfg(test)]
     fn memory_bytes(&self) -> u64 {
-        self.parts
+        self.shards
             .iter()
-            .map(|part| part.slots.len() as u64 * ENTRY_BYTES)
+            .map(|shard| shard.slots.len() as u64 * ENTRY_BYTES)
             .sum()
     }
 }

@@ -1,6 +1,8 @@
 //! Computes a log's cleanable range and dirty ratio. Sources: `LogToClean`,
 //! `LogCleanerManager.cleanableOffsets`, KIP-354.
 
+use std::ops::Range;
+
 use crate::storage::errors::StorageError;
 use crate::storage::log::Log;
 
@@ -30,6 +32,7 @@ impl Cleanable {
     }
 }
 
+/// Returns the part of `log` that a round beginning at `now_ms` could compact.
 pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable, StorageError> {
     let config = log.config();
     let segments = log.all_segments();
@@ -41,13 +44,12 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
     let checkpointed = log.cleaning().cleaned_to();
 
     // Ignore a checkpoint outside the log, which predates a truncation or deletion.
-    let valid =
+    let valid_checkpoint =
         checkpointed.filter(|offset| (log_start_offset..=log.log_end_offset()).contains(offset));
-    let first_dirty_offset = valid.unwrap_or(log_start_offset);
+    let first_dirty_offset = valid_checkpoint.unwrap_or(log_start_offset);
 
     let mut uncleanable_from = active_base_offset.min(log.last_stable_offset());
     let mut oldest_dirty_ms = i64::MAX;
-
     for (n, segment) in inactive.iter().enumerate() {
         let next = inactive
             .get(n + 1)
@@ -56,8 +58,11 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
             continue;
         }
 
-        if let Some(first) = segment.first_batch_timestamp()?.filter(|first| *first > 0) {
-            oldest_dirty_ms = oldest_dirty_ms.min(first);
+        if let Some(timestamp) = segment
+            .first_batch_timestamp()?
+            .filter(|timestamp| *timestamp > 0)
+        {
+            oldest_dirty_ms = oldest_dirty_ms.min(timestamp);
         }
 
         if config.min_compaction_lag_ms > 0
@@ -68,31 +73,23 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
         }
     }
 
-    // Segments are compacted as a whole.
-    let containing = segments
-        .iter()
-        .rev()
-        .map(|segment| segment.base_offset())
-        .find(|base| *base <= uncleanable_from);
-    let end_offset = containing.unwrap_or(uncleanable_from);
-    let bytes = |wanted: &dyn Fn(i64) -> bool| {
+    let segment_start = |offset| {
+        let mut bases = segments.iter().map(|segment| segment.base_offset());
+        bases.rfind(|base| *base <= offset).unwrap_or(offset)
+    };
+    let size_of_segments = |base_offsets: Range<i64>| -> u64 {
         segments
             .iter()
-            .filter(|s| wanted(s.base_offset()))
-            .map(|s| s.size_bytes())
-            .sum::<u64>()
+            .filter(|segment| base_offsets.contains(&segment.base_offset()))
+            .map(|segment| segment.size_bytes())
+            .sum()
     };
 
+    // Segments are compacted as a whole.
+    let end_offset = segment_start(uncleanable_from);
     // As in Kafka, a segment that contains the first dirty offset counts as both clean and dirty.
-    let clean_bytes = bytes(&|base| base < first_dirty_offset);
-    let first_dirty_segment = segments
-        .iter()
-        .rev()
-        .map(|s| s.base_offset())
-        .find(|base| *base <= first_dirty_offset)
-        .unwrap_or(first_dirty_offset);
-    let dirty_bytes =
-        bytes(&|base| base >= first_dirty_segment.min(end_offset) && base < end_offset);
+    let clean_bytes = size_of_segments(i64::MIN..first_dirty_offset);
+    let dirty_bytes = size_of_segments(segment_start(first_dirty_offset)..end_offset);
     let clean_until_ms = now_ms.saturating_sub(config.max_compaction_lag_ms.max(0));
 
     Ok(Cleanable {
@@ -101,6 +98,6 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
         clean_bytes,
         dirty_bytes,
         overdue_ms: clean_until_ms.saturating_sub(oldest_dirty_ms).max(0),
-        checkpoint_is_invalid: checkpointed.is_some() && valid.is_none(),
+        checkpoint_is_invalid: checkpointed.is_some() && valid_checkpoint.is_none(),
     })
 }

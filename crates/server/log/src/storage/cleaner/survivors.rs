@@ -80,7 +80,9 @@ impl CompactionFilter<'_> {
 
         // A rewritten batch gets a new checksum, which must not make damaged data look valid.
         batch.verify_crc()?;
-        let is_useless = if header.is_control() {
+
+        // The tracker must see every batch, also those that stay for another reason.
+        let is_discardable = if header.is_control() {
             self.transactions.is_discardable_marker(batch)
         } else {
             self.transactions.is_aborted(header)
@@ -93,40 +95,41 @@ impl CompactionFilter<'_> {
         }
 
         if header.is_control() {
-            return self.filter_control(batch, is_useless, out);
+            return self.filter_control(batch, is_discardable, out);
         }
-        if is_useless {
+        if is_discardable {
             self.keep_header_if_needed(header, out);
             return Ok(());
         }
 
-        let verdict = self.select_retained(batch)?;
-        let needs_horizon = verdict.has_tombstones && header.delete_horizon_ms().is_none();
-        if verdict.kept_count == 0 {
+        let retained = self.select_retained(batch)?;
+        let needs_horizon = retained.has_tombstones && header.delete_horizon_ms().is_none();
+        if retained.kept_count == 0 {
             self.keep_header_if_needed(header, out);
-        } else if verdict.kept_count == verdict.kept.len() && !needs_horizon {
+        } else if retained.kept_count == retained.kept.len() && !needs_horizon {
             self.retain_whole_batch(batch, out);
         } else {
-            self.counts.records_kept += verdict.kept_count as u64;
-            self.rebuild(batch, &verdict.kept, needs_horizon, out)?;
+            self.counts.records_kept += retained.kept_count as u64;
+            self.rebuild(batch, &retained.kept, needs_horizon, out)?;
         }
 
         Ok(())
     }
 
+    /// A discardable marker first gets a delete horizon, and is removed once that has passed.
     fn filter_control(
         &mut self,
         batch: &BatchView<'_>,
-        is_useless: bool,
+        is_discardable: bool,
         out: &mut Vec<u8>,
     ) -> Result<(), BatchError> {
         let header = batch.header();
         match header.delete_horizon_ms() {
             _ if header.record_count == 0 => self.keep_header_if_needed(header, out),
-            Some(horizon) if is_useless && horizon <= self.now_ms => {
+            Some(horizon) if is_discardable && horizon <= self.now_ms => {
                 self.keep_header_if_needed(header, out)
             }
-            None if is_useless => {
+            None if is_discardable => {
                 self.counts.records_kept += header.record_count as u64;
                 self.rebuild(batch, &vec![true; header.record_count as usize], true, out)?;
             }
@@ -161,19 +164,21 @@ impl CompactionFilter<'_> {
 
     fn select_retained(&mut self, batch: &BatchView<'_>) -> Result<RetainedRecords, BatchError> {
         let horizon = batch.header().delete_horizon_ms();
-        let mut verdict = RetainedRecords {
+        let mut retained = RetainedRecords {
             kept: Vec::new(),
             kept_count: 0,
             has_tombstones: false,
         };
         batch.visit_records::<BatchError>(DecompressionLimits::default(), |record| {
             let kept = self.should_retain_record(&record, horizon);
-            verdict.kept.push(kept);
-            verdict.kept_count += usize::from(kept);
-            verdict.has_tombstones |= kept && record.value.is_none();
+            retained.kept.push(kept);
+            if kept {
+                retained.kept_count += 1;
+                retained.has_tombstones |= record.value.is_none();
+            }
             Ok(())
         })?;
-        Ok(verdict)
+        Ok(retained)
     }
 
     fn should_retain_record(
@@ -189,15 +194,17 @@ impl CompactionFilter<'_> {
             self.counts.without_key += 1;
             return false;
         };
+
         let is_latest = self
             .map
             .get(key)
             .is_none_or(|latest| record.offset >= latest);
-        is_latest
-            && (record.value.is_some()
-                || delete_horizon_ms.is_none_or(|horizon| self.now_ms < horizon))
+        let is_expired_tombstone = record.value.is_none()
+            && delete_horizon_ms.is_some_and(|horizon| horizon <= self.now_ms);
+        is_latest && !is_expired_tombstone
     }
 
+    /// Appends a copy of `batch` to `out`, with only the records that `kept` marks.
     fn rebuild(
         &self,
         batch: &BatchView<'_>,
@@ -211,6 +218,7 @@ impl CompactionFilter<'_> {
             builder =
                 builder.delete_horizon_ms(self.now_ms.saturating_add(self.delete_retention_ms));
         }
+
         let mut kept = kept.iter();
         batch.visit_records::<BatchError>(DecompressionLimits::default(), |record| {
             if kept.next().copied().unwrap_or(true) {
@@ -219,6 +227,7 @@ impl CompactionFilter<'_> {
                 Ok(())
             }
         })?;
+
         builder.override_last_offset(header.last_offset());
         out.extend_from_slice(&builder.finish_vec()?);
         Ok(())

@@ -8,13 +8,13 @@ const SHORTEST_WAIT_MS: f64 = 50.0;
 
 pub(in crate::storage) struct Throttle {
     /// The monotonic time (ms) at which the I/O done so far no longer exceeds the rate limit.
-    paid_until_ms: Mutex<f64>,
+    busy_until_ms: Mutex<f64>,
 }
 
 impl Throttle {
     pub(in crate::storage) fn new() -> Throttle {
         Throttle {
-            paid_until_ms: Mutex::new(0.0),
+            busy_until_ms: Mutex::new(0.0),
         }
     }
 
@@ -29,9 +29,9 @@ impl Throttle {
         if cost_ms.is_nan() || cost_ms <= 0.0 {
             return 0;
         }
-        let mut paid_until_ms = self.paid_until_ms.lock();
-        *paid_until_ms = paid_until_ms.max(now_ms as f64) + cost_ms;
-        let wait_ms = *paid_until_ms - now_ms as f64;
+        let mut busy_until_ms = self.busy_until_ms.lock();
+        *busy_until_ms = busy_until_ms.max(now_ms as f64) + cost_ms;
+        let wait_ms = *busy_until_ms - now_ms as f64;
         if wait_ms < SHORTEST_WAIT_MS {
             0
         } else {

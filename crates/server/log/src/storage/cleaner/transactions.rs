@@ -23,7 +23,7 @@ pub(super) struct AbortedTxnTracker {
     committed: HashSet<i64>,
     /// Aborted transactions that have begun and whose marker has not been reached, by producer.
     aborted: HashMap<i64, OngoingAbortedTxn>,
-    /// Aborted transactions that have not begun yet, by first offset.
+    /// Aborted transactions that have not begun yet, by first offset and producer id.
     upcoming: BTreeMap<(i64, i64), AbortedTxn>,
     /// Aborted transactions whose marker was reached and that still have data. They are the entries
     /// of the new transaction index.
@@ -87,6 +87,7 @@ impl AbortedTxnTracker {
         let Some(Ok(record)) = batch.records().next() else {
             return true;
         };
+
         match record.key.as_deref().and_then(ControlRecordType::parse) {
             Some(ControlRecordType::Abort) => match self.aborted.remove(&header.producer_id) {
                 Some(OngoingAbortedTxn {

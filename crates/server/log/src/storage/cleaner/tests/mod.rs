@@ -638,7 +638,7 @@ fn a_map_that_is_too_small_takes_several_rounds() {
             break;
         }
         assert!(round.end_offset > clean_to);
-        rounds = rounds + 1;
+        rounds += 1;
         clean_to = round.end_offset;
     }
 
