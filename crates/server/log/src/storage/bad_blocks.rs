@@ -72,10 +72,11 @@ impl BadBlocks {
         let mut ranges = self.0.get_or_init(Box::default).lock();
         let mut added = block_at(position);
         if let Some(before) = ranges.iter().find(|range| range.end == added.start) {
-            added.end = added
-                .end
-                .max(block_at(before.end + (before.end - before.start) / 4).start);
+            let grown_end = before.end + (before.end - before.start) / 4;
+            added.end = added.end.max(block_at(grown_end).start);
         }
+
+        // Replace the ranges that the new one touches by their union.
         ranges.retain(|range| {
             let touches = range.start <= added.end && added.start <= range.end;
             if touches {

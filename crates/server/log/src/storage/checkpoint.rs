@@ -23,21 +23,19 @@ pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
 /// Reads an offset checkpoint. A missing file reads as an empty one.
 pub fn read_offsets(path: &Path) -> Result<BTreeMap<TopicPartition, i64>, StorageError> {
-    read_lines(path, |line| {
-        // Topic names contain no blanks, so there are exactly three fields.
-        let mut fields = line.split_ascii_whitespace();
-        let topic = fields.next()?;
-        let partition = fields.next()?;
-        let offset = fields.next()?;
-        match fields.next() {
-            None => Some((
-                TopicPartition::new(topic, partition.parse().ok()?),
-                offset.parse().ok()?,
-            )),
-            Some(_) => None,
-        }
-    })
-    .map(|entries| entries.into_iter().collect())
+    Ok(read_lines(path, parse_offset)?.into_iter().collect())
+}
+
+fn parse_offset(line: &str) -> Option<(TopicPartition, i64)> {
+    // Topic names contain no blanks, so there are exactly three fields.
+    let mut fields = line.split_ascii_whitespace();
+    let topic = fields.next()?;
+    let partition = fields.next()?.parse().ok()?;
+    let offset = fields.next()?.parse().ok()?;
+    if fields.next().is_some() {
+        return None;
+    }
+    Some((TopicPartition::new(topic, partition), offset))
 }
 
 /// Like [`read_offsets`], but treats a corrupt file as empty, since the logs can rebuild it.
@@ -78,22 +76,14 @@ fn parse_epoch(line: &str) -> Option<(i32, i64)> {
 
 /// Returns the content of a leader epoch checkpoint.
 pub fn epochs_text(epochs: &[(i32, i64)]) -> String {
-    format_checkpoint(
-        epochs
-            .iter()
-            .map(|(epoch, offset)| format!("{epoch} {offset}"))
-            .collect(),
-    )
-}
-
-fn format_checkpoint(lines: Vec<String>) -> String {
-    let mut text = format!("0\n{}\n", lines.len());
-    for line in lines {
-        let _ = writeln!(text, "{line}");
+    let mut text = format!("0\n{}\n", epochs.len());
+    for (epoch, offset) in epochs {
+        let _ = writeln!(text, "{epoch} {offset}");
     }
     text
 }
 
+/// Reads the entries of a checkpoint. A file with a bad block counts as malformed.
 fn read_lines<T>(path: &Path, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, StorageError> {
     let malformed = |what: String| {
         StorageError::new(
@@ -101,18 +91,13 @@ fn read_lines<T>(path: &Path, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<T
             std::io::Error::new(std::io::ErrorKind::InvalidData, what),
         )
     };
-    let read = fs::with_retry(|| fs::read_if_exists(path));
-    let read = read.map_err(|error| {
-        if error.is_unreadable() {
-            malformed(error.reason.to_string())
-        } else {
-            error
-        }
-    });
-    let Some(content) = read? else {
-        return Ok(Vec::new());
-    };
-    parse_lines(&content, parse).map_err(malformed)
+
+    match fs::with_retry(|| fs::read_if_exists(path)) {
+        Ok(Some(content)) => parse_lines(&content, parse).map_err(malformed),
+        Ok(None) => Ok(Vec::new()),
+        Err(error) if error.is_unreadable() => Err(malformed(error.reason.to_string())),
+        Err(error) => Err(error),
+    }
 }
 
 fn parse_lines<T>(content: &[u8], parse: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, String> {
@@ -129,11 +114,11 @@ fn parse_lines<T>(content: &[u8], parse: impl Fn(&str) -> Option<T>) -> Result<V
     let Some(count) = lines.next() else {
         return Ok(Vec::new());
     };
-
     let count: usize = count
         .trim()
         .parse()
         .map_err(|_| format!("malformed entry count '{count}'"))?;
+
     let mut entries = Vec::new();
     for line in lines {
         entries.push(parse(line).ok_or_else(|| format!("malformed line '{line}'"))?);

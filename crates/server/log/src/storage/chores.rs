@@ -76,7 +76,9 @@ impl Chores {
             partitions.insert(topic_partition.clone());
             waker.take()
         };
-        waker.into_iter().for_each(Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 
     /// Returns the partitions that have rolled since the last call. If there are none, the next

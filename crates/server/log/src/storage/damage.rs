@@ -2,9 +2,10 @@
 //!
 //! ```text
 //!   a read, the cleaner, a move or the scrub meets bytes that it cannot verify
-//!     -> the segment finds where they begin and end, logs that once and remembers it  (segment::survey)
+//!     -> segment::survey finds where they begin and end, logs that once and remembers it
 //!     -> reads of those offsets fail, and all other reads go on
-//!     -> the node fetches the offsets from another replica, and the log takes them    (log::repair, log_dirs::rebuild)
+//!     -> the node fetches the offsets from another replica, and the log takes them
+//!        (log::repair, log_dirs::rebuild)
 //! ```
 //!
 //! Invariant: unreadable offsets are never skipped as if they had no records.
@@ -51,11 +52,9 @@ pub fn subscribe_to_damage() -> watch::Receiver<DamageStats> {
 pub fn report_damage(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
     let text = format!("{} is damaged at byte {position} {what}", path.display());
     tracing::error!("{text}");
-    DAMAGE_STATS.send_modify(|found| {
-        *found = DamageStats {
-            count: found.count + 1,
-            latest: Some((SystemClock::new().now_ms(), text)),
-        }
+    DAMAGE_STATS.send_modify(|stats| {
+        stats.count += 1;
+        stats.latest = Some((SystemClock::new().now_ms(), text));
     });
 }
 
@@ -71,8 +70,8 @@ pub fn start_verifying_recent_writes() {
 /// Counts down the process-wide window in which reads verify recent writes.
 pub fn tick_verification_window() {
     let _ =
-        VERIFY_RECENT_WRITES_TICKS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |calls| {
-            calls.checked_sub(1)
+        VERIFY_RECENT_WRITES_TICKS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |ticks| {
+            ticks.checked_sub(1)
         });
 }
 
@@ -171,13 +170,16 @@ pub(super) fn create_quarantine_dir(
     ));
     let aside = entry.join(DAMAGED_DIR);
     fs::create_dir(&aside)?;
+
     // Each addition restarts the entry's retention period.
-    topic_id.map_or(Ok(()), |id| Marker::new(id, dir).write_synced(&entry))?;
-    aside
-        .ancestors()
-        .skip(1)
-        .take(2)
-        .try_for_each(fs::sync_dir)?;
+    if let Some(topic_id) = topic_id {
+        Marker::new(topic_id, dir).write_synced(&entry)?;
+    }
+
+    // Sync the entry and the log directory, which hold the two new names.
+    for parent in aside.ancestors().skip(1).take(2) {
+        fs::sync_dir(parent)?;
+    }
     Ok(aside)
 }
 
@@ -195,7 +197,8 @@ pub(super) fn quarantine(path: &Path, bytes: Range<u64>, aside: &Path) -> Result
     let name = aside.join(path.file_name().unwrap_or_default());
     let to = unique_path(&fs::with_suffix(&name, &format!(".at-{}", bytes.start)));
     let copy = || {
-        fs::sync(&fs::copy_range(&fs::open(path)?, path, bytes, &to)?, &to)?;
+        let copied = fs::copy_range(&fs::open(path)?, path, bytes, &to)?;
+        fs::sync(&copied, &to)?;
         fs::sync_dir(aside)
     };
     copy().inspect_err(|_| drop(fs::remove_file(&to)))

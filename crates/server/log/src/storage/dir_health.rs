@@ -83,7 +83,10 @@ impl DirHealth {
             Err(error) if error.is_full() => {
                 self.space.reset();
                 if !self.full.swap(true, Ordering::AcqRel) {
-                    tracing::error!(%error, "the disk is full: refusing writes until there is space");
+                    tracing::error!(
+                        %error,
+                        "the disk is full: refusing writes until there is space"
+                    );
                 }
             }
             Err(error) => self.fail(error),
@@ -94,6 +97,7 @@ impl DirHealth {
 
     /// Clears the disk-full flag after a successful append.
     pub fn has_space(&self) {
+        // Every append calls this, so avoid the write in the usual case.
         if self.full.load(Ordering::Relaxed) && self.full.swap(false, Ordering::AcqRel) {
             tracing::info!("there is space on the disk again");
         }

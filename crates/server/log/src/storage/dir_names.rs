@@ -25,13 +25,9 @@ pub(super) fn quarantine_dir_name(topic_partition: &TopicPartition, topic_id: Uu
 
 /// Returns the partition in the name of a `-stray` directory.
 pub(super) fn parse_stray_name(path: &Path) -> Option<TopicPartition> {
-    let (topic, partition) = path
-        .file_name()?
-        .to_str()?
-        .strip_suffix(STRAY_DIR_SUFFIX)?
-        .rsplit_once('.')?
-        .0
-        .rsplit_once('-')?;
+    let name = path.file_name()?.to_str()?.strip_suffix(STRAY_DIR_SUFFIX)?;
+    let (log_name, _unique) = name.rsplit_once('.')?;
+    let (topic, partition) = log_name.rsplit_once('-')?;
     Some(TopicPartition::new(topic, partition.parse().ok()?))
 }
 

@@ -114,6 +114,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         if n >= self.cached_from {
             return Ok(self.cache[n - self.cached_from]);
         }
+
         let mut entry = [0; SIZE];
         // A short read means that the file was truncated meanwhile. The zeroes then read as an
         // entry before all others, and the scan that follows every lookup starts at the beginning
@@ -134,17 +135,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
             let bad = match self.bad_blocks_at(n) {
                 Some(bad) => bad,
                 None => match fs::with_retry(|| self.entry(n)) {
-                    Err(error) if error.is_unreadable() => {
-                        let position = (n * SIZE) as u64;
-                        if !self.has_bad_blocks() {
-                            damage::report_damage(
-                                self.path(),
-                                position,
-                                format_args!("({}): the scrub rebuilds this index", error.reason),
-                            );
-                        }
-                        self.bad_blocks.add(position)
-                    }
+                    Err(error) if error.is_unreadable() => self.add_bad_block(n, &error),
                     entry => return entry,
                 },
             };
@@ -155,6 +146,20 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         }
     }
 
+    /// Records that entry `n` is unreadable, and returns the bad range. Only the first is reported.
+    fn add_bad_block(&self, n: usize, error: &StorageError) -> Range<u64> {
+        let position = (n * SIZE) as u64;
+        if !self.has_bad_blocks() {
+            damage::report_damage(
+                self.path(),
+                position,
+                format_args!("({}): the scrub rebuilds this index", error.reason),
+            );
+        }
+        self.bad_blocks.add(position)
+    }
+
+    /// Returns the bad range that holds entry `n`, unless the entry is in memory.
     fn bad_blocks_at(&self, n: usize) -> Option<Range<u64>> {
         self.bad_blocks
             .first_overlapping((n * SIZE) as u64..((n + 1) * SIZE) as u64)
@@ -176,15 +181,16 @@ impl<const SIZE: usize> EntryFile<SIZE> {
     /// Returns all entries in their on-disk format, including unwritten entries.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; self.cached_from * SIZE];
-        if !bytes.is_empty()
-            && fs::read_at(&*self.file.open()?, self.path(), &mut bytes, 0)?
-                < self.cached_from * SIZE
-        {
-            return Err(StorageError::new(
-                self.path(),
-                std::io::ErrorKind::UnexpectedEof.into(),
-            ));
+        if !bytes.is_empty() {
+            let read = fs::read_at(&*self.file.open()?, self.path(), &mut bytes, 0)?;
+            if read < bytes.len() {
+                return Err(StorageError::new(
+                    self.path(),
+                    std::io::ErrorKind::UnexpectedEof.into(),
+                ));
+            }
         }
+
         bytes.extend_from_slice(self.cache.as_flattened());
         Ok(bytes)
     }
@@ -205,12 +211,10 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         while low < high {
             if high - low <= SEARCH_READ_ENTRIES && !self.has_bad_blocks() {
                 let entries = &mut [[0; SIZE]; SEARCH_READ_ENTRIES][..high - low];
-                match fs::read_at(
-                    &*self.file.open()?,
-                    self.path(),
-                    entries.as_flattened_mut(),
-                    (low * SIZE) as u64,
-                ) {
+                let file = self.file.open()?;
+                let position = (low * SIZE) as u64;
+                match fs::read_at(&file, self.path(), entries.as_flattened_mut(), position) {
+                    // The search goes on with single entries, which can skip a bad block.
                     Err(error) if error.is_unreadable() => {}
                     read => return read.map(|_| low + entries.partition_point(&pred)),
                 }
@@ -229,10 +233,10 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 
     pub(super) fn push(&mut self, entry: [u8; SIZE]) -> Result<(), StorageError> {
         self.cache.push(entry);
-        match self.len() - self.written >= WRITE_THRESHOLD_ENTRIES {
-            true => self.write_out_if_there_is_space(),
-            false => Ok(()),
+        if self.len() - self.written < WRITE_THRESHOLD_ENTRIES {
+            return Ok(());
         }
+        self.write_out_if_there_is_space()
     }
 
     /// Truncates to `len` entries, and also drops trailing unreadable entries.
@@ -243,12 +247,14 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         if len >= self.len() {
             return Ok(());
         }
+
         if len <= self.cached_from {
             self.cached_from = len;
             self.cache.clear();
         } else {
             self.cache.truncate(len - self.cached_from);
         }
+
         if len < self.written {
             fs::set_len(&*self.writable()?, self.path(), (len * SIZE) as u64)?;
             self.written = len;
@@ -283,6 +289,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
             fs::write_at(&*self.writable()?, self.path(), &bytes, position)?;
             self.written = self.len();
         }
+
         if self.cache.len() > CACHED_ENTRIES + WRITE_THRESHOLD_ENTRIES {
             let dropped = self.cache.len() - CACHED_ENTRIES;
             self.cache.drain(..dropped);

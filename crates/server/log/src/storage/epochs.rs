@@ -61,7 +61,8 @@ impl LeaderEpochs {
     pub(super) fn prepend(&mut self, mut earlier: LeaderEpochs) {
         earlier.remove_epochs_from(self.earliest().map_or(i64::MAX, |(_, start)| start));
         if !earlier.entries.is_empty() {
-            for (epoch, start_offset) in std::mem::replace(&mut self.entries, earlier.entries) {
+            let later = std::mem::replace(&mut self.entries, earlier.entries);
+            for (epoch, start_offset) in later {
                 self.insert(epoch, start_offset);
             }
             self.is_unwritten = true;
@@ -104,6 +105,8 @@ impl LeaderEpochs {
         if epoch < 0 || start_offset < 0 || self.latest().is_some_and(is_current) {
             return false;
         }
+
+        // Remove the entries that would break the order.
         while let Some((last, last_start)) = self.latest()
             && (last >= epoch || last_start >= start_offset)
         {
@@ -115,8 +118,9 @@ impl LeaderEpochs {
 
     /// Records the epoch of a batch at `start_offset`. Returns whether the file lacks that epoch.
     pub(super) fn assign(&mut self, epoch: i32, start_offset: i64) -> bool {
-        let is_new =
-            self.insert(epoch, start_offset) || self.stored.unzip().0 != self.latest().unzip().0;
+        let was_inserted = self.insert(epoch, start_offset);
+        let stored_epoch = self.stored.map(|(epoch, _)| epoch);
+        let is_new = was_inserted || stored_epoch != self.latest().map(|(epoch, _)| epoch);
         self.is_unwritten |= is_new;
         is_new
     }
@@ -150,7 +154,7 @@ impl LeaderEpochs {
     /// Returns the epoch of an offset, or None if the offset lies before the first entry.
     pub(super) fn epoch_of(&self, offset: i64) -> Option<i32> {
         let after = self.entries.partition_point(|&(_, start)| start <= offset);
-        after.checked_sub(1).map(|n| self.entries[n].0)
+        self.entries[..after].last().map(|&(epoch, _)| epoch)
     }
 
     /// Returns the largest epoch not above `epoch` and its end offset, or None if `epoch` is
@@ -163,14 +167,15 @@ impl LeaderEpochs {
         if epoch == latest {
             return Some((epoch, log_end_offset));
         }
+
         let higher = self.entries.partition_point(|&(known, _)| known <= epoch);
-        let end = self.entries[higher].1;
+        let (_, end) = self.entries[higher];
         // A request for an epoch before all known ones gets its own epoch back, so that the
         // follower truncates to the start of this log.
-        Some((
-            higher.checked_sub(1).map_or(epoch, |n| self.entries[n].0),
-            end,
-        ))
+        let floor_epoch = self.entries[..higher]
+            .last()
+            .map_or(epoch, |&(known, _)| known);
+        Some((floor_epoch, end))
     }
 
     /// Removes the epochs that begin at or after `end_offset`. Returns whether the file has any.

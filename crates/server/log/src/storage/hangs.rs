@@ -62,8 +62,9 @@ struct WatchedDir {
     path: PathBuf,
     real_path: PathBuf,
     health: Arc<DirHealth>,
-    /// The time spent in the current series of very slow calls, and the time since its last.
+    /// The time spent in the current series of very slow calls.
     slow_ms: u64,
+    /// The time since the last very slow call.
     quiet_ms: u64,
 }
 
@@ -82,15 +83,11 @@ struct CallAge {
 }
 
 impl CallAge {
+    /// Returns the age `passed_ms` later, when the thread is in the call or step `number`.
     fn next(self, number: Option<u64>, passed_ms: u64) -> CallAge {
-        CallAge {
-            number,
-            ms: if number.is_some() && number == self.number {
-                self.ms + passed_ms
-            } else {
-                0
-            },
-        }
+        let is_same = number.is_some() && number == self.number;
+        let ms = if is_same { self.ms + passed_ms } else { 0 };
+        CallAge { number, ms }
     }
 }
 
@@ -111,88 +108,50 @@ impl HangWatchdog {
 
     /// Checks all threads, `passed_ms` after the last check, and updates directory health.
     pub fn look(&mut self, passed_ms: u64, limits: HangLimits) -> HangReport {
-        let before = std::mem::take(&mut self.threads);
-        for thread in calls::threads() {
-            let call = thread.calls.current();
-            let step = thread.steps.current();
-            if call.is_some() || step.is_some() {
-                let known = before
-                    .iter()
-                    .find(|seen| Arc::ptr_eq(&seen.thread, &thread));
-                let (last_call, last_step) =
-                    known.map(|seen| (seen.call, seen.step)).unwrap_or_default();
-                self.threads.push(BusyThread {
-                    thread,
-                    call: last_call.next(call, passed_ms),
-                    step: last_step.next(step, passed_ms),
-                });
-            }
-        }
-
-        let mut sight = HangReport {
-            has_call: self.threads.iter().any(|seen| seen.call.number.is_some()),
+        self.update_threads(passed_ms);
+        let mut report = HangReport {
+            has_call: self.threads.iter().any(|busy| busy.call.number.is_some()),
             ..HangReport::default()
         };
+
+        // Attribute each overdue call to its directory.
         let mut held_up_ms = vec![0; self.dirs.len()];
         let mut slowest_ms = vec![0; self.dirs.len()];
-
-        for seen in self
-            .threads
-            .iter()
-            .filter(|seen| seen.call.ms >= OVERDUE_CALL_MS)
-        {
-            let Some((path, is_bulk)) = seen.call.number.and_then(|call| seen.thread.target(call))
+        for busy in &self.threads {
+            if busy.call.ms < OVERDUE_CALL_MS {
+                continue;
+            }
+            let Some((path, is_bulk)) = busy.call.number.and_then(|call| busy.thread.target(call))
             else {
                 continue;
             };
 
-            let held_ms = self.held_up_ms(seen);
-            sight.has_overdue_call = true;
-            sight.is_held_up |= held_ms >= OVERDUE_CALL_MS;
+            let held_ms = self.held_up_ms(busy);
+            report.has_overdue_call = true;
+            report.is_held_up |= held_ms >= OVERDUE_CALL_MS;
             let Some(index) = self.index_of(&path) else {
                 continue;
             };
 
-            held_up_ms[index] = held_ms.max(held_up_ms[index]);
-            slowest_ms[index] = held_ms.max(slowest_ms[index]).max(if is_bulk {
-                seen.call.ms / BULK_FACTOR
+            let (weighted_ms, limit_ms) = if is_bulk {
+                (busy.call.ms / BULK_FACTOR, limits.bulk_call_ms)
             } else {
-                seen.call.ms
-            });
+                (busy.call.ms, limits.call_ms)
+            };
+            held_up_ms[index] = held_ms.max(held_up_ms[index]);
+            slowest_ms[index] = held_ms.max(slowest_ms[index]).max(weighted_ms);
 
             let dir = &self.dirs[index];
-            let limit_ms = if is_bulk {
-                limits.bulk_call_ms
-            } else {
-                limits.call_ms
-            };
-
-            if seen.call.ms >= limit_ms && !dir.health.is_offline_after_hang() {
-                let reason = io::Error::new(
-                    ErrorKind::TimedOut,
-                    format!("the disk has not answered for {limit_ms} ms"),
-                );
-                let error = StorageError::new(path, reason);
-                dir.health.give_up(&error);
-
-                let inner = self
-                    .dirs
-                    .iter()
-                    .map(|other| other.path.clone())
-                    .filter(|it| it.starts_with(&dir.path) && *it != dir.path);
-                calls::block_dir(calls::BlockedDir {
-                    dir: dir.path.clone(),
-                    except: inner.collect(),
-                    error,
-                });
-                sight.has_given_up = true;
+            if busy.call.ms >= limit_ms && !dir.health.is_offline_after_hang() {
+                self.give_up(dir, path, limit_ms);
+                report.has_given_up = true;
             }
         }
 
         let blocked_threads = self
             .threads
             .iter()
-            .filter(|seen| seen.step.ms >= OVERDUE_CALL_MS)
+            .filter(|busy| busy.step.ms >= OVERDUE_CALL_MS)
             .count();
         let stall_ms = if blocked_threads >= STALL_THREADS {
             OVERDUE_CALL_MS
@@ -204,14 +163,59 @@ impl HangWatchdog {
             // A failed directory stays stalled: hung threads hold their locks between two calls
             // too.
             let is_stalled = held_up_ms[index] >= stall_ms || dir.health.is_offline_after_hang();
-            sight.has_new_stall |=
-                dir.update(is_stalled, slowest_ms[index] >= UNRESPONSIVE_MS, passed_ms);
+            let is_slow = slowest_ms[index] >= UNRESPONSIVE_MS;
+            report.has_new_stall |= dir.update(is_stalled, is_slow, passed_ms);
             if is_stalled {
-                sight.blocked_threads = blocked_threads;
+                report.blocked_threads = blocked_threads;
             }
         }
 
-        sight
+        report
+    }
+
+    /// Lists the threads that are in a call or step now, and how long they have been in it.
+    fn update_threads(&mut self, passed_ms: u64) {
+        let before = std::mem::take(&mut self.threads);
+        for thread in calls::threads() {
+            let call = thread.calls.current();
+            let step = thread.steps.current();
+            if call.is_none() && step.is_none() {
+                continue;
+            }
+
+            let known = before
+                .iter()
+                .find(|busy| Arc::ptr_eq(&busy.thread, &thread));
+            let (last_call, last_step) =
+                known.map(|busy| (busy.call, busy.step)).unwrap_or_default();
+            self.threads.push(BusyThread {
+                thread,
+                call: last_call.next(call, passed_ms),
+                step: last_step.next(step, passed_ms),
+            });
+        }
+    }
+
+    /// Takes `dir` offline because a call on `path` has timed out, and refuses new calls in it.
+    fn give_up(&self, dir: &WatchedDir, path: PathBuf, limit_ms: u64) {
+        let reason = io::Error::new(
+            ErrorKind::TimedOut,
+            format!("the disk has not answered for {limit_ms} ms"),
+        );
+        let error = StorageError::new(path, reason);
+        dir.health.give_up(&error);
+
+        // A log directory inside this one may be on another disk.
+        let nested_dirs = self
+            .dirs
+            .iter()
+            .map(|other| other.path.clone())
+            .filter(|other| other.starts_with(&dir.path) && *other != dir.path);
+        calls::block_dir(calls::BlockedDir {
+            dir: dir.path.clone(),
+            except: nested_dirs.collect(),
+            error,
+        });
     }
 
     /// Returns how long a call may have blocked a latency-critical step, directly or through a
@@ -220,23 +224,23 @@ impl HangWatchdog {
         let steps = self
             .threads
             .iter()
-            .map(|seen| seen.step.ms)
+            .map(|busy| busy.step.ms)
             .filter(|&step_ms| step_ms <= caller.call.ms + STALL_MS);
         steps.fold(caller.step.ms, u64::max).min(caller.call.ms)
     }
 
     /// Returns the innermost directory that holds `path`.
     fn index_of(&self, path: &Path) -> Option<usize> {
-        let depth = |dir: &WatchedDir| {
+        let prefix_len = |dir: &WatchedDir| {
             [&dir.path, &dir.real_path]
                 .into_iter()
-                .find(|it| path.starts_with(it))
-                .map(|it| it.as_os_str().len())
+                .find(|prefix| path.starts_with(prefix))
+                .map(|prefix| prefix.as_os_str().len())
         };
         self.dirs
             .iter()
             .enumerate()
-            .filter_map(|(index, dir)| Some((depth(dir)?, index)))
+            .filter_map(|(index, dir)| Some((prefix_len(dir)?, index)))
             .max()
             .map(|(_, index)| index)
     }
@@ -245,29 +249,33 @@ impl HangWatchdog {
 impl WatchedDir {
     /// Updates the directory's health, and returns whether it has just become unresponsive.
     fn update(&mut self, is_stalled: bool, is_slow: bool, passed_ms: u64) -> bool {
-        let is_new = is_slow && self.health.unresponsive_ms() == 0;
+        let became_unresponsive = is_slow && self.health.unresponsive_ms() == 0;
         let dir = self.path.display();
-        self.quiet_ms = if is_slow {
-            0
-        } else {
-            self.quiet_ms + passed_ms
-        };
 
         if is_slow {
+            self.quiet_ms = 0;
             if self.slow_ms == 0 && self.health.is_online() {
                 tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions wait");
             }
-            self.slow_ms += if is_new { UNRESPONSIVE_MS } else { passed_ms };
-        } else if self.quiet_ms > UNRESPONSIVE_MS + STALL_MS
-            && std::mem::take(&mut self.slow_ms) > 0
-            && self.health.is_online()
-        {
-            tracing::info!(%dir, "the disk is responsive again");
+            self.slow_ms += if became_unresponsive {
+                UNRESPONSIVE_MS
+            } else {
+                passed_ms
+            };
+        } else {
+            // The series ends only when another slow call would have shown by now.
+            self.quiet_ms += passed_ms;
+            if self.slow_ms > 0 && self.quiet_ms > UNRESPONSIVE_MS + STALL_MS {
+                self.slow_ms = 0;
+                if self.health.is_online() {
+                    tracing::info!(%dir, "the disk is responsive again");
+                }
+            }
         }
 
         self.health
             .set_stall(is_stalled, if is_slow { self.slow_ms } else { 0 });
-        is_new
+        became_unresponsive
     }
 }
 

@@ -43,11 +43,21 @@ impl OffsetIndex {
         }
     }
 
-    fn parse(&self, entry: &[u8; ENTRY_SIZE]) -> (i64, u64) {
-        let (offset, position) = entry.split_at(4);
-        let offset = i32::from_be_bytes(offset.try_into().expect("four bytes"));
-        let position = u32::from_be_bytes(position.try_into().expect("four bytes"));
-        (self.base_offset + i64::from(offset), u64::from(position))
+    /// Returns entry `n` as `(offset, position)`.
+    fn entry(&mut self, n: usize) -> Result<(i64, u64), StorageError> {
+        let entry = self.file.readable_entry(n)?;
+        Ok((
+            self.base_offset + relative_offset(&entry),
+            file_position(&entry),
+        ))
+    }
+
+    /// Returns the entry before entry `n`, or `(base_offset, 0)` if there is none.
+    fn entry_before(&mut self, n: usize) -> Result<(i64, u64), StorageError> {
+        match n {
+            0 => Ok((self.base_offset, 0)),
+            _ => self.entry(n - 1),
+        }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -56,45 +66,29 @@ impl OffsetIndex {
 
     /// Returns the last entry as `(offset, position)`, or `(base_offset, 0)` if there is none.
     pub(super) fn last(&mut self) -> Result<(i64, u64), StorageError> {
-        match self.file.len() {
-            0 => Ok((self.base_offset, 0)),
-            len => self
-                .file
-                .readable_entry(len - 1)
-                .map(|entry| self.parse(&entry)),
-        }
+        self.entry_before(self.file.len())
     }
 
     /// Returns where to begin a scan for `offset`: the last entry not above it, or `(base_offset,
     /// 0)`.
     pub(super) fn lookup(&mut self, offset: i64) -> Result<(i64, u64), StorageError> {
         let relative = offset - self.base_offset;
-        match self
+        let after = self
             .file
-            .partition_point(|entry| relative_offset(entry) <= relative)?
-        {
-            0 => Ok((self.base_offset, 0)),
-            n => self
-                .file
-                .readable_entry(n - 1)
-                .map(|entry| self.parse(&entry)),
-        }
+            .partition_point(|entry| relative_offset(entry) <= relative)?;
+        self.entry_before(after)
     }
 
     /// Returns the offset of the first entry whose position is at least `position`.
     pub(super) fn upper_bound(&mut self, position: u64) -> Result<Option<i64>, StorageError> {
-        let before = |entry: &[u8; ENTRY_SIZE]| {
-            u64::from(u32::from_be_bytes(
-                entry[4..].try_into().expect("four bytes"),
-            )) < position
-        };
-        match self.file.partition_point(before)? {
-            n if n == self.file.len() => Ok(None),
-            n => self
-                .file
-                .readable_entry(n)
-                .map(|entry| Some(self.parse(&entry).0)),
+        let n = self
+            .file
+            .partition_point(|entry| file_position(entry) < position)?;
+        if n == self.file.len() {
+            return Ok(None);
         }
+        let (offset, _) = self.entry(n)?;
+        Ok(Some(offset))
     }
 
     /// Appends an entry, or ignores it if out of order (when reindexing overlapping batches).
@@ -116,6 +110,12 @@ impl OffsetIndex {
             .partition_point(|entry| relative_offset(entry) < relative)?;
         self.file.truncate(kept)
     }
+}
+
+fn file_position(entry: &[u8; ENTRY_SIZE]) -> u64 {
+    u64::from(u32::from_be_bytes(
+        entry[4..].try_into().expect("four bytes"),
+    ))
 }
 
 fn relative_offset(entry: &[u8; ENTRY_SIZE]) -> i64 {

@@ -21,7 +21,8 @@ const MAX_INFLATED_BYTES: usize = 1 << 20;
 /// The byte range of the length field in a batch header.
 const LENGTH_FIELD: std::ops::Range<usize> = 8..12;
 /// The byte of a batch's header that holds the codec, and the codec's bits in it.
-const CODEC_BYTE_AND_MASK: (usize, u8) = (22, 0x07);
+const CODEC_BYTE: usize = 22;
+const CODEC_MASK: u8 = 0x07;
 
 /// What is known about the records of a client's batch before it is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +59,7 @@ impl InflaterPool {
         if batch.payload().len() > MAX_INFLATED_BYTES {
             return BatchInspection::Unknown;
         }
+
         let mut inflater = self.idle().pop().unwrap_or_default();
         let content = inflater.inspect(batch).unwrap_or(BatchInspection::Unknown);
         if let Some(read) = read
@@ -66,6 +68,7 @@ impl InflaterPool {
         {
             read(&inflated);
         }
+
         // Do not pool oversized buffers, which a single large lz4 or snappy block can cause.
         if inflater.batch.capacity() <= 4 * MAX_INFLATED_BYTES {
             self.idle().push(inflater);
@@ -75,6 +78,7 @@ impl InflaterPool {
 
     /// Frees the idle decoders. Called about once a second.
     pub fn release(&self) {
+        // They are freed after the lock is released.
         let idle = std::mem::take(&mut *self.idle());
         drop(idle);
     }
@@ -104,9 +108,12 @@ impl Inflater {
                 .decompress_into(batch.payload(), MAX_INFLATED_BYTES, &mut self.batch)
                 .ok()?,
         }
+
+        // Make the copied header describe an uncompressed batch.
         let length = i32::try_from(self.batch.len() - LOG_OVERHEAD).ok()?;
         self.batch[LENGTH_FIELD].copy_from_slice(&length.to_be_bytes());
-        self.batch[CODEC_BYTE_AND_MASK.0] &= !CODEC_BYTE_AND_MASK.1;
+        self.batch[CODEC_BYTE] &= !CODEC_MASK;
+
         let survey = BatchView::parse(&self.batch).ok()?.survey();
         Some(BatchInspection::Inflated {
             size_bytes: self.batch.len() - BATCH_OVERHEAD,
@@ -149,7 +156,8 @@ impl Inflater {
         let mut crc = flate2::Crc::new();
         crc.update(&self.batch[BATCH_OVERHEAD..]);
         let is_whole = status == Status::StreamEnd
-            && (decoder.total_in(), decoder.total_out()) == (deflated.len() as u64, size as u64);
+            && decoder.total_in() == deflated.len() as u64
+            && decoder.total_out() == size as u64;
         (is_whole && crc.sum() == u32::from_le_bytes(*checksum)).then_some(())
     }
 
@@ -161,15 +169,16 @@ impl Inflater {
         const ZSTD_SINGLE_SEGMENT_FLAG: u8 = 0x20;
         const MAX_WINDOW_BYTES: u64 = 128 << 20;
 
+        // A frame begins with the magic number, the flags and the window descriptor.
         let &[0x28, 0xb5, 0x2f, 0xfd, flags, window, ..] = frame else {
             return None;
         };
         let window_bytes = match flags & ZSTD_SINGLE_SEGMENT_FLAG {
+            // The descriptor has a 5-bit exponent and a 3-bit mantissa.
             0 => (8 + u64::from(window & 7)) << (7 + (window >> 3)),
             // The window is as large as the content.
             _ => MAX_WINDOW_BYTES,
         };
-
         if window_bytes > MAX_WINDOW_BYTES
             || zstd_safe::find_frame_compressed_size(frame) != Ok(frame.len())
         {

@@ -34,6 +34,7 @@ pub use indexes::{
 const READ_CHUNK_BYTES: usize = 256 * 1024;
 /// The smallest valid length field of any message format.
 const MIN_MESSAGE_LENGTH: i32 = 14;
+const LENGTH_FIELD: std::ops::Range<usize> = 8..12;
 const MAGIC_POSITION: usize = 16;
 /// The first byte that a batch's checksum covers.
 const CRC_START_POSITION: u64 = 21;
@@ -152,13 +153,12 @@ impl LogBatches<'_> {
         }
 
         let bytes = self.window.bytes(position, HEADER_SIZE_UP_TO_MAGIC)?;
-
-        // The file is shorter than when it was opened, because it is being truncated.
         let Some(prefix) = bytes.first_chunk::<HEADER_SIZE_UP_TO_MAGIC>() else {
+            // The file is shorter than when it was opened, because it is being truncated.
             return Ok(None);
         };
 
-        let length = i32::from_be_bytes(prefix[8..12].try_into().expect("four bytes"));
+        let length = i32::from_be_bytes(prefix[LENGTH_FIELD].try_into().expect("four bytes"));
         if length < MIN_MESSAGE_LENGTH {
             return Err(InspectError::Corrupt(format!(
                 "Found record size {length} smaller than minimum record overhead \
@@ -186,32 +186,7 @@ impl LogBatches<'_> {
             return Ok(Some(LogEntry::Message(message)));
         }
 
-        let Some(mut bytes) = self
-            .window
-            .bytes(position, BATCH_OVERHEAD)?
-            .first_chunk::<BATCH_OVERHEAD>()
-            .copied()
-        else {
-            return Err(InspectError::Corrupt(format!(
-                "Failed to load record batch header at position {position} of {}",
-                self.path.display()
-            )));
-        };
-
-        // Force magic 2, so that a header with a bad magic or length can still be displayed.
-        bytes[MAGIC_POSITION] = 2;
-        bytes[8..12].copy_from_slice(
-            &length
-                .max((BATCH_OVERHEAD - LOG_OVERHEAD) as i32)
-                .to_be_bytes(),
-        );
-
-        let mut header = BatchHeader::parse(&bytes).map_err(|source| InspectError::Batch {
-            path: self.path.to_owned(),
-            position,
-            source,
-        })?;
-        header.length = length;
+        let header = self.read_header(length)?;
         self.position += size_bytes;
         Ok(Some(LogEntry::Batch(LogBatch {
             position,
@@ -221,17 +196,44 @@ impl LogBatches<'_> {
         })))
     }
 
+    /// Reads the header of the batch at the current position, whose length field is `length`.
+    fn read_header(&mut self, length: i32) -> Result<BatchHeader, InspectError> {
+        let position = self.position;
+        let bytes = self.window.bytes(position, BATCH_OVERHEAD)?;
+        let Some(mut bytes) = bytes.first_chunk::<BATCH_OVERHEAD>().copied() else {
+            return Err(InspectError::Corrupt(format!(
+                "Failed to load record batch header at position {position} of {}",
+                self.path.display()
+            )));
+        };
+
+        // Force magic 2, so that a header with a bad magic or length can still be displayed.
+        bytes[MAGIC_POSITION] = 2;
+        let parsable_length = length.max((BATCH_OVERHEAD - LOG_OVERHEAD) as i32);
+        bytes[LENGTH_FIELD].copy_from_slice(&parsable_length.to_be_bytes());
+
+        let mut header = BatchHeader::parse(&bytes).map_err(|source| InspectError::Batch {
+            path: self.path.to_owned(),
+            position,
+            source,
+        })?;
+        header.length = length;
+        Ok(header)
+    }
+
     /// Returns whether the rest of the file is empty or the padding of an active segment.
     pub fn is_at_padding(&mut self) -> Result<bool, StorageError> {
-        if self.position >= self.end || !may_be_padding(self.position, self.end) {
-            return Ok(self.position >= self.end);
+        if self.position >= self.end {
+            return Ok(true);
         }
-        let len = (self.end - self.position) as usize;
-        Ok(self
+        if !may_be_padding(self.position, self.end) {
+            return Ok(false);
+        }
+
+        let rest = self
             .window
-            .bytes(self.position, len)?
-            .iter()
-            .all(|&byte| byte == 0))
+            .bytes(self.position, (self.end - self.position) as usize)?;
+        Ok(rest.iter().all(|&byte| byte == 0))
     }
 
     /// Returns whether the batch is long enough and its checksum matches.
@@ -244,12 +246,8 @@ impl LogBatches<'_> {
         let mut position = batch.position + CRC_START_POSITION;
         let mut crc = 0;
         while position < end {
-            let piece = self.window.bytes(
-                position,
-                usize::try_from(end - position)
-                    .unwrap_or(READ_CHUNK_BYTES)
-                    .min(READ_CHUNK_BYTES),
-            )?;
+            let len = (end - position).min(READ_CHUNK_BYTES as u64) as usize;
+            let piece = self.window.bytes(position, len)?;
             if piece.is_empty() {
                 return Ok(false);
             }
@@ -272,6 +270,7 @@ impl LogBatches<'_> {
                 limit: isize::MAX as u64,
             })
         };
+
         let size = usize::try_from(batch.size_bytes).map_err(|_| too_large())?;
         let mut bytes = self.window.bytes(batch.position, size)?.to_vec();
         if let Some(magic) = bytes.get_mut(MAGIC_POSITION) {

@@ -45,20 +45,24 @@ impl<const MIN: usize, const MAX: usize> IoPool<MIN, MAX> {
         let mut state = state.lock();
         if state.jobs.len() >= state.idle_threads && state.threads < Self::max_threads(*CORES) {
             let pool = self.clone();
-            state.threads += usize::from(
-                std::thread::Builder::new()
-                    .name("disk-io".to_owned())
-                    .spawn(move || pool.run_jobs())
-                    .is_ok(),
-            );
+            let spawned = std::thread::Builder::new()
+                .name("disk-io".to_owned())
+                .spawn(move || pool.run_jobs());
+            if spawned.is_ok() {
+                state.threads += 1;
+            }
         }
         if state.threads == 0 {
-            // The process may not start a thread.
+            // The process cannot start a thread, so the caller runs the job.
             drop(state);
             return job();
         }
-        state.jobs.push_back(job);
-        state.jobs.rotate_right(usize::from(is_urgent));
+
+        if is_urgent {
+            state.jobs.push_front(job);
+        } else {
+            state.jobs.push_back(job);
+        }
         drop(state);
         has_job.notify_one();
     }
@@ -78,7 +82,8 @@ impl<const MIN: usize, const MAX: usize> IoPool<MIN, MAX> {
     }
 
     pub(super) fn has_backlog(&self) -> bool {
-        !self.0.0.lock().jobs.is_empty()
+        let (state, _) = &*self.0;
+        !state.lock().jobs.is_empty()
     }
 
     fn run_jobs(&self) {
@@ -86,11 +91,11 @@ impl<const MIN: usize, const MAX: usize> IoPool<MIN, MAX> {
         loop {
             let mut state = state.lock();
             state.idle_threads += 1;
-            state = has_job
+            (state, _) = has_job
                 .wait_timeout_while(state, IDLE_TIMEOUT, |state| state.jobs.is_empty())
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
+                .unwrap_or_else(PoisonError::into_inner);
             state.idle_threads -= 1;
+
             let Some(job) = state.jobs.pop_front() else {
                 state.threads -= 1;
                 return;

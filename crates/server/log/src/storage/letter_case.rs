@@ -21,11 +21,13 @@ pub(super) fn check_case_collision(dir: &Path, name: &str) -> Result<(), Storage
     if !fs::exists(&path) {
         return Ok(());
     }
+
     let entries = fs::list(dir)?;
     let mut names = entries.iter().filter_map(|entry| entry.file_name());
     let Some(other) = names.find(|other| *other != name && other.eq_ignore_ascii_case(name)) else {
         return Ok(());
     };
+
     let reason = format!(
         "this is the directory of {}, because the file system ignores case; delete one of the two \
          topics",

@@ -28,11 +28,8 @@ fn open_files() -> &'static OpenFiles {
     const MIN_LIMIT: usize = 32;
     static OPEN_FILES: std::sync::LazyLock<OpenFiles> = std::sync::LazyLock::new(|| {
         fs::descriptors::set_close_idle(|| open_files().close_idle());
-        OpenFiles::new(
-            usize::try_from(fs::descriptors::limit() / 2)
-                .unwrap_or(usize::MAX)
-                .max(MIN_LIMIT),
-        )
+        let half = usize::try_from(fs::descriptors::limit() / 2).unwrap_or(usize::MAX);
+        OpenFiles::new(half.max(MIN_LIMIT))
     });
     &OPEN_FILES
 }
@@ -95,7 +92,7 @@ impl OpenFiles {
     }
 
     /// Adds a file that was opened, and closes another one if there are too many.
-    fn enter(&self, slot: &Arc<FileSlot>) {
+    fn add(&self, slot: &Arc<FileSlot>) {
         let mut queue = self.queue.lock();
         // Below the limit, which may be millions, nothing else removes the slots of deleted files.
         if queue.len() == queue.capacity() {
@@ -127,25 +124,24 @@ impl OpenFiles {
             let Some(oldest) = queue.pop_front() else {
                 return;
             };
-            let Some(other) = oldest.upgrade() else {
+            let Some(slot) = oldest.upgrade() else {
                 continue;
             };
 
-            if other.used.swap(false, Ordering::AcqRel) {
+            if slot.used.swap(false, Ordering::AcqRel) {
                 queue.push_back(oldest);
                 continue;
             }
-            let Some(mut state) = other.state.try_lock() else {
+            let Some(mut state) = slot.state.try_lock() else {
                 queue.push_back(oldest);
                 continue;
             };
 
-            if !state.pinned
-                && state
-                    .file
-                    .as_ref()
-                    .is_some_and(|file| Arc::strong_count(file) > 1)
-            {
+            let is_in_use = state
+                .file
+                .as_ref()
+                .is_some_and(|file| Arc::strong_count(file) > 1);
+            if is_in_use && !state.pinned {
                 queue.push_back(oldest);
                 continue;
             }
@@ -197,7 +193,9 @@ impl LazyFile {
     /// Appends `suffix` to the file's name, without a sync. Returns the new path if there is a
     /// file.
     pub(super) fn add_suffix(&self, suffix: &str) -> Result<Option<PathBuf>, StorageError> {
-        let (mut state, to) = (self.state(), fs::with_suffix(&self.path, suffix));
+        // The lock keeps others from opening the file by its old name meanwhile.
+        let mut state = self.state();
+        let to = fs::with_suffix(&self.path, suffix);
         let exists = fs::exists(&self.path);
         if exists {
             fs::rename_unsynced(&self.path, &to)?;
@@ -209,12 +207,8 @@ impl LazyFile {
     /// Notes that the file's directory is now called `dir`.
     pub(super) fn on_dir_renamed(&self, dir: &Path) {
         let mut state = self.state();
-        state.renamed = state
-            .renamed
-            .as_deref()
-            .unwrap_or(&self.path)
-            .file_name()
-            .map(|name| dir.join(name).into());
+        let current = state.renamed.as_deref().unwrap_or(&self.path);
+        state.renamed = current.file_name().map(|name| dir.join(name).into());
     }
 
     /// Returns the file, which must exist.
@@ -235,11 +229,13 @@ impl LazyFile {
         if let Some(file) = &state.file {
             return Ok(file.clone());
         }
+
         let file = Arc::new(open(state.renamed.as_deref().unwrap_or(&self.path))?);
         state.file = Some(file.clone());
-        if !state.pinned && !std::mem::replace(&mut state.queued, true) {
+        if !state.pinned && !state.queued {
+            state.queued = true;
             drop(state);
-            self.all.enter(&self.slot);
+            self.all.add(&self.slot);
         }
         Ok(file)
     }
@@ -322,82 +318,82 @@ mod tests {
 
     #[test]
     fn the_limit_closes_unused_files_first() {
-        let it = files(6, 3);
+        let fixture = files(6, 3);
         for n in [0, 1, 2, 3] {
-            it.files[n].open().expect("opened");
+            fixture.files[n].open().expect("opened");
         }
-        assert_eq!(it.open_file_indexes().len(), 3);
-        it.files[3].open().expect("open");
+        assert_eq!(fixture.open_file_indexes().len(), 3);
+        fixture.files[3].open().expect("open");
         for n in [4, 5, 0, 1] {
-            it.files[n].open().expect("opened");
-            it.files[3].open().expect("opened");
-            assert_eq!(it.open_file_indexes().len(), 3);
+            fixture.files[n].open().expect("opened");
+            fixture.files[3].open().expect("opened");
+            assert_eq!(fixture.open_file_indexes().len(), 3);
         }
-        assert!(it.open_file_indexes().contains(&3));
-        assert!(it.all.queue.lock().len() <= 3);
+        assert!(fixture.open_file_indexes().contains(&3));
+        assert!(fixture.all.queue.lock().len() <= 3);
     }
 
     #[test]
     fn dropped_files_leave_the_queue_below_the_limit() {
-        let it = files(2, 1_000_000);
-        it.files[0].open().expect("opened");
+        let fixture = files(2, 1_000_000);
+        fixture.files[0].open().expect("opened");
         for _ in 0..1000 {
             let dropped = LazyFile {
-                path: it.files[1].path().to_owned(),
+                path: fixture.files[1].path().to_owned(),
                 slot: Arc::default(),
-                all: it.all,
+                all: fixture.all,
             };
             dropped.open().expect("opened");
         }
 
-        assert!(it.all.queue.lock().len() <= 8);
-        assert_eq!(it.open_file_indexes(), [0]);
+        assert!(fixture.all.queue.lock().len() <= 8);
+        assert_eq!(fixture.open_file_indexes(), [0]);
     }
 
     #[test]
     fn files_in_use_are_counted_and_not_closed() {
-        let it = files(5, 2);
-        let held: Vec<_> = it.files[..3]
+        let fixture = files(5, 2);
+        let held: Vec<_> = fixture.files[..3]
             .iter()
             .map(|file| file.open().expect("opened"))
             .collect();
-        assert_eq!(it.open_file_indexes(), [0, 1, 2]);
-        assert!(it.files[0].is_over_limit());
+        assert_eq!(fixture.open_file_indexes(), [0, 1, 2]);
+        assert!(fixture.files[0].is_over_limit());
         drop(held);
-        it.files[3].open().expect("opened");
-        assert_eq!(it.open_file_indexes().len(), 2);
-        assert!(!it.files[0].is_over_limit());
+        fixture.files[3].open().expect("opened");
+        assert_eq!(fixture.open_file_indexes().len(), 2);
+        assert!(!fixture.files[0].is_over_limit());
     }
 
     #[test]
     fn a_pinned_file_is_readable_under_another_name() {
-        let it = files(5, 2);
-        it.files[0].pin().expect("opened");
+        let fixture = files(5, 2);
+        fixture.files[0].pin().expect("opened");
         fs::rename_unsynced(
-            it.files[0].path(),
-            &fs::with_suffix(it.files[0].path(), ".deleted"),
+            fixture.files[0].path(),
+            &fs::with_suffix(fixture.files[0].path(), ".deleted"),
         )
         .expect("renamed");
         for n in 1..5 {
-            it.files[n].open().expect("opened");
+            fixture.files[n].open().expect("opened");
         }
-        let file = it.files[0].open().expect("still open");
+        let file = fixture.files[0].open().expect("still open");
         let mut found = [0; 7];
-        fs::read_at(&file, it.files[0].path(), &mut found, 0).expect("read");
+        fs::read_at(&file, fixture.files[0].path(), &mut found, 0).expect("read");
         assert_eq!(&found, b"content");
-        it.files[0].close();
-        assert!(it.open_file_indexes().contains(&0) && it.open_file_indexes().len() <= 3);
-        assert!(it.files[1].open().is_ok());
+        fixture.files[0].close();
+        assert!(fixture.open_file_indexes().contains(&0) && fixture.open_file_indexes().len() <= 3);
+        assert!(fixture.files[1].open().is_ok());
     }
 
     #[test]
     fn a_missing_file_is_created_only_on_demand() {
-        let it = files(1, 2);
-        fs::remove_file(it.files[0].path()).expect("removed");
-        assert!(it.files[0].open().is_err());
-        it.files[0].open_or_create().expect("created");
-        it.files[0].close();
-        assert!(it.open_file_indexes().is_empty());
-        it.files[0].open().expect("there now");
+        let fixture = files(1, 2);
+        fs::remove_file(fixture.files[0].path()).expect("removed");
+        assert!(fixture.files[0].open().is_err());
+        fixture.files[0].open_or_create().expect("created");
+        fixture.files[0].close();
+        assert!(fixture.open_file_indexes().is_empty());
+        fixture.files[0].open().expect("there now");
     }
 }

@@ -14,13 +14,9 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 /// partition. A power cut before the first sync can cause all three.
 pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     let path = dir.join(PARTITION_METADATA);
-    let Some(content) =
-        fs::read_if_exists(&path)?.filter(|content| content.iter().any(|&byte| byte != 0))
-    else {
-        return Ok(None);
-    };
-
-    if is_truncated(&content) && !has_records(dir)? {
+    let content = fs::read_if_exists(&path)?.unwrap_or_default();
+    let is_blank = content.iter().all(|&byte| byte == 0);
+    if is_blank || (is_truncated(&content) && !has_records(dir)?) {
         return Ok(None);
     }
 
@@ -63,11 +59,9 @@ fn is_truncated(found: &[u8]) -> bool {
 }
 
 fn has_records(dir: &Path) -> Result<bool, StorageError> {
-    for path in fs::list(dir)?
-        .iter()
-        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
-    {
-        if fs::size(path)?.is_some_and(|size| size > 0) {
+    for path in fs::list(dir)? {
+        let is_segment = path.extension().is_some_and(|extension| extension == "log");
+        if is_segment && fs::size(&path)?.is_some_and(|size| size > 0) {
             return Ok(true);
         }
     }

@@ -234,12 +234,10 @@ impl ProducerState {
 
     /// Parses the offset from a snapshot's file name. Returns `None` for other files.
     pub(super) fn snapshot_offset(path: &Path) -> Option<i64> {
-        path.extension()
-            .filter(|extension| *extension == "snapshot")
-            .and(path.file_stem())?
-            .to_str()?
-            .parse()
-            .ok()
+        if path.extension()? != "snapshot" {
+            return None;
+        }
+        path.file_stem()?.to_str()?.parse().ok()
     }
 
     pub(super) fn snapshot_path(&self, offset: i64) -> PathBuf {
@@ -252,17 +250,17 @@ impl ProducerState {
         &mut self,
         base_offsets: &[i64],
     ) -> Result<(), StorageError> {
-        let stray: Vec<i64> = self
+        let mut stray: Vec<i64> = self
             .snapshots
             .iter()
             .copied()
             .filter(|offset| !base_offsets.contains(offset))
             .collect();
         let newest_base = base_offsets.iter().max().copied().unwrap_or(i64::MIN);
-        for (n, offset) in stray.iter().enumerate() {
-            if n + 1 < stray.len() || *offset < newest_base {
-                self.remove_snapshot(*offset)?;
-            }
+        stray.pop_if(|newest| *newest >= newest_base);
+
+        for offset in stray {
+            self.remove_snapshot(offset)?;
         }
         Ok(())
     }
@@ -349,11 +347,11 @@ impl ProducerState {
         if entry.producer_epoch != batch.producer_epoch {
             return None;
         }
-        let same = |known: &&BatchMetadata| {
+        let has_same_sequences = |known: &&BatchMetadata| {
             known.first_sequence() == batch.base_sequence
                 && known.last_sequence == batch.last_sequence
         };
-        entry.batches.iter().find(same).copied()
+        entry.batches.iter().find(has_same_sequences).copied()
     }
 
     /// Returns whether the producer has an open transaction in this epoch. A transaction of an
@@ -479,14 +477,13 @@ impl ProducerState {
         log_end_offset: i64,
         now_ms: i64,
     ) -> Result<(), StorageError> {
-        let outside = |&offset: &i64| offset > log_end_offset || offset <= log_start_offset;
-        for offset in self
+        let outside: Vec<i64> = self
             .snapshots
             .iter()
             .copied()
-            .filter(outside)
-            .collect::<Vec<_>>()
-        {
+            .filter(|&offset| offset > log_end_offset || offset <= log_start_offset)
+            .collect();
+        for offset in outside {
             self.remove_snapshot(offset)?;
         }
 
@@ -501,8 +498,8 @@ impl ProducerState {
 
         while let Some(offset) = self.latest_snapshot_offset() {
             let path = self.snapshot_path(offset);
-            let Ok(mut producers) = parse_snapshot(&fs::empty_if_unreadable(|| fs::read(&path))?)
-            else {
+            let content = fs::empty_if_unreadable(|| fs::read(&path))?;
+            let Ok(mut producers) = parse_snapshot(&content) else {
                 tracing::warn!(path = %path.display(), "removing a corrupt producer snapshot");
                 self.remove_snapshot(offset)?;
                 continue;
@@ -517,6 +514,7 @@ impl ProducerState {
         Ok(())
     }
 
+    /// Takes over the producers of the snapshot at `offset`.
     fn fill(&mut self, offset: i64, producers: Vec<(i64, ProducerEntry)>) {
         for (producer_id, entry) in producers {
             if let Some(first_offset) = entry.current_txn_first_offset {
@@ -540,8 +538,8 @@ impl ProducerState {
         offset: i64,
         snapshot: &[u8],
     ) -> Result<(), StorageError> {
-        let producers = parse_snapshot(snapshot).map_err(|it| {
-            StorageError::new(self.snapshot_path(offset), std::io::Error::other(it))
+        let producers = parse_snapshot(snapshot).map_err(|problem| {
+            StorageError::new(self.snapshot_path(offset), std::io::Error::other(problem))
         })?;
         self.fill(offset, producers);
         Ok(())
@@ -553,10 +551,8 @@ impl ProducerState {
 
     /// Returns the content of the snapshot at `offset`, unless it is missing or damaged.
     pub(super) fn read_snapshot(&self, offset: i64) -> Result<Option<Vec<u8>>, StorageError> {
-        Ok(
-            fs::empty_if_unreadable(|| fs::read_if_exists(&self.snapshot_path(offset)))?
-                .filter(|content| parse_snapshot(content).is_ok()),
-        )
+        let content = fs::empty_if_unreadable(|| fs::read_if_exists(&self.snapshot_path(offset)))?;
+        Ok(content.filter(|content| parse_snapshot(content).is_ok()))
     }
 
     /// Writes the snapshot at `offset`, durably.
@@ -607,7 +603,6 @@ impl ProducerState {
         } else {
             fs::write(&path, &content)
         };
-
         if let Err(error) = written {
             // Remove the partial snapshot to free space. Loading would reject it anyway.
             let _ = fs::remove_file(&path);

@@ -61,14 +61,14 @@ impl Marker {
     }
 
     pub fn read(entry: &Path) -> Option<Marker> {
-        let json: Value = serde_json::from_slice(&fs::read(&entry.join(MARKER_FILE)).ok()?).ok()?;
+        let content = fs::read(&entry.join(MARKER_FILE)).ok()?;
+        let json: Value = serde_json::from_slice(&content).ok()?;
+
         let epoch = |name: &str| i32::try_from(json[name].as_i64()?).ok();
         let replaced = || {
-            let verified_epoch = epoch("verifiedEpoch")?;
-            let committed_epoch = epoch("committedEpoch")?;
             Some(ReplacedReplica {
-                verified_epoch,
-                committed_epoch,
+                verified_epoch: epoch("verifiedEpoch")?,
+                committed_epoch: epoch("committedEpoch")?,
                 high_watermark: json["highWatermark"].as_i64()?,
             })
         };
@@ -77,6 +77,7 @@ impl Marker {
             since_ms: json["sinceMs"].as_i64()?,
             replaced: replaced(),
         };
+
         // A stray that an operator has put back into use still contains its old marker.
         (json["name"] == entry.file_name()?.to_str()?).then_some(marker)
     }
@@ -87,9 +88,9 @@ impl Marker {
             "name": entry.file_name().unwrap_or_default().to_string_lossy(),
             "topicId": self.topic_id.to_string(),
             "sinceMs": self.since_ms,
-            "verifiedEpoch": self.replaced.map(|it| it.verified_epoch),
-            "committedEpoch": self.replaced.map(|it| it.committed_epoch),
-            "highWatermark": self.replaced.map(|it| it.high_watermark),
+            "verifiedEpoch": self.replaced.map(|replica| replica.verified_epoch),
+            "committedEpoch": self.replaced.map(|replica| replica.committed_epoch),
+            "highWatermark": self.replaced.map(|replica| replica.high_watermark),
         });
         fs::write(&entry.join(MARKER_FILE), json.to_string().as_bytes())
     }
@@ -103,7 +104,9 @@ impl Marker {
 
 /// Starts the retention period of a new entry.
 pub(super) fn start_retention(entry: &Path, topic_id: Option<Uuid>) {
-    if let Some(Err(error)) = topic_id.map(|id| Marker::new(id, entry).write(entry)) {
+    if let Some(topic_id) = topic_id
+        && let Err(error) = Marker::new(topic_id, entry).write(entry)
+    {
         tracing::warn!(
             "{} will not expire: {error}; delete it with 'ottla cluster quarantine purge'",
             entry.display()
@@ -123,7 +126,7 @@ pub(super) fn size_bytes(dir: &Path, depth: u32) -> u64 {
     };
     let is_index = |path: &Path| {
         path.extension()
-            .is_some_and(|it| it == "index" || it == "timeindex")
+            .is_some_and(|extension| extension == "index" || extension == "timeindex")
     };
     fs::list(dir)
         .into_iter()

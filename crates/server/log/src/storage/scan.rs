@@ -27,7 +27,9 @@ pub(super) struct ReadWindow<'a> {
     /// The file position of the first buffered byte.
     start: u64,
     buffer: Vec<u8>,
+    /// The part of `buffer` that holds bytes of the file.
     held: Range<usize>,
+    /// The minimum size of a read.
     chunk: usize,
     /// Whether the file was opened for direct I/O with [`uncached::open`].
     is_uncached: bool,
@@ -68,14 +70,8 @@ impl<'a> ReadWindow<'a> {
         end: u64,
         bytes: u64,
     ) -> ReadWindow<'a> {
-        ReadWindow::new(
-            file,
-            path,
-            end,
-            usize::try_from(bytes)
-                .unwrap_or(BATCH_CHUNK_BYTES)
-                .clamp(HEADER_CHUNK_BYTES, BATCH_CHUNK_BYTES),
-        )
+        let chunk = bytes.clamp(HEADER_CHUNK_BYTES as u64, BATCH_CHUNK_BYTES as u64) as usize;
+        ReadWindow::new(file, path, end, chunk)
     }
 
     pub(super) fn uncached(file: &'a File, path: &'a Path, end: u64) -> ReadWindow<'a> {
@@ -102,26 +98,24 @@ impl<'a> ReadWindow<'a> {
     ) -> Result<(&[u8], Option<Range<u64>>), StorageError> {
         let available = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = wanted.min(available);
-        let is_held =
-            position + wanted as u64 <= self.start + (self.held.end - self.held.start) as u64;
-        if position < self.start
-            || (!is_held && self.bad.as_ref().is_none_or(|bad| bad.end <= position))
-        {
-            self.read_until_bad_block(
-                position..position + wanted.max(self.chunk).min(available) as u64,
-            )?;
+
+        let held_end = self.start + (self.held.end - self.held.start) as u64;
+        let is_held = position + wanted as u64 <= held_end;
+        // Reading again would only stop at the same bad block.
+        let stops_at_bad_block = || self.bad.as_ref().is_some_and(|bad| bad.end > position);
+        if position < self.start || !(is_held || stops_at_bad_block()) {
+            let len = wanted.max(self.chunk).min(available);
+            self.read_until_bad_block(position..position + len as u64)?;
         }
 
         let from = (self.held.start + (position - self.start) as usize).min(self.held.end);
         let bytes = &self.buffer[from..(from + wanted).min(self.held.end)];
-        Ok((
-            bytes,
-            if bytes.len() < wanted {
-                self.bad.clone()
-            } else {
-                None
-            },
-        ))
+        let bad = if bytes.len() < wanted {
+            self.bad.clone()
+        } else {
+            None
+        };
+        Ok((bytes, bad))
     }
 
     /// Reads the range `bytes` in chunks, and calls `visit` with each chunk and its position.
@@ -132,55 +126,61 @@ impl<'a> ReadWindow<'a> {
     ) -> Result<(), StorageError> {
         let chunk = self.chunk;
         for position in bytes.clone().step_by(chunk) {
-            visit(
-                self.bytes(position, (bytes.end - position).min(chunk as u64) as usize)?,
-                position,
-            )?;
+            let len = (bytes.end - position).min(chunk as u64) as usize;
+            visit(self.bytes(position, len)?, position)?;
         }
         Ok(())
     }
 
+    /// Buffers the range `bytes`, or its part before the first bad block.
     fn read_until_bad_block(&mut self, bytes: Range<u64>) -> Result<(), StorageError> {
         self.bad = None;
-        let mut bad = self
+        let known_bad = self
             .known_bad
             .and_then(|known| known.first_overlapping(bytes.clone()));
-        let position = bytes.start;
-        let end = bad
+        let end = known_bad
             .as_ref()
             .map_or(bytes.end, |bad| bad.start.max(bytes.start));
 
-        match self.read(position, (end - position) as usize) {
-            // Reread block by block, to locate the bad block and to retry transient errors.
-            Err(error) if error.is_unreadable() => {
-                let mut content = Vec::new();
-                for block in split_into_blocks(position..end) {
-                    match self.read(block.start, (block.end - block.start) as usize) {
-                        Err(error) if error.is_unreadable() => {
-                            bad = Some(
-                                self.known_bad
-                                    .map_or(block_at(block.start), |known| known.add(block.start)),
-                            );
-                        }
-                        read => read?,
-                    }
-                    content.extend_from_slice(&self.buffer[self.held.clone()]);
-                    if position + (content.len() as u64) < block.end {
-                        break;
-                    }
-                }
-
-                self.start = position;
-                self.held = 0..content.len();
-                self.buffer = content;
-            }
-            read => read?,
-        }
-
-        self.bad = bad;
+        let new_bad = match self.read(bytes.start, (end - bytes.start) as usize) {
+            Ok(()) => None,
+            Err(error) if error.is_unreadable() => self.read_by_blocks(bytes.start..end)?,
+            Err(error) => return Err(error),
+        };
+        self.bad = new_bad.or(known_bad);
         Ok(())
     }
 
+    /// Buffers the range `bytes` block by block, which locates a bad block and retries transient
+    /// errors. Returns the bad range at which it stopped.
+    fn read_by_blocks(&mut self, bytes: Range<u64>) -> Result<Option<Range<u64>>, StorageError> {
+        let mut content = Vec::new();
+        let mut bad = None;
+        for block in split_into_blocks(bytes.clone()) {
+            match self.read(block.start, (block.end - block.start) as usize) {
+                Err(error) if error.is_unreadable() => {
+                    bad = Some(match self.known_bad {
+                        Some(known) => known.add(block.start),
+                        None => block_at(block.start),
+                    });
+                }
+                read => read?,
+            }
+
+            // A bad block and the end of the file both leave the content short.
+            content.extend_from_slice(&self.buffer[self.held.clone()]);
+            if bytes.start + (content.len() as u64) < block.end {
+                break;
+            }
+        }
+
+        self.start = bytes.start;
+        self.held = 0..content.len();
+        self.buffer = content;
+        Ok(bad)
+    }
+
+    /// Replaces the buffered bytes by up to `len` bytes from `position` on.
     fn read(&mut self, position: u64, len: usize) -> Result<(), StorageError> {
         self.start = position;
         self.held = 0..0;
@@ -198,17 +198,19 @@ impl<'a> ReadWindow<'a> {
             return Ok(());
         }
 
-        let before = (position % BLOCK_BYTES as u64) as usize;
-        let blocks = (before + len).next_multiple_of(BLOCK_BYTES);
-        self.buffer.resize(blocks + BLOCK_BYTES, 0);
-        let first = self.buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+        // Direct I/O reads whole blocks, to an address that is aligned to a block too.
+        let skipped = (position % BLOCK_BYTES as u64) as usize;
+        let aligned_len = (skipped + len).next_multiple_of(BLOCK_BYTES);
+        self.buffer.resize(aligned_len + BLOCK_BYTES, 0);
+        let aligned_start = self.buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES;
+
         let read = uncached::read_at(
             self.file,
             self.path,
-            &mut self.buffer[first..first + blocks],
-            position - before as u64,
+            &mut self.buffer[aligned_start..aligned_start + aligned_len],
+            position - skipped as u64,
         )?;
-        self.held = first + before..first + read.clamp(before, before + len);
+        self.held = aligned_start + skipped..aligned_start + read.clamp(skipped, skipped + len);
         Ok(())
     }
 }
@@ -268,11 +270,13 @@ impl<'a> HeaderScanner<'a> {
         if position >= self.window.end {
             return Ok(NextHeader::End);
         }
-        let header = match self.window.known_bad {
-            Some(_) => BatchHeader::parse(self.window.readable_bytes(position, BATCH_OVERHEAD)?.0),
-            None => BatchHeader::parse(self.window.bytes(position, BATCH_OVERHEAD)?),
+
+        // If bad blocks are tracked, one gives a short header instead of an error.
+        let bytes = match self.window.known_bad {
+            Some(_) => self.window.readable_bytes(position, BATCH_OVERHEAD)?.0,
+            None => self.window.bytes(position, BATCH_OVERHEAD)?,
         };
-        match header {
+        match BatchHeader::parse(bytes) {
             Ok(header) if position + header.size_bytes() as u64 <= self.window.end => {
                 self.position += header.size_bytes() as u64;
                 Ok(NextHeader::Batch(LocatedHeader { header, position }))
@@ -318,6 +322,7 @@ impl<'a> BatchScanner<'a> {
         if position >= self.window.end {
             return Ok(None);
         }
+
         let size = match BatchHeader::parse(self.window.bytes(position, BATCH_OVERHEAD)?) {
             Ok(header) => header.size_bytes(),
             Err(error) => return Ok(Some(Err(error))),

@@ -54,12 +54,20 @@ impl TimeIndex {
         }
     }
 
-    fn parse(&self, entry: &[u8; ENTRY_SIZE]) -> TimestampOffset {
-        let relative = i32::from_be_bytes(entry[8..].try_into().expect("four bytes"));
-        TimestampOffset {
-            timestamp: timestamp(entry),
-            offset: self.base_offset + i64::from(relative),
+    /// Returns the entry before entry `n`, or timestamp -1 at the base offset if there is none.
+    fn entry_before(&mut self, n: usize) -> Result<TimestampOffset, StorageError> {
+        if n == 0 {
+            return Ok(TimestampOffset {
+                timestamp: -1,
+                offset: self.base_offset,
+            });
         }
+
+        let entry = self.file.readable_entry(n - 1)?;
+        Ok(TimestampOffset {
+            timestamp: timestamp(&entry),
+            offset: self.base_offset + relative_offset(&entry),
+        })
     }
 
     /// Returns whether the index is full, reserving one slot for the entry added at a roll.
@@ -72,16 +80,7 @@ impl TimeIndex {
         if let Some(last) = self.last {
             return Ok(last);
         }
-        let last = match self.file.len() {
-            0 => TimestampOffset {
-                timestamp: -1,
-                offset: self.base_offset,
-            },
-            len => self
-                .file
-                .readable_entry(len - 1)
-                .map(|entry| self.parse(&entry))?,
-        };
+        let last = self.entry_before(self.file.len())?;
         self.last = Some(last);
         Ok(last)
     }
@@ -89,19 +88,10 @@ impl TimeIndex {
     /// Returns the last entry whose timestamp is at most `target`, or timestamp -1 at the base
     /// offset if there is none.
     pub(super) fn lookup(&mut self, target: i64) -> Result<TimestampOffset, StorageError> {
-        match self
+        let after = self
             .file
-            .partition_point(|entry| timestamp(entry) <= target)?
-        {
-            0 => Ok(TimestampOffset {
-                timestamp: -1,
-                offset: self.base_offset,
-            }),
-            n => self
-                .file
-                .readable_entry(n - 1)
-                .map(|entry| self.parse(&entry)),
-        }
+            .partition_point(|entry| timestamp(entry) <= target)?;
+        self.entry_before(after)
     }
 
     /// Appends an entry if its timestamp is greater than the last entry's.
@@ -119,12 +109,9 @@ impl TimeIndex {
     /// Removes the entries at or above `offset`.
     pub(super) fn truncate_to(&mut self, offset: i64) -> Result<(), StorageError> {
         let relative = offset - self.base_offset;
-        let below = |entry: &[u8; ENTRY_SIZE]| {
-            i64::from(i32::from_be_bytes(
-                entry[8..].try_into().expect("four bytes"),
-            )) < relative
-        };
-        let kept = self.file.partition_point(below)?;
+        let kept = self
+            .file
+            .partition_point(|entry| relative_offset(entry) < relative)?;
         self.last = None;
         self.file.truncate(kept)
     }
@@ -133,6 +120,12 @@ impl TimeIndex {
         self.last = None;
         self.file.reset()
     }
+}
+
+fn relative_offset(entry: &[u8; ENTRY_SIZE]) -> i64 {
+    i64::from(i32::from_be_bytes(
+        entry[8..].try_into().expect("four bytes"),
+    ))
 }
 
 fn timestamp(entry: &[u8; ENTRY_SIZE]) -> i64 {

@@ -2,8 +2,8 @@
 //! Here they are kept in the quarantine, so that an operator can restore them:
 //!
 //! ```text
-//!   t-0.<unique>-stray/cut/00000000000000000000.log   the batches from the cut on, in their segments
-//!   t-0.<unique>-stray/cut/offsets.json               written last; without it the log was not cut
+//!   t-0.<unique>-stray/cut/<base offset>.log   the batches from the cut on, in their segments
+//!   t-0.<unique>-stray/cut/offsets.json        written last; without it the log was not cut
 //! ```
 //!
 //! The segments are nested in a stray directory because Apache Kafka rejects other directory names

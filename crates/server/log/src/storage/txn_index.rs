@@ -31,8 +31,8 @@ impl AbortedTxn {
             self.last_offset,
             self.last_stable_offset,
         ];
-        for (place, field) in entry[2..].chunks_exact_mut(8).zip(fields) {
-            place.copy_from_slice(&field.to_be_bytes());
+        for (bytes, field) in entry[2..].chunks_exact_mut(8).zip(fields) {
+            bytes.copy_from_slice(&field.to_be_bytes());
         }
         entry
     }
@@ -95,14 +95,9 @@ impl TxnIndex {
     }
 
     pub(super) fn entries(&self) -> Result<Vec<AbortedTxn>, StorageError> {
-        Ok(self
-            .file
-            .bytes()?
-            .as_chunks()
-            .0
-            .iter()
-            .map(AbortedTxn::parse)
-            .collect())
+        let bytes = self.file.bytes()?;
+        let (entries, _) = bytes.as_chunks();
+        Ok(entries.iter().map(AbortedTxn::parse).collect())
     }
 
     /// Returns the number of transactions whose marker is below `offset`.
@@ -163,14 +158,13 @@ impl TxnIndex {
         for n in 0..self.file.len() {
             let version = self.file.entry(n).map(|entry| [entry[0], entry[1]])?;
             let txn = self.entry(n)?;
-            let begins_and_ends = txn.last_offset >= self.base_offset
-                && (0..txn.last_offset).contains(&txn.first_offset);
-            let is_stable =
+
+            let ends_in_segment = txn.last_offset >= self.base_offset;
+            let has_valid_start =
+                (last_stable_offset.max(0)..txn.last_offset).contains(&txn.first_offset);
+            let has_valid_stable_offset =
                 (last_stable_offset..=txn.last_offset + 1).contains(&txn.last_stable_offset);
-            if version != [0, 0]
-                || !begins_and_ends
-                || !is_stable
-                || txn.first_offset < last_stable_offset
+            if version != [0, 0] || !ends_in_segment || !has_valid_start || !has_valid_stable_offset
             {
                 return Ok(false);
             }

@@ -30,15 +30,12 @@ impl TxnIndexList {
         let content = fs::empty_if_unreadable(|| fs::read_if_exists(&dir.join(TXN_INDEX_LIST)))?
             .unwrap_or_default();
         let parse = |line: &str| {
-            line.split_once(' ')
-                .and_then(|(base, len)| Some((base.parse().ok()?, len.parse().ok()?)))
+            let (base, len) = line.split_once(' ')?;
+            Some((base.parse().ok()?, len.parse().ok()?))
         };
-        Ok(TxnIndexList(
-            String::from_utf8_lossy(&content)
-                .lines()
-                .filter_map(parse)
-                .collect(),
-        ))
+
+        let text = String::from_utf8_lossy(&content);
+        Ok(TxnIndexList(text.lines().filter_map(parse).collect()))
     }
 
     /// Returns whether the index of the segment at `base_offset` had more than `len` entries.
@@ -62,12 +59,15 @@ impl TxnIndexList {
         if lens == self.0 {
             return Ok(());
         }
+
         let text: String = lens
             .iter()
             .map(|(base_offset, len)| format!("{base_offset} {len}\n"))
             .collect();
-        ignore_disk_full(
-            fs::write(&dir.join(TXN_INDEX_LIST), text.as_bytes()).map(|()| self.0 = lens),
-        )
+        let written = fs::write(&dir.join(TXN_INDEX_LIST), text.as_bytes());
+        if written.is_ok() {
+            self.0 = lens;
+        }
+        ignore_disk_full(written)
     }
 }

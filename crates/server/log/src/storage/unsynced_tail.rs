@@ -58,6 +58,7 @@ impl UnsyncedTail {
         self.from
     }
 
+    /// Returns whether `path` is the current marker.
     pub(super) fn is_file(&self, path: &Path) -> bool {
         self.from.is_some() && parse_marker_offset(path) == self.from
     }
@@ -88,9 +89,8 @@ impl UnsyncedTail {
     /// Moves the mark to `offset`, durably.
     pub(super) fn set(&mut self, dir: &Path, offset: i64) -> Result<(), StorageError> {
         self.is_durable = false;
-        match self.from {
-            Some(from) if from == offset => {}
-            _ => self.move_to(dir, offset)?,
+        if self.from != Some(offset) {
+            self.move_to(dir, offset)?;
         }
         fs::sync_dir(dir)?;
         self.is_durable = true;
@@ -108,13 +108,9 @@ impl UnsyncedTail {
 
     fn move_to(&mut self, dir: &Path, offset: i64) -> Result<(), StorageError> {
         // An operator may have removed the file because it ends in `.deleted`.
-        match self
-            .from
-            .map(|from| marker_path(dir, from))
-            .filter(|old| fs::exists(old))
-        {
-            Some(old) => fs::rename_unsynced(&old, &marker_path(dir, offset))?,
-            None => fs::write(&marker_path(dir, offset), &[])?,
+        match self.from.map(|from| marker_path(dir, from)) {
+            Some(old) if fs::exists(&old) => fs::rename_unsynced(&old, &marker_path(dir, offset))?,
+            _ => fs::write(&marker_path(dir, offset), &[])?,
         }
         self.from = Some(offset);
         Ok(())

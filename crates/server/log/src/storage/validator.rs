@@ -280,8 +280,8 @@ impl Validator<'_> {
 
     fn times_are_in_bounds(&self, min_timestamp: i64, max_timestamp: i64) -> bool {
         self.config.message_timestamp_type == TimestampType::LogAppendTime
-            || self.is_near_now(min_timestamp) && self.is_near_now(max_timestamp)
-            || min_timestamp == NO_TIMESTAMP && max_timestamp == NO_TIMESTAMP
+            || (self.is_near_now(min_timestamp) && self.is_near_now(max_timestamp))
+            || (min_timestamp == NO_TIMESTAMP && max_timestamp == NO_TIMESTAMP)
     }
 
     /// The slow path of [`Validator::validate_records`], which reports each invalid record.
@@ -312,19 +312,8 @@ impl Validator<'_> {
         let mut has_invalid_timestamp = false;
         for (index, record) in (0..).zip(batch.summaries(limits)) {
             let record = record.map_err(|error| self.to_append_error(error))?;
-            if let Some(max) = max_body_bytes
-                .filter(|max| record_body_size(record.size_bytes) > max.get() as usize)
-            {
-                let size = record_body_size(record.size_bytes);
-                let message = format!(
-                    "Record {index} has {size} bytes after decompression, but \
-                     max.decompressed.message.bytes is {max}"
-                );
-                let error = RecordError {
-                    batch_index: index,
-                    message,
-                };
-                return Err(invalid_records(1, vec![error]));
+            if let Some(max) = max_body_bytes {
+                check_record_size(index, record.size_bytes, max)?;
             }
 
             let expected_offset = header.base_offset + i64::from(index);
@@ -474,6 +463,23 @@ struct RecordStats {
     max_timestamp: i64,
     /// Offsets increase by one from record to record.
     offsets_are_dense: bool,
+}
+
+/// Refuses the batch if its record `index` exceeds `max.decompressed.message.bytes`.
+fn check_record_size(index: i32, size_bytes: usize, max: NonZeroU32) -> Result<(), AppendError> {
+    let size = record_body_size(size_bytes);
+    if size <= max.get() as usize {
+        return Ok(());
+    }
+
+    let error = RecordError {
+        batch_index: index,
+        message: format!(
+            "Record {index} has {size} bytes after decompression, but \
+             max.decompressed.message.bytes is {max}"
+        ),
+    };
+    Err(invalid_records(1, vec![error]))
 }
 
 /// Returns the size of a record without its length field, which is a signed varint.

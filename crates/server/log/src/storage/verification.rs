@@ -34,6 +34,7 @@ pub(super) struct Verification {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Verifications {
     by_producer: HashMap<i64, Verification>,
+    /// The number of guards issued so far.
     guards: u64,
     /// The producers whose open transaction may be an orphan, until their next append.
     watched: HashSet<i64>,
@@ -78,12 +79,10 @@ impl Verifications {
 
     /// Returns whether this is the guard of the producer's verification.
     pub(super) fn matches(&self, producer_id: i64, guard: Option<VerificationGuard>) -> bool {
-        guard.is_some()
-            && self
-                .by_producer
-                .get(&producer_id)
-                .map(|verification| verification.guard)
-                == guard
+        guard.is_some_and(|guard| {
+            self.get(producer_id)
+                .is_some_and(|verification| verification.guard == guard)
+        })
     }
 
     /// Watches a producer until its next append. Returns whether it was being watched already.
@@ -103,7 +102,7 @@ impl Verifications {
             self.watched.remove(&producer_id);
         }
 
-        let is_for_the_next = |verification: &Verification| {
+        let is_for_next_txn = |verification: &Verification| {
             is_marker
                 && verification.supports_epoch_bump
                 && verification.producer_epoch == producer_epoch
@@ -111,7 +110,7 @@ impl Verifications {
         if self
             .by_producer
             .get(&producer_id)
-            .is_some_and(|verification| !is_for_the_next(verification))
+            .is_some_and(|verification| !is_for_next_txn(verification))
         {
             self.by_producer.remove(&producer_id);
         }
@@ -132,12 +131,22 @@ mod tests {
         let mut verifications = Verifications::default();
         let guard = verifications.begin(1, 0, 5, false, 0);
         assert_eq!(verifications.begin(1, 0, 3, false, 0), guard);
-        assert_eq!(verifications.get(1).map(|it| it.lowest_sequence), Some(3));
+        assert_eq!(
+            verifications
+                .get(1)
+                .map(|verification| verification.lowest_sequence),
+            Some(3)
+        );
         assert!(verifications.matches(1, Some(guard)));
         assert!(!verifications.matches(1, None) && !verifications.matches(2, Some(guard)));
         let next = verifications.begin(1, 1, 9, false, 0);
         assert!(next != guard, "a new epoch begins anew");
-        assert_eq!(verifications.get(1).map(|it| it.lowest_sequence), Some(9));
+        assert_eq!(
+            verifications
+                .get(1)
+                .map(|verification| verification.lowest_sequence),
+            Some(9)
+        );
     }
 
     #[test]

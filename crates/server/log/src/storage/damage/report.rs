@@ -74,9 +74,15 @@ fn find_report_bytes(fields: &TaggedFields) -> Option<&Bytes> {
 
 impl DamageReport {
     pub fn to_fields(&self) -> TaggedFields {
-        let range = |it: &DamagedRange| json!({ "partition": it.partition, "description": it.description, "advice": it.advice });
+        let range_to_json = |range: &DamagedRange| {
+            json!({
+                "partition": range.partition,
+                "description": range.description,
+                "advice": range.advice,
+            })
+        };
         let report = json!({
-            "damaged": self.damaged.iter().map(range).collect::<Vec<_>>(),
+            "damaged": self.damaged.iter().map(range_to_json).collect::<Vec<_>>(),
             "found": self.found,
             "latest": self.latest,
             "repaired": self.repaired,
@@ -93,22 +99,22 @@ impl DamageReport {
     /// Parses the report from a response. Returns `None` if the broker sent no report.
     pub fn from_fields(fields: &TaggedFields) -> Option<DamageReport> {
         let report: Value = serde_json::from_slice(find_report_bytes(fields)?).ok()?;
-        let text = |of: &Value, name| of.get(name)?.as_str().map(str::to_owned);
-        let range = |it: &Value| {
+        let text = |object: &Value, name| object.get(name)?.as_str().map(str::to_owned);
+        let parse_range = |range: &Value| {
             Some(DamagedRange {
-                partition: text(it, "partition")?,
-                description: text(it, "description")?,
-                advice: text(it, "advice"),
+                partition: text(range, "partition")?,
+                description: text(range, "description")?,
+                advice: text(range, "advice"),
             })
         };
-
         let count = |name| report.get(name)?.as_u64();
+
         Some(DamageReport {
             damaged: report
                 .get("damaged")?
                 .as_array()?
                 .iter()
-                .map(range)
+                .map(parse_range)
                 .collect::<Option<_>>()?,
             found: count("found")?,
             latest: text(&report, "latest"),

@@ -50,7 +50,8 @@ impl SpaceBudget {
         is_full: bool,
         space: impl FnOnce() -> Option<(u64, u64)>,
     ) -> bool {
-        if self.0.fetch_sub(bytes.cast_signed(), Ordering::Relaxed) > bytes.cast_signed() {
+        let budget = self.0.fetch_sub(bytes.cast_signed(), Ordering::Relaxed);
+        if budget > bytes.cast_signed() {
             return true;
         }
 
@@ -60,22 +61,18 @@ impl SpaceBudget {
             .unwrap_or((0, u64::MAX));
         let reserved = reserved_bytes(total);
         let left = free.saturating_sub(bytes);
-        let floor = if is_full && !has_room((total, free)) {
+        let min_free = if is_full && !has_room((total, free)) {
             u64::MAX
         } else {
             reserved
         };
 
         // Other writers may share the disk, so only a part of its space is taken for granted.
-        self.0.store(
-            MAX_UNCHECKED_BYTES
-                .min(left.saturating_sub(floor) / 4)
-                .cast_signed(),
-            Ordering::Relaxed,
-        );
+        let new_budget = MAX_UNCHECKED_BYTES.min(left.saturating_sub(min_free) / 4);
+        self.0.store(new_budget.cast_signed(), Ordering::Relaxed);
 
         // Consumers need the internal topics to go on reading.
-        left >= floor
+        left >= min_free
             || (topic.starts_with("__") && left >= reserved / 2)
             || topic == CLUSTER_METADATA
     }

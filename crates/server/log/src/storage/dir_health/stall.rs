@@ -34,7 +34,8 @@ impl AtomicStall {
         if is_stalled && !self.get() {
             STALLED_DIR_COUNT.fetch_add(1, Ordering::AcqRel);
         }
-        if self.0.swap(is_stalled, Ordering::AcqRel) && !is_stalled {
+        let was_stalled = self.0.swap(is_stalled, Ordering::AcqRel);
+        if was_stalled && !is_stalled {
             STALLED_DIR_COUNT.fetch_sub(1, Ordering::AcqRel);
             STALL_ENDED.notify_waiters();
         }

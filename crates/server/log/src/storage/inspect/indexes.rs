@@ -36,22 +36,30 @@ impl<const SIZE: usize> EntryReader<SIZE> {
 
     /// Returns entry `n`, or zeroes if the file has become shorter.
     fn entry(&mut self, n: u64) -> Result<[u8; SIZE], StorageError> {
-        let held = (self.buffer.len() / SIZE) as u64;
-        if n < self.first || n >= self.first + held {
-            let left =
-                usize::try_from(self.size.saturating_sub(n * SIZE as u64)).unwrap_or(usize::MAX);
-            self.buffer.resize((SIZE * 1024).min(left).max(SIZE), 0);
-            let read = fs::read_at(&self.file, &self.path, &mut self.buffer, n * SIZE as u64)?;
-            self.buffer.truncate((read - read % SIZE).max(SIZE));
-            if read < SIZE {
-                self.buffer.fill(0);
-            }
-            self.first = n;
+        let buffered = self.first..self.first + (self.buffer.len() / SIZE) as u64;
+        if !buffered.contains(&n) {
+            self.fill_buffer(n)?;
         }
+
         let at = (n - self.first) as usize * SIZE;
         Ok(self.buffer[at..at + SIZE]
             .try_into()
             .expect("a whole entry"))
+    }
+
+    /// Reads up to 1024 entries from entry `first` on. The buffer always gets at least one.
+    fn fill_buffer(&mut self, first: u64) -> Result<(), StorageError> {
+        let position = first * SIZE as u64;
+        let left = usize::try_from(self.size.saturating_sub(position)).unwrap_or(usize::MAX);
+        self.buffer.resize(left.clamp(SIZE, SIZE * 1024), 0);
+
+        let read = fs::read_at(&self.file, &self.path, &mut self.buffer, position)?;
+        self.buffer.truncate((read - read % SIZE).max(SIZE));
+        if read < SIZE {
+            self.buffer.fill(0);
+        }
+        self.first = first;
+        Ok(())
     }
 
     fn trim_padding(&mut self) -> Result<(), StorageError> {
@@ -153,6 +161,7 @@ impl<E: IndexEntry<SIZE>, const SIZE: usize> IndexFile<E, SIZE> {
             E::check(&self.entry(0)?, &self.entry(last)?, self.base_offset, &path)
                 .map_err(InspectError::Corrupt)?;
         }
+
         let size = self.entries.size;
         if size.is_multiple_of(SIZE as u64) {
             return Ok(());
@@ -206,10 +215,10 @@ impl OffsetIndexFile {
     /// none.
     pub fn lookup(&mut self, offset: i64) -> Result<OffsetPosition, StorageError> {
         let base = self.base_offset;
-        match self
+        let after = self
             .entries
-            .partition_point(|entry| base.wrapping_add(i64::from(i32_at(entry, 0))) <= offset)?
-        {
+            .partition_point(|entry| OffsetPosition::parse(entry, base).offset <= offset)?;
+        match after {
             0 => Ok(OffsetPosition {
                 offset: base,
                 position: 0,

@@ -18,6 +18,7 @@ pub(in crate::storage) struct ProducerAppend {
     pub(super) known_last_sequence: i32,
     pub(super) known_has_batches: bool,
     pub(super) updated: ProducerEntry,
+    /// The first offsets of the transactions that this append begins.
     pub(super) started: Vec<i64>,
     /// The transaction.version for checking markers; 0 is the most permissive one.
     pub(super) transaction_version: i16,
@@ -177,34 +178,34 @@ impl ProducerAppend {
         batch: &ProducerBatch,
         tp: &TopicPartition,
     ) -> Result<(), AppendError> {
-        let first = batch.base_sequence;
+        let first_sequence = batch.base_sequence;
         let epoch = batch.producer_epoch;
         let current_epoch = self.updated.producer_epoch;
 
         if let Some(verification) = &self.verification {
-            if verification.supports_epoch_bump && first != 0 && !self.known_has_batches {
+            if verification.supports_epoch_bump && first_sequence != 0 && !self.known_has_batches {
                 return Err(AppendError::OutOfOrderSequence(format!(
                     "Invalid sequence number for producer {} at offset {} in partition {tp}: \
-                     {first} (incoming seq. number). Expected sequence 0 for transactions v2 \
-                     idempotent producer with no existing state.",
+                     {first_sequence} (incoming seq. number). Expected sequence 0 for transactions \
+                     v2 idempotent producer with no existing state.",
                     self.producer_id, batch.base_offset
                 )));
             }
 
-            if first > verification.lowest_sequence {
+            if first_sequence > verification.lowest_sequence {
                 return Err(AppendError::OutOfOrderSequence(format!(
                     "Out of order sequence number for producer {} at offset {} in partition {tp}: \
-                     {first} (incoming seq. number), {} (earliest seen sequence)",
+                     {first_sequence} (incoming seq. number), {} (earliest seen sequence)",
                     self.producer_id, batch.base_offset, verification.lowest_sequence
                 )));
             }
         }
 
         if epoch != current_epoch {
-            if first != 0 && current_epoch != -1 {
+            if first_sequence != 0 && current_epoch != -1 {
                 return Err(AppendError::OutOfOrderSequence(format!(
                     "Invalid sequence number for new epoch of producer {} at offset {} in \
-                     partition {tp}: {epoch} (request epoch), {first} (seq. number), \
+                     partition {tp}: {epoch} (request epoch), {first_sequence} (seq. number), \
                      {current_epoch} (current producer epoch)",
                     self.producer_id, batch.base_offset
                 )));
@@ -212,15 +213,15 @@ impl ProducerAppend {
             return Ok(());
         }
 
-        let last = if !self.updated.batches.is_empty() {
+        let last_sequence = if !self.updated.batches.is_empty() {
             self.updated.last_sequence()
         } else if epoch == self.known_epoch {
             self.known_last_sequence
         } else {
             -1
         };
-
-        let follows = i64::from(first) == i64::from(last) + 1 || (first == 0 && last == i32::MAX);
+        let follows = i64::from(first_sequence) == i64::from(last_sequence) + 1
+            || (first_sequence == 0 && last_sequence == i32::MAX);
 
         // If the epoch is unknown, because all records of the producer were deleted, the producer
         // may continue with any sequence number.
@@ -229,8 +230,9 @@ impl ProducerAppend {
         }
 
         Err(AppendError::OutOfOrderSequence(format!(
-            "Out of order sequence number for producer {} at offset {} in partition {tp}: {first} \
-             (incoming seq. number), {last} (current end sequence number)",
+            "Out of order sequence number for producer {} at offset {} in partition {tp}: \
+             {first_sequence} (incoming seq. number), {last_sequence} (current end sequence \
+             number)",
             self.producer_id, batch.base_offset
         )))
     }

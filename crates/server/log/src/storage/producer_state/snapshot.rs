@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{BatchMetadata, ProducerEntry};
 
 const SNAPSHOT_VERSION: i16 = 1;
+/// The CRC follows the version, and covers everything after itself.
+const CRC_FIELD: std::ops::Range<usize> = 2..6;
 const SNAPSHOT_HEADER_BYTES: usize = 10;
 const SNAPSHOT_ENTRY_BYTES: usize = 46;
 
@@ -14,6 +16,7 @@ pub(super) fn snapshot_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8
     bytes.extend_from_slice(&SNAPSHOT_VERSION.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
     bytes.extend_from_slice(&(producers.len() as i32).to_be_bytes());
+
     for (producer_id, entry) in producers {
         let last = entry.batches.back();
         bytes.extend_from_slice(&producer_id.to_be_bytes());
@@ -25,8 +28,9 @@ pub(super) fn snapshot_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8
         bytes.extend_from_slice(&entry.coordinator_epoch.to_be_bytes());
         bytes.extend_from_slice(&entry.current_txn_first_offset.unwrap_or(-1).to_be_bytes());
     }
-    let crc = crc32c::crc32c(&bytes[6..]);
-    bytes[2..6].copy_from_slice(&crc.to_be_bytes());
+
+    let crc = crc32c::crc32c(&bytes[CRC_FIELD.end..]);
+    bytes[CRC_FIELD].copy_from_slice(&crc.to_be_bytes());
     bytes
 }
 
@@ -70,7 +74,7 @@ pub(super) fn parse_snapshot(bytes: &[u8]) -> Result<Vec<(i64, ProducerEntry)>, 
         .checked_mul(SNAPSHOT_ENTRY_BYTES)
         .filter(|size| *size <= rest.len())
         .ok_or(SnapshotProblem::Truncated)?;
-    let computed = crc32c::crc32c(&bytes[6..]);
+    let computed = crc32c::crc32c(&bytes[CRC_FIELD.end..]);
     if stored != computed {
         return Err(SnapshotProblem::Crc { stored, computed });
     }

@@ -181,7 +181,8 @@ fn a_snapshot_has_kafkas_bytes() {
     entry.last_timestamp = 0x0000_01a2_05c0_2cf0;
     entry.coordinator_epoch = 0;
     let bytes = snapshot_bytes(&BTreeMap::from([(1000, entry.clone())]));
-    let expected = "00011957e6770000000100000000000003e80002ffffffffffffffffffffffff00000000000001a205c02cf000000000ffffffffffffffff";
+    let expected = "00011957e6770000000100000000000003e80002ffffffffffffffffffffffff\
+                    00000000000001a205c02cf000000000ffffffffffffffff";
     assert_eq!(
         bytes.iter().map(|b| format!("{b:02x}")).collect::<String>(),
         expected

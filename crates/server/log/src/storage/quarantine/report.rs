@@ -4,7 +4,7 @@
 //! | Request | Its field | The response's field |
 //! |---|---|---|
 //! | DescribeLogDirs | `null` | the entries |
-//! | AlterReplicaLogDirs | the paths of the entries to delete | an error for each that was not deleted |
+//! | AlterReplicaLogDirs | the paths of the entries to delete | an error for each that stays |
 
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 pub use serde_json::Value;
@@ -20,14 +20,11 @@ pub fn add_field(fields: &mut TaggedFields, value: &Value) {
 }
 
 pub fn field(fields: &TaggedFields) -> Option<Value> {
-    serde_json::from_slice(
-        &fields
-            .as_slice()
-            .iter()
-            .find(|field| field.tag == QUARANTINE_TAG)?
-            .data,
-    )
-    .ok()
+    let field = fields
+        .as_slice()
+        .iter()
+        .find(|field| field.tag == QUARANTINE_TAG)?;
+    serde_json::from_slice(&field.data).ok()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,36 +43,31 @@ pub struct ReportedEntry {
 
 impl ReportedEntry {
     pub fn to_json(&self) -> Value {
-        let ReportedEntry {
-            path,
-            topic,
-            partition,
-            kind,
-            bytes,
-            expires_at_ms,
-            note,
-        } = self;
-        json!({"path": path, "topic": topic, "partition": partition, "kind": kind, "bytes": bytes, "expiresAtMs": expires_at_ms, "note": note})
+        json!({
+            "path": self.path,
+            "topic": self.topic,
+            "partition": self.partition,
+            "kind": self.kind,
+            "bytes": self.bytes,
+            "expiresAtMs": self.expires_at_ms,
+            "note": self.note,
+        })
     }
 
     /// Parses the entries in a response. Returns `None` if the broker sent no list.
     pub fn from_fields(fields: &TaggedFields) -> Option<Vec<ReportedEntry>> {
-        let entry = |it: &Value| {
-            let [path, topic, kind, note] =
-                ["path", "topic", "kind", "note"].map(|name| it[name].as_str().map(str::to_owned));
-            let partition = it["partition"].as_i64()?;
-            let bytes = it["bytes"].as_u64()?;
-            let expires_at_ms = it["expiresAtMs"].as_i64();
+        let parse = |json: &Value| {
+            let text = |name: &str| json[name].as_str().map(str::to_owned);
             Some(ReportedEntry {
-                path: path?,
-                topic: topic?,
-                partition,
-                kind: kind?,
-                bytes,
-                expires_at_ms,
-                note: note?,
+                path: text("path")?,
+                topic: text("topic")?,
+                partition: json["partition"].as_i64()?,
+                kind: text("kind")?,
+                bytes: json["bytes"].as_u64()?,
+                expires_at_ms: json["expiresAtMs"].as_i64(),
+                note: text("note")?,
             })
         };
-        field(fields)?.as_array()?.iter().map(entry).collect()
+        field(fields)?.as_array()?.iter().map(parse).collect()
     }
 }
