@@ -15,7 +15,6 @@ use ottla_data_plane::context::Node;
 use ottla_log::metadata::config::{self, ConfigError, ConfigType, DefaultValue};
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use ottla_server_common::request_context::{ListenerKind, RequestContext};
-use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation::{AlterConfigs, ClusterAction};
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -141,46 +140,51 @@ fn authorize(
     listener: ListenerKind,
     alteration: &Alteration<'_>,
 ) -> Result<(), ResourceResult> {
-    let is_of_loggers = alteration.resource_type == ConfigResourceType::BrokerLogger.code();
+    let is_for_loggers = alteration.resource_type == ConfigResourceType::BrokerLogger.code();
     let allowed = match listener {
-        ListenerKind::Controller if is_of_loggers => access.check(ClusterAction, Resource::CLUSTER),
+        ListenerKind::Controller if is_for_loggers => {
+            access.check(ClusterAction, Resource::CLUSTER)
+        }
         _ => access.check_configs(
             AlterConfigs,
             alteration.resource_type,
             alteration.resource_name,
         ),
     };
-    allowed.map_err(|error| (error, (!is_of_loggers).then(|| error.message().to_owned())))
+    allowed.map_err(|error| (error, (!is_for_loggers).then(|| error.message().to_owned())))
 }
 
 /// Returns the local result for each alteration, or `None` if the controller must handle it.
 fn preprocess(
     config: &DynamicConfig,
-    via: RequestRoute<'_>,
+    route: RequestRoute<'_>,
     alterations: &[Alteration<'_>],
     authorize: Authorize<'_>,
 ) -> Vec<Option<ResourceResult>> {
     let mut seen = BTreeSet::new();
-    let repeated: BTreeSet<_> = alterations
-        .iter()
-        .map(|alteration| (alteration.resource_type, alteration.resource_name))
-        .filter(|resource| !seen.insert(*resource))
-        .collect_set();
-    let verdict = |alteration: &Alteration<'_>| {
+    let mut repeated = BTreeSet::new();
+    for alteration in alterations {
+        let resource = (alteration.resource_type, alteration.resource_name);
+        if !seen.insert(resource) {
+            repeated.insert(resource);
+        }
+    }
+
+    let local_result = |alteration: &Alteration<'_>| {
         if repeated.contains(&(alteration.resource_type, alteration.resource_name)) {
-            return Some((
-                ErrorCode::InvalidRequest,
-                Some("Each resource must appear at most once.".to_owned()),
+            return Some(invalid_request(
+                "Each resource must appear at most once.".to_owned(),
             ));
         }
-        check(config, via, alteration, authorize).unwrap_or_else(Some)
+        check(config, route, alteration, authorize).unwrap_or_else(Some)
     };
-    alterations.iter().map(verdict).collect()
+    alterations.iter().map(local_result).collect()
 }
 
+/// Validates and authorizes one alteration. Returns `None` if the controller must handle it.
 fn check(
     config: &DynamicConfig,
-    via: RequestRoute<'_>,
+    route: RequestRoute<'_>,
     alteration: &Alteration<'_>,
     authorize: Authorize<'_>,
 ) -> Result<Option<ResourceResult>, ResourceResult> {
@@ -202,7 +206,6 @@ fn check(
         .filter(is_null)
         .map(|change| change.name)
         .collect();
-
     if !nulls.is_empty() {
         return Err(invalid_request(format!(
             "Null value not supported for : {}",
@@ -213,31 +216,10 @@ fn check(
     authorize(alteration)?;
     match ConfigResourceType::from_code(alteration.resource_type) {
         Some(ConfigResourceType::Broker) => {
-            match via {
+            match route {
                 RequestRoute::Broker => validate_broker_change(config, alteration)?,
                 RequestRoute::Controller(image) => {
-                    only_removes_cordoned_directories(image, alteration)?;
-                    let is_elsewhere = alteration
-                        .resource_name
-                        .parse()
-                        .is_ok_and(|id: i32| id != config.static_config().node_id);
-
-                    if is_elsewhere {
-                        for Change { name, value, .. } in alteration
-                            .changes
-                            .iter()
-                            .filter(|change| change.operation != DELETE)
-                        {
-                            references::check_numeric_reference(
-                                name,
-                                value.unwrap_or_default(),
-                                config.static_config(),
-                            )
-                            .map_err(|error| invalid_request(error.to_string()))?;
-                        }
-                    } else {
-                        validate_broker_change(config, alteration)?;
-                    }
+                    validate_on_controller(config, image, alteration)?
                 }
                 RequestRoute::OtherBroker => {}
             }
@@ -258,6 +240,32 @@ fn check(
             alteration.resource_type
         ))),
     }
+}
+
+/// Validates a broker config change that a client has sent directly to this controller.
+fn validate_on_controller(
+    config: &DynamicConfig,
+    image: &MetadataImage,
+    alteration: &Alteration<'_>,
+) -> Result<(), ResourceResult> {
+    only_removes_cordoned_directories(image, alteration)?;
+    let own = config.static_config();
+    let is_other_node = alteration
+        .resource_name
+        .parse()
+        .is_ok_and(|id: i32| id != own.node_id);
+    if !is_other_node {
+        return validate_broker_change(config, alteration);
+    }
+
+    // This node cannot try another node's values.
+    for change in &alteration.changes {
+        if change.operation != DELETE {
+            references::check_numeric_reference(change.name, change.value.unwrap_or_default(), own)
+                .map_err(|error| invalid_request(error.to_string()))?;
+        }
+    }
+    Ok(())
 }
 
 fn invalid_request(text: String) -> ResourceResult {
@@ -466,14 +474,12 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Res
 /// Applies log level changes, which the caller must have validated.
 fn alter_loggers(alteration: &Alteration<'_>) {
     for change in &alteration.changes {
-        loggers::set_level(
-            change.name,
-            if change.operation == SET {
-                change.value
-            } else {
-                None
-            },
-        );
+        let level = if change.operation == SET {
+            change.value
+        } else {
+            None
+        };
+        loggers::set_level(change.name, level);
     }
 }
 
@@ -707,7 +713,7 @@ mod tests {
         ));
         let mut image = MetadataImage::default();
 
-        let verdict = |via: RequestRoute<'_>, operation: i8, value: &str| {
+        let verdict = |route: RequestRoute<'_>, operation: i8, value: &str| {
             let changes = vec![Change {
                 name: "cordoned.log.dirs",
                 operation,
@@ -719,7 +725,7 @@ mod tests {
                 replaces_all: false,
                 changes,
             };
-            preprocess(&config, via, &[alteration], &|_| Ok(()))
+            preprocess(&config, route, &[alteration], &|_| Ok(()))
                 .remove(0)
                 .map(|(code, _)| code)
         };

@@ -29,14 +29,12 @@ pub(crate) async fn run(node: Arc<Node>, registration: ControllerRegistrationReq
     }
 }
 
-async fn keep_registered(
-    Node {
+async fn keep_registered(node: &Node, registration: ControllerRegistrationRequest) {
+    let Node {
         controller,
         metadata,
         ..
-    }: &Node,
-    registration: ControllerRegistrationRequest,
-) {
+    } = node;
     let id = registration.controller_id;
     let mut pause = INITIAL_BACKOFF;
     let mut was_registered = false;
@@ -45,7 +43,7 @@ async fn keep_registered(
             .wait_for(|image| needs_registration(image, &registration))
             .await;
         // Without a pause, two processes would replace each other as fast as the quorum commits.
-        if std::mem::take(&mut was_registered) && image.cluster.controllers.contains_key(&id) {
+        if was_registered && image.cluster.controllers.contains_key(&id) {
             warn!(
                 "another process has registered as controller {id}; two nodes must not have the \
                  same node.id, so stop the wrong one now"
@@ -56,18 +54,15 @@ async fn keep_registered(
         let response = controller.register_controller(registration.clone()).await;
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
+            was_registered = false;
             warn!("this controller is not registered yet: {}", code.name());
             sleep(pause).await;
             pause = (2 * pause).min(MAX_BACKOFF);
         } else {
             info!("registered as controller {id}");
             // Time out, because a registration that is removed at once never appears in an image.
-            was_registered = timeout(
-                MAX_BACKOFF,
-                metadata.wait_for(|image| !needs_registration(image, &registration)),
-            )
-            .await
-            .is_ok();
+            let published = metadata.wait_for(|image| !needs_registration(image, &registration));
+            was_registered = timeout(MAX_BACKOFF, published).await.is_ok();
             pause = INITIAL_BACKOFF;
         }
     }

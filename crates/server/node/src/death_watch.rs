@@ -53,14 +53,14 @@ type BrokerIdAndEpoch = (i32, i64);
 struct WatchedBroker {
     /// The listener that has accepted a connection; `None` while the broker is not watched.
     address: Option<Address>,
-    is_probed: bool,
+    is_probe_running: bool,
     next_probe: Instant,
     pause: Duration,
     has_warned: bool,
 }
 
 impl WatchedBroker {
-    fn hurry(&mut self) {
+    fn probe_soon(&mut self) {
         self.next_probe = Instant::now();
         self.pause = INITIAL_BACKOFF;
     }
@@ -99,7 +99,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         epoch: -1,
         address: None,
     };
-    let mut watch = BrokerMonitor {
+    let mut monitor = BrokerMonitor {
         node: Arc::clone(&node),
         leader: unknown,
         predecessor: None,
@@ -108,11 +108,11 @@ pub(crate) async fn run(node: Arc<Node>) {
     };
 
     loop {
-        watch.follow_leader(&leader.borrow_and_update());
+        monitor.follow_leader(&leader.borrow_and_update());
         let image = Arc::clone(&images.borrow_and_update());
-        watch.follow_brokers(&image);
+        monitor.follow_brokers(&image);
 
-        let next_probe = watch.probe(&image);
+        let next_probe = monitor.probe(&image);
         let next = async {
             match next_probe {
                 Some(at) => sleep_until(at).await,
@@ -123,10 +123,16 @@ pub(crate) async fn run(node: Arc<Node>) {
             biased;
             _ = shutdown.wait_for(is_stopping) => return,
             () = node.heartbeat_connections.ended() => {
-                watch.brokers.values_mut().filter(|watched| watched.address.is_some()).for_each(WatchedBroker::hurry);
+                for watched in monitor.brokers.values_mut() {
+                    if watched.address.is_some() {
+                        watched.probe_soon();
+                    }
+                }
             }
             Ok(()) = leader.changed() => {}
-            Some(Ok((process, probed))) = watch.probes.join_next() => watch.note(process, probed),
+            Some(Ok((process, probed))) = monitor.probes.join_next() => {
+                monitor.on_probe_result(process, probed);
+            }
             Ok(()) = images.changed() => {}
             () = next => {}
         }
@@ -147,12 +153,15 @@ impl BrokerMonitor {
             self.predecessor = Some(last).filter(|last| last.id != self.node.node_id());
         }
         self.node.heartbeat_connections.remove_closed();
+
         if self.is_active() {
             // Earlier probe results may be stale, because the network may have changed.
             let predecessor = self.predecessor.as_ref().map(|leader| leader.id);
             for (&(id, _), watched) in &mut self.brokers {
-                watched.address.take_if(|_| Some(id) != predecessor);
-                watched.hurry();
+                if Some(id) != predecessor {
+                    watched.address = None;
+                }
+                watched.probe_soon();
             }
         }
     }
@@ -173,7 +182,7 @@ impl BrokerMonitor {
         {
             let new = || WatchedBroker {
                 address: None,
-                is_probed: false,
+                is_probe_running: false,
                 next_probe: Instant::now(),
                 pause: INITIAL_BACKOFF,
                 has_warned: false,
@@ -187,6 +196,7 @@ impl BrokerMonitor {
     /// Starts the probes that are due, and returns the time of the next probe.
     fn probe(&mut self, image: &MetadataImage) -> Option<Instant> {
         let connections = &self.node.heartbeat_connections;
+        // The controller address of a broker on the previous leader, until it sends a heartbeat.
         let predecessor = |id: i32| {
             self.predecessor
                 .as_ref()
@@ -200,7 +210,7 @@ impl BrokerMonitor {
         for (&process, watched) in self
             .brokers
             .iter()
-            .filter(|(_, watched)| !watched.is_probed)
+            .filter(|(_, watched)| !watched.is_probe_running)
         {
             let (id, _) = process;
             let is_suspect =
@@ -221,18 +231,18 @@ impl BrokerMonitor {
                     .map(|broker| addresses(&self.node, broker))
                     .unwrap_or_default();
                 self.probes.spawn(async move {
-                    (
-                        process,
-                        ProbeResult::Reached(first_reachable_address(addresses).await),
-                    )
+                    let reached = first_reachable_address(addresses).await;
+                    (process, ProbeResult::Reached(reached))
                 });
                 continue;
             };
 
-            let ports = [address]
-                .into_iter()
-                .chain(predecessor(id).filter(|_| !connections.is_lost(id)))
-                .collect();
+            let mut ports = vec![address];
+            if let Some(controller) = predecessor(id)
+                && !connections.is_lost(id)
+            {
+                ports.push(controller);
+            }
             let living = self
                 .brokers
                 .iter()
@@ -241,32 +251,29 @@ impl BrokerMonitor {
                 .filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?)))
                 .take(REFERENCE_BROKERS)
                 .collect();
-            let node = Arc::clone(&self.node);
 
+            let node = Arc::clone(&self.node);
             self.probes.spawn(async move {
-                (
-                    process,
-                    ProbeResult::Examined {
-                        has_ended: end_session_if_dead(&node, process, ports, references).await,
-                    },
-                )
+                let has_ended = end_session_if_dead(&node, process, ports, references).await;
+                (process, ProbeResult::Examined { has_ended })
             });
         }
 
-        self.brokers
-            .iter_mut()
-            .filter(|(process, _)| begun.contains(process))
-            .for_each(|(_, watched)| watched.is_probed = true);
+        for (process, watched) in &mut self.brokers {
+            if begun.contains(process) {
+                watched.is_probe_running = true;
+            }
+        }
         next
     }
 
-    fn note(&mut self, process: BrokerIdAndEpoch, probed: ProbeResult) {
+    fn on_probe_result(&mut self, process: BrokerIdAndEpoch, probed: ProbeResult) {
         let Some(watched) = self.brokers.get_mut(&process) else {
             return;
         };
 
         let (id, _) = process;
-        watched.is_probed = false;
+        watched.is_probe_running = false;
         watched.next_probe = Instant::now() + watched.pause;
 
         match probed {
@@ -277,9 +284,8 @@ impl BrokerMonitor {
             }
             ProbeResult::Reached(None) => {
                 watched.pause = (2 * watched.pause).min(MAX_UNREACHABLE_BACKOFF);
-                if watched.pause >= WARN_AT_BACKOFF
-                    && !std::mem::replace(&mut watched.has_warned, true)
-                {
+                if watched.pause >= WARN_AT_BACKOFF && !watched.has_warned {
+                    watched.has_warned = true;
                     warn!(
                         "this controller cannot connect to broker {id}, so it would notice its \
                          death only after broker.session.timeout.ms; let it reach the broker's \
@@ -289,8 +295,9 @@ impl BrokerMonitor {
             }
             ProbeResult::Reached(address) => {
                 watched.address = address;
-                watched.hurry();
-                if std::mem::take(&mut watched.has_warned) {
+                watched.probe_soon();
+                if watched.has_warned {
+                    watched.has_warned = false;
                     info!(
                         "this controller can connect to broker {id} now, and would notice its \
                          death at once"
@@ -340,31 +347,27 @@ async fn end_session_if_dead(
         }
     }
 
-    let mut is_network = false;
+    let mut is_network_fault = false;
     for (id, address) in &references {
         // A reference broker may have died together with the suspected one.
         if node.heartbeat_connections.has(*id) {
-            is_network = connect(address, REFERENCE_TIMEOUT).await == ConnectResult::Refuses;
-            if !is_network {
+            is_network_fault = connect(address, REFERENCE_TIMEOUT).await == ConnectResult::Refuses;
+            if !is_network_fault {
                 break;
             }
         }
     }
 
-    if is_network || node.heartbeat_connections.has(broker_id) {
+    if is_network_fault || node.heartbeat_connections.has(broker_id) {
         return false;
     }
 
     // This call may wait until a newly elected quorum leader becomes the active controller.
-    if node
-        .controller
-        .end_session(EndedBroker {
-            broker_id,
-            broker_epoch: Some(broker_epoch),
-        })
-        .await
-        == ErrorCode::None
-    {
+    let broker = EndedBroker {
+        broker_id,
+        broker_epoch: Some(broker_epoch),
+    };
+    if node.controller.end_session(broker).await == ErrorCode::None {
         info!("the process of broker {broker_id} has ended: nobody listens on its port any more");
         return true;
     }

@@ -71,11 +71,11 @@ where
 
 /// Removes expired tokens regularly while this node is the active controller.
 pub(super) async fn remove_expired(node: Arc<Node>) {
-    let interval = Duration::from_millis(
-        node.config()
-            .long("delegation.token.expiry.check.interval.ms")
-            .unsigned_abs(),
-    );
+    let interval_ms = node
+        .config()
+        .long("delegation.token.expiry.check.interval.ms");
+    let interval = Duration::from_millis(interval_ms.unsigned_abs());
+
     let mut shutdown = node.shutdown_signal();
     while tokio::time::timeout(interval, shutdown.wait_for(is_stopping))
         .await

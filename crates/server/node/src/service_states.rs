@@ -43,9 +43,11 @@ pub(crate) fn set_failed(name: &str, failed: &[String]) {
         let changed = services
             .iter_mut()
             .find(|service| service.name == name && service.failed != failed);
-        changed
-            .map(|service| service.failed = failed.to_vec())
-            .is_some()
+        let Some(service) = changed else {
+            return false;
+        };
+        service.failed = failed.to_vec();
+        true
     });
 }
 
@@ -63,7 +65,9 @@ pub(crate) fn record_exit(name: &str, now_ms: i64, cause: String, has_run: bool)
     update(name, |service| {
         service.state = State::Restarting;
         service.last_end = Some((now_ms, cause));
-        service.ends += u64::from(has_run);
+        if has_run {
+            service.ends += 1;
+        }
     });
 }
 
@@ -89,11 +93,11 @@ pub(crate) fn metrics(out: &mut Exposition) {
     out.gauge(
         "ottla_service_up",
         "1 if the process of a service is ready and answers.",
-        each(|it| f64::from(it.state == State::Running)),
+        each(|service| f64::from(service.state == State::Running)),
     );
     out.counter(
         "ottla_service_restarts",
         "How often the process of a service has ended.",
-        each(|it| it.ends as f64),
+        each(|service| service.ends as f64),
     );
 }

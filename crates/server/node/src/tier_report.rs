@@ -28,28 +28,27 @@ pub(crate) fn broker_report(
     };
 
     let status = tiering.status();
-    let wanted = status
-        .partitions
-        .iter()
-        .filter(|it| is_wanted(&it.topic_partition));
-    let partitions = wanted.map(|it| (it.topic_partition.clone(), partition_report(broker, it)));
-    let mut partitions: Vec<_> = partitions
-        .filter(|(_, report)| *report != PartitionReport::default())
-        .collect();
-    partitions.shared_sort_by(|a, b| a.0.cmp(&b.0));
+    let mut partitions = Vec::new();
+    for partition in &status.partitions {
+        if is_wanted(&partition.topic_partition) {
+            let report = partition_report(broker, partition);
+            if report != PartitionReport::default() {
+                partitions.push((partition.topic_partition.clone(), report));
+            }
+        }
+    }
+    partitions.shared_sort_by(|(a, _), (b, _)| a.cmp(b));
 
     let mut unrestorable = BTreeMap::new();
     if let Some(backups) = BackupLoop::from_broker(broker) {
-        for partition in broker
-            .replicas
-            .partitions()
-            .iter()
-            .filter(|it| !it.is_stalled() && is_wanted(it.topic_partition()))
-        {
-            unrestorable.extend(
-                why_unrestorable(broker, &backups, partition)
-                    .map(|reason| (partition.topic_partition().topic.clone(), reason)),
-            );
+        for partition in &broker.replicas.partitions() {
+            let name = partition.topic_partition();
+            if !partition.is_stalled()
+                && is_wanted(name)
+                && let Some(reason) = why_unrestorable(broker, &backups, partition)
+            {
+                unrestorable.insert(name.topic.clone(), reason);
+            }
         }
     }
 
@@ -126,7 +125,7 @@ pub(crate) fn partition_report(broker: &Broker, status: &PartitionStatus) -> Par
             .replicas
             .drain(name)
             .filter(|_| status.is_leader)
-            .and_then(|it| it.problem)
+            .and_then(|drain| drain.problem)
             .or_else(|| status.problem.clone()),
         unreadable: broker
             .remote_reads

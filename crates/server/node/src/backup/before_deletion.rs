@@ -26,25 +26,25 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Has the leaders upload the topics of an authorized request, in at most half of its timeout.
 pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRequest) {
-    if broker.backups.is_none()
-        || broker
-            .config()
-            .long("remote.log.deleted.topic.retention.ms")
-            == 0
-    {
+    let retention_ms = broker
+        .config()
+        .long("remote.log.deleted.topic.retention.ms");
+    if broker.backups.is_none() || retention_ms == 0 {
         return;
     }
 
     let image = broker.image();
     let mut by_leader = BTreeMap::<i32, BTreeSet<String>>::new();
-    let names = request
-        .topic_names
-        .iter()
-        .chain(request.topics.iter().filter_map(|it| it.name.as_ref()));
+    let names = request.topic_names.iter().chain(
+        request
+            .topics
+            .iter()
+            .filter_map(|topic| topic.name.as_ref()),
+    );
     let mut ids: BTreeSet<_> = names
         .filter_map(|name| Some(image.topics.topic(name)?.id))
         .collect();
-    ids.extend(request.topics.iter().map(|it| it.topic_id));
+    ids.extend(request.topics.iter().map(|topic| topic.topic_id));
 
     for topic in ids
         .into_iter()
@@ -86,11 +86,9 @@ pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRe
         if leader == broker.node_id() {
             upload_if_requested(broker, &request).await;
         } else {
-            let _ = timeout(
-                Duration::from_millis(timeout_ms.into()) + RETRY_DELAY,
-                broker.inter_broker.call_on_new_connection(leader, &request),
-            )
-            .await;
+            let limit = Duration::from_millis(timeout_ms.into()) + RETRY_DELAY;
+            let call = broker.inter_broker.call_on_new_connection(leader, &request);
+            let _ = timeout(limit, call).await;
         }
     };
     run_concurrently(Vec::from_iter(by_leader), ask).await;
@@ -103,9 +101,8 @@ pub(crate) fn requested_timeout(request: &DescribeLogDirsRequest) -> Option<Dura
         .as_slice()
         .iter()
         .find(|field| field.tag == UPLOAD_TAG)?;
-    Some(Duration::from_millis(
-        u16::from_be_bytes(field.data[..].try_into().ok()?).into(),
-    ))
+    let timeout_ms = u16::from_be_bytes(field.data[..].try_into().ok()?);
+    Some(Duration::from_millis(timeout_ms.into()))
 }
 
 pub(crate) async fn upload_if_requested(broker: &Arc<Broker>, request: &DescribeLogDirsRequest) {
@@ -118,14 +115,16 @@ pub(crate) async fn upload_if_requested(broker: &Arc<Broker>, request: &Describe
         .topics
         .iter()
         .flatten()
-        .map(|it| it.topic.clone())
+        .map(|requested| requested.topic.clone())
         .collect();
+
     let uploaded = timeout(limit, Box::pin(upload(&backup_loop, &topics, limit))).await;
-    if let Err(cause) = uploaded.unwrap_or_else(|_| {
+    let uploaded = uploaded.unwrap_or_else(|_| {
         Err(format!(
             "the upload, or an open transaction, takes longer than {limit:?}"
         ))
-    }) {
+    });
+    if let Err(cause) = uploaded {
         warn!("{topics:?} may be deleted without their last records in the bucket: {cause}");
     }
 }
@@ -146,11 +145,9 @@ async fn upload(
         {
             let key = (partition.topic_id(), partition.topic_partition().partition);
             tiered.extend(PendingUpload::from_partition(&partition, &log));
-            compacted.extend(
-                backup_loop
-                    .is_backed_up(&log)
-                    .then(|| (key, log.last_stable_offset())),
-            );
+            if backup_loop.is_backed_up(&log) {
+                compacted.push((key, log.last_stable_offset()));
+            }
         }
     }
 
@@ -160,7 +157,8 @@ async fn upload(
 
     // Give up early during an outage, when topics may be deleted to free disk space.
     let has_outage = backup_loop.tiering.status().problem.is_some();
-    let reached = timeout(limit / if has_outage { 15 } else { 3 }, async {
+    let store_timeout = if has_outage { limit / 15 } else { limit / 3 };
+    let reached = timeout(store_timeout, async {
         while backup_loop.tiering.owns_bucket().await.is_err() {
             sleep(RETRY_DELAY).await;
         }
@@ -171,7 +169,11 @@ async fn upload(
         while !compacted.is_empty() {
             if backup_loop.backups.request_checkpoint().await {
                 let stored = backup_loop.backups.stored_logs();
-                compacted.retain(|(key, end)| stored.get(key).is_none_or(|it| it.1 < *end));
+                compacted.retain(|(key, end)| {
+                    stored
+                        .get(key)
+                        .is_none_or(|(_, stored_end)| stored_end < end)
+                });
             }
             if !compacted.is_empty() {
                 sleep(RETRY_DELAY).await;

@@ -96,11 +96,12 @@ fn logs_of(broker: &Broker, topic_id: Uuid) -> Vec<Arc<Log>> {
         .collect()
 }
 
+/// Deletes the logs of a failed restore, unless the topic has been created meanwhile.
 fn discard_logs(broker: &Broker, topic_id: Uuid) {
-    for log in logs_of(broker, topic_id)
-        .iter()
-        .filter(|_| !exists(broker, topic_id))
-    {
+    for log in &logs_of(broker, topic_id) {
+        if exists(broker, topic_id) {
+            continue;
+        }
         // Ignore errors, which take the log directory offline by themselves.
         let _ = broker.replicas.log_dirs().delete(log.topic_partition());
     }
@@ -124,6 +125,7 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
         .iter()
         .find(|topic| topic.id == request.topic_id)
         .context("the broker's bucket has no such deleted topic")?;
+
     let indexes: Vec<i32> = request.partitions.iter().map(|(index, _)| *index).collect();
     let count = topic::partition_count(&store, &backup, topic).await?;
     let are_valid = indexes.is_sorted_by(|a, b| a < b)
@@ -142,16 +144,9 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
             partition.end_offset
         );
 
-        ensure!(
-            broker
-                .replicas
-                .host()
-                .image()
-                .topics
-                .topic(&topic.name)
-                .is_none(),
-            "a topic of that name exists"
-        );
+        let host = broker.replicas.host();
+        let is_name_free = host.image().topics.topic(&topic.name).is_none();
+        ensure!(is_name_free, "a topic of that name exists");
 
         let logs = replicas::create_logs(
             &store,
@@ -170,15 +165,9 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
     })
     .await?;
 
-    ensure!(
-        logs_of(broker, topic.id)
-            .iter()
-            .filter(|log| log.is_online())
-            .count()
-            == partitions.len(),
-        "a log directory has failed"
-    );
-
+    let logs = logs_of(broker, topic.id);
+    let online = logs.iter().filter(|log| log.is_online()).count();
+    ensure!(online == partitions.len(), "a log directory has failed");
     ensure!(
         broker.clock.now_ms() < topic.kept_until_ms,
         "the deleted topic's grace time has expired"

@@ -35,13 +35,13 @@ pub(crate) async fn clear_shutdown_record(
     cluster_id: String,
     broker_id: i32,
 ) {
-    let forgotten = timeout(
+    let deleted = timeout(
         START_TIMEOUT,
         cluster::delete_shutdown_marker(&Store::new(storage), &cluster_id, broker_id),
     )
     .await;
     // Not fatal: the first periodic backup also clears the record, and warns if it cannot.
-    if !matches!(forgotten, Ok(Ok(()))) {
+    if !matches!(deleted, Ok(Ok(()))) {
         debug!("could not record this broker start in the bucket yet");
     }
 }
@@ -97,10 +97,8 @@ impl ShutdownBackup {
 
     /// Stores the final backup. Periodic backups must have stopped, and logs must no longer change.
     pub(crate) async fn make(self) {
-        match timeout(self.time_left, self.store_all())
-            .await
-            .unwrap_or_else(|_| Err(TIMEOUT_REASON.to_owned()))
-        {
+        let stored = timeout(self.time_left, self.store_all()).await;
+        match stored.unwrap_or_else(|_| Err(TIMEOUT_REASON.to_owned())) {
             Ok(()) => info!("made a last backup"),
             Err(reason) => warn_of_failure(&reason),
         }
@@ -118,8 +116,9 @@ impl ShutdownBackup {
 
         self.backup_loop.load_tails().await?;
         let due = self.extend_tails().await;
-        let (ends, logs) = tokio::join!(self.store_metadata_and_checkpoint(), self.store_logs(due));
-        let now_ms = ends?;
+        let (timestamp, logs) =
+            tokio::join!(self.store_metadata_and_checkpoint(), self.store_logs(due));
+        let now_ms = timestamp?;
         let broker = &self.backup_loop.broker;
         logs?;
 
@@ -157,7 +156,7 @@ impl ShutdownBackup {
             .iter()
             .filter(|topic| !is_tiering_metadata_topic(&topic.name))
             .flat_map(|topic| topic.partitions.values());
-        let is_whole = assigned
+        let has_all_logs = assigned
             .filter(|partition| partition.replicas.contains(&id))
             .count()
             == present.len();
@@ -166,7 +165,7 @@ impl ShutdownBackup {
         let (metadata, checkpoint) = tokio::join!(backup_loop.try_upload_metadata(), checkpoint);
         metadata.and(checkpoint)?;
 
-        if !is_whole {
+        if !has_all_logs {
             return Err(
                 "cannot determine the end offsets, because some logs are offline".to_owned(),
             );
@@ -179,14 +178,14 @@ impl ShutdownBackup {
     fn epoch_of(&self, partition: &Partition) -> Option<i32> {
         let id = self.backup_loop.broker.node_id();
         let name = partition.topic_partition();
-        let now = partition.registration();
+        let current = partition.registration();
         // A broker that was the last leader in an earlier run may have lost records since.
         let before = self.before.topics.partition(&name.topic, name.partition);
-        let has_just_ended =
-            !now.has_leader() && before.is_none_or(|before| before.leader_epoch < now.leader_epoch);
-        let was_last =
-            has_just_ended && (now.isr.contains(&id) || now.last_known_elr.contains(&id));
-        (now.leader == id || was_last).then_some(now.leader_epoch)
+        let has_just_ended = !current.has_leader()
+            && before.is_none_or(|before| before.leader_epoch < current.leader_epoch);
+        let was_last_leader =
+            has_just_ended && (current.isr.contains(&id) || current.last_known_elr.contains(&id));
+        (current.leader == id || was_last_leader).then_some(current.leader_epoch)
     }
 
     /// Adds small changes to the checkpoint, and returns the logs that need objects of their own.
@@ -195,13 +194,9 @@ impl ShutdownBackup {
         let now_ms = self.backup_loop.broker.clock.now_ms();
         let mut due = Vec::new();
         for (partition, log) in self.backup_loop.map_logs(changed_log).await {
+            let epoch = log.latest_epoch().unwrap_or(-1);
             if !tails
-                .extend(
-                    &log,
-                    partition.topic_id(),
-                    log.latest_epoch().unwrap_or(-1),
-                    now_ms,
-                )
+                .extend(&log, partition.topic_id(), epoch, now_ms)
                 .await
             {
                 due.push((partition, log));
@@ -226,17 +221,11 @@ impl ShutdownBackup {
                 let backup_loop = Arc::clone(&self.backup_loop);
                 let now_ms = self.backup_loop.broker.clock.now_ms();
                 tasks.spawn(async move {
-                    let stored = backup_loop
-                        .backups
+                    let BackupLoop { backups, store, .. } = &*backup_loop;
+                    let topic_id = partition.topic_id();
+                    let stored = backups
                         .tails
-                        .back_up(
-                            &backup_loop.store,
-                            &log,
-                            partition.topic_id(),
-                            leader_epoch,
-                            now_ms,
-                            &|| true,
-                        )
+                        .back_up(store, &log, topic_id, leader_epoch, now_ms, &|| true)
                         .await;
                     stored.map_err(|error| {
                         format!("cannot back up {}: {error}", partition.topic_partition())
@@ -280,22 +269,18 @@ fn changed_log(
         .stored_logs()
         .get(&(partition.topic_id(), name.partition))
         .copied();
-    let has_changed = stored.is_none()
-        || stored
-            != log
-                .latest_epoch()
-                .map(|epoch| (epoch, log.last_stable_offset()));
-    let is_due = has_changed && backup_loop.is_backed_up(log);
-    partition
-        .log()
-        .ok()
-        .filter(|_| is_due)
-        .map(|log| (Arc::clone(partition), log))
+    let is_current = stored.is_some_and(|(epoch, end_offset)| {
+        log.latest_epoch() == Some(epoch) && log.last_stable_offset() == end_offset
+    });
+    if is_current || !backup_loop.is_backed_up(log) {
+        return None;
+    }
+    Some((Arc::clone(partition), partition.log().ok()?))
 }
 
 /// Only topics with `remote.upload.interval.ms` allow early rolls.
 fn early_upload(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
     log.tier_config()
-        .filter(|it| it.upload_interval_ms >= 0)
+        .filter(|config| config.upload_interval_ms >= 0)
         .and_then(|_| PendingUpload::from_partition(partition, log))
 }

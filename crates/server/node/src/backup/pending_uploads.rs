@@ -21,7 +21,7 @@ pub(super) struct PendingUpload {
 impl PendingUpload {
     /// Returns `None` if the topic's config disables or delays uploads.
     pub(super) fn from_partition(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
-        let config = log.tier_config().filter(|it| !it.copy_disable)?;
+        let config = log.tier_config().filter(|config| !config.copy_disable)?;
         let is_delayed = config.copy_lag_ms != 0 && config.copy_lag_bytes != 0;
         (!is_delayed).then(|| PendingUpload {
             partition: Arc::clone(partition),
@@ -32,20 +32,23 @@ impl PendingUpload {
 
     /// Rolls the active segment once earlier ones are uploaded. Returns false when finished.
     fn advance(&mut self) -> bool {
-        let Some(log) = self
-            .partition
-            .leader_log(-1)
-            .ok()
-            .filter(|_| !self.partition.is_stalled())
-        else {
+        let Ok(log) = self.partition.leader_log(-1) else {
             return false;
         };
-        let is_uploaded = log
-            .log_start_offset()
-            .max(log.highest_remote_offset().map_or(0, |offset| offset + 1))
-            >= self.end_offset;
-        self.is_rolled = self.is_rolled || is_uploaded || self.partition.roll_for_upload();
-        !is_uploaded
+        if self.partition.is_stalled() {
+            return false;
+        }
+
+        let log_start = log.log_start_offset();
+        let remote_end = log.highest_remote_offset().map_or(0, |offset| offset + 1);
+        if log_start.max(remote_end) >= self.end_offset {
+            return false;
+        }
+
+        if !self.is_rolled {
+            self.is_rolled = self.partition.roll_for_upload();
+        }
+        true
     }
 }
 

@@ -50,8 +50,8 @@ pub(crate) struct BackupLoop {
     pub(super) backups: Arc<BackupState>,
     pub(super) tiering: Arc<Tiering>,
     pub(super) store: Store,
-    of_users: Semaphore,
-    of_coordinators: Semaphore,
+    user_log_permits: Semaphore,
+    coordinator_log_permits: Semaphore,
     tail_readers: Semaphore,
 }
 
@@ -65,9 +65,11 @@ struct LogBackups {
 }
 
 impl LogBackups {
-    fn finish(&mut self, (key, mark): (Key, Option<LogFingerprint>)) {
+    fn finish(&mut self, (key, fingerprint): (Key, Option<LogFingerprint>)) {
         self.running.remove(&key);
-        self.stored.extend(mark.map(|mark| (key, mark)));
+        if let Some(fingerprint) = fingerprint {
+            self.stored.insert(key, fingerprint);
+        }
     }
 }
 
@@ -86,7 +88,10 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let Some(backup_loop) = BackupLoop::from_broker(&broker) else {
         return;
     };
-    tokio::join!(backup_loop.metadata(), backup_loop.checkpoints());
+    tokio::join!(
+        backup_loop.run_metadata_backups(),
+        backup_loop.run_checkpoints()
+    );
 }
 
 fn is_secret(config: &ConfigRecord) -> bool {
@@ -103,12 +108,13 @@ fn is_secret(config: &ConfigRecord) -> bool {
 fn topics_fingerprint(image: &MetadataImage) -> i64 {
     image.topics.iter().fold(0, |sum: i64, topic| {
         let (high, low) = topic.id.halves();
-        sum.wrapping_add(if is_tiered(image, &topic.name) {
+        let half = if is_tiered(image, &topic.name) {
             high
         } else {
             low
-        })
-        .wrapping_add(topic.partition_count() as i64)
+        };
+        sum.wrapping_add(half)
+            .wrapping_add(topic.partition_count() as i64)
     })
 }
 
@@ -117,8 +123,8 @@ impl BackupLoop {
     pub(crate) fn from_broker(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
         let backups = broker.backups.clone()?;
         let tiering = broker.tiering.clone()?;
-        let of_users = Semaphore::new(MAX_CONCURRENT_LOGS);
-        let of_coordinators = Semaphore::new(MAX_CONCURRENT_LOGS);
+        let user_log_permits = Semaphore::new(MAX_CONCURRENT_LOGS);
+        let coordinator_log_permits = Semaphore::new(MAX_CONCURRENT_LOGS);
         let store = Store::new(tiering.storage().clone())
             .with_version_retention(backups.config.version_retention_ms);
         Some(Arc::new(BackupLoop {
@@ -126,8 +132,8 @@ impl BackupLoop {
             backups,
             tiering,
             store,
-            of_users,
-            of_coordinators,
+            user_log_permits,
+            coordinator_log_permits,
             tail_readers: Semaphore::new(MAX_TAIL_READERS),
         }))
     }
@@ -149,13 +155,8 @@ impl BackupLoop {
     /// Returns whether it is time to check that an unchanged backup still exists. A bucket
     /// lifecycle rule or an operator may have deleted it.
     fn is_check_due(&self, checked_at: &mut Instant) -> bool {
-        let interval = Duration::from_millis(
-            self.broker
-                .config()
-                .long("remote.log.sweep.interval.ms")
-                .unsigned_abs(),
-        );
-        let is_due = checked_at.elapsed() >= interval;
+        let interval_ms = self.broker.config().long("remote.log.sweep.interval.ms");
+        let is_due = checked_at.elapsed() >= Duration::from_millis(interval_ms.unsigned_abs());
         if is_due {
             *checked_at = Instant::now();
         }
@@ -169,7 +170,7 @@ impl BackupLoop {
             })
     }
 
-    async fn metadata(self: &Arc<Self>) {
+    async fn run_metadata_backups(self: &Arc<Self>) {
         // The image in the bucket, and when the next deleted topic's backup expires.
         let mut stored: Option<(Arc<MetadataImage>, i64)> = None;
         let mut checked_at = Instant::now();
@@ -179,9 +180,10 @@ impl BackupLoop {
             }
 
             let image = self.broker.image();
-            if !stored.as_ref().is_some_and(|(old, due_ms)| {
+            let is_current = stored.as_ref().is_some_and(|(old, due_ms)| {
                 self.broker.clock.now_ms() < *due_ms && old.same_state(&image)
-            }) {
+            });
+            if !is_current {
                 stored = self
                     .backups
                     .attempt(BackupUnit::Metadata, self.save_metadata())
@@ -194,13 +196,11 @@ impl BackupLoop {
 
             // Wake early when topics change: a new topic's segments cannot be restored without its
             // metadata.
-            let _ = timeout(
-                wait.saturating_sub(MIN_METADATA_INTERVAL),
-                self.broker
-                    .metadata
-                    .wait_for(|new| topics_fingerprint(new) != topics),
-            )
-            .await;
+            let topics_changed = self
+                .broker
+                .metadata
+                .wait_for(|new| topics_fingerprint(new) != topics);
+            let _ = timeout(wait.saturating_sub(MIN_METADATA_INTERVAL), topics_changed).await;
         }
     }
 
@@ -274,25 +274,27 @@ impl BackupLoop {
         Ok(metadata)
     }
 
-    /// Applies `look` to each replica whose disk is not stalled, and collects the results.
+    /// Applies `select` to each replica whose disk is not stalled, and collects the results.
     pub(super) async fn map_logs<T: Send + 'static>(
         self: &Arc<Self>,
-        look: fn(&BackupLoop, &Arc<Partition>, &Log) -> Option<T>,
+        select: fn(&BackupLoop, &Arc<Partition>, &Log) -> Option<T>,
     ) -> Vec<T> {
         let this = Arc::clone(self);
         let seen = spawn_blocking(move || {
             let partitions = this.broker.replicas.partitions();
-            let partitions = partitions.iter().filter(|it| {
-                !it.is_stalled() && !is_tiering_metadata_topic(&it.topic_partition().topic)
+            let partitions = partitions.iter().filter(|partition| {
+                !partition.is_stalled()
+                    && !is_tiering_metadata_topic(&partition.topic_partition().topic)
             });
             partitions
-                .filter_map(|partition| look(&this, partition, &*partition.log().ok()?))
+                .filter_map(|partition| select(&this, partition, &*partition.log().ok()?))
                 .collect::<Vec<T>>()
         });
         seen.await.unwrap_or_default()
     }
 
-    async fn checkpoints(self: &Arc<Self>) {
+    /// Backs up the changed logs, and then stores a checkpoint if it has changed, in each round.
+    async fn run_checkpoints(self: &Arc<Self>) {
         let mut stored = None;
         let mut requests = self.backups.positions_requested.subscribe();
         let tails = &self.backups.tails;
@@ -320,21 +322,22 @@ impl BackupLoop {
                 self.tiering.owns_bucket().await?;
                 self.load_tails().await
             };
-            let mut has_schemas = true;
-            if tails.is_loaded()
+            let is_loaded = tails.is_loaded()
                 || self
                     .backups
                     .attempt(BackupUnit::Checkpoint, load)
                     .await
-                    .is_some()
-            {
+                    .is_some();
+
+            let mut has_schemas = true;
+            if is_loaded {
                 has_schemas = self.back_up_logs(&mut logs).await;
                 let content = (present, tails.unflushed());
                 if stored.as_ref() != Some(&content) {
                     let save = async {
                         self.tiering.owns_bucket().await?;
-                        self.save_checkpoint(content.0.clone(), content.1.clone(), now_ms)
-                            .await
+                        let (present, tails) = content.clone();
+                        self.save_checkpoint(present, tails, now_ms).await
                     };
                     stored = self
                         .backups
@@ -353,6 +356,7 @@ impl BackupLoop {
             self.backups
                 .positions_answered
                 .send_replace((requested, stored.is_some()));
+
             tokio::select! {
                 biased;
                 _ = timeout(self.next_delay(stored.is_some()), requests.changed()) => {}
@@ -408,7 +412,7 @@ impl BackupLoop {
     }
 
     /// Returns a log's fingerprint if this broker backs it up.
-    fn mark(&self, partition: &Partition, log: &Log) -> Option<LogFingerprint> {
+    fn fingerprint(&self, partition: &Partition, log: &Log) -> Option<LogFingerprint> {
         (partition.is_leader() && self.is_backed_up(log)).then(|| LogFingerprint {
             topic_id: partition.topic_id(),
             leader_epoch: partition.leader_epoch(),
@@ -427,63 +431,52 @@ impl BackupLoop {
 
         let led = self
             .map_logs(|this, partition, log| {
-                this.mark(partition, log)
-                    .map(|mark| (Arc::clone(partition), mark))
+                this.fingerprint(partition, log)
+                    .map(|fingerprint| (Arc::clone(partition), fingerprint))
             })
             .await;
         let led: BTreeMap<_, _> = led
             .into_iter()
-            .map(|it| (it.0.topic_partition().clone(), it))
+            .map(|(partition, fingerprint)| {
+                (
+                    partition.topic_partition().clone(),
+                    (partition, fingerprint),
+                )
+            })
             .collect_map();
-        let marks: BTreeMap<Key, _> = led
+        let fingerprints: BTreeMap<Key, _> = led
             .iter()
-            .map(|(name, (_, mark))| ((mark.topic_id, name.partition), *mark))
+            .map(|(name, (_, fingerprint))| ((fingerprint.topic_id, name.partition), *fingerprint))
             .collect_map();
         let schemas = led
             .get(&TopicPartition::new(SCHEMAS_TOPIC, 0))
-            .map(|(_, mark)| (mark.topic_id, 0));
+            .map(|(_, fingerprint)| (fingerprint.topic_id, 0));
         let was_running = schemas.is_some_and(|key| logs.running.contains(&key));
 
-        logs.stored.retain(|key, old| marks.get(key) == Some(&*old));
+        logs.stored
+            .retain(|key, old| fingerprints.get(key) == Some(&*old));
         self.backups
             .due()
             .retain(|part, _| !matches!(part, BackupUnit::Log(name) if !led.contains_key(name)));
-        let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, LogFingerprint))| {
-            (mark.last_stable_offset < mark.high_watermark)
-                .then(|| BackupUnit::Unstable(name.clone(), mark.last_stable_offset))
-        };
-        self.backups
-            .set_waiting_for_txn(led.iter().filter_map(unstable).collect());
+        let unstable = led.iter().filter_map(|(name, (_, fingerprint))| {
+            let offset = fingerprint.last_stable_offset;
+            (offset < fingerprint.high_watermark)
+                .then(|| BackupUnit::Unstable(name.clone(), offset))
+        });
+        self.backups.set_waiting_for_txn(unstable.collect());
 
-        for (name, (partition, mark)) in led {
+        for (name, (partition, fingerprint)) in led {
             let this = Arc::clone(self);
-            let key = (mark.topic_id, name.partition);
+            let key = (fingerprint.topic_id, name.partition);
             if !logs.stored.contains_key(&key) && logs.running.insert(key) {
                 logs.tasks.spawn(boxed(async move {
-                    (
-                        key,
-                        this.backups
-                            .attempt(BackupUnit::Log(name), this.save_log(&partition, mark))
-                            .await
-                            .map(|()| mark),
-                    )
+                    let save = this.save_log(&partition, fingerprint);
+                    let saved = this.backups.attempt(BackupUnit::Log(name), save).await;
+                    (key, saved.map(|()| fingerprint))
                 }));
             }
         }
-
-        for key in self.backups.tails.keys() {
-            if !marks.contains_key(&key) && logs.running.insert(key) {
-                let this = Arc::clone(self);
-                logs.tasks.spawn(boxed(async move {
-                    let _turn = this.of_users.acquire().await;
-                    // After a failure the tail stays in the checkpoint, and the next round retries.
-                    if this.tiering.owns_bucket().await.is_ok() {
-                        let _ = this.backups.tails.release(&this.store, key).await;
-                    }
-                    (key, None)
-                }));
-            }
-        }
+        self.release_tails(logs, &fingerprints);
 
         let deadline = Instant::now() + MAX_CHECKPOINT_DELAY.min(self.backups.config.interval);
         while let Ok(Some(Ok(done))) = timeout_at(deadline, logs.tasks.join_next()).await {
@@ -493,9 +486,26 @@ impl BackupLoop {
         *self.backups.stored_logs() = logs
             .stored
             .iter()
-            .map(|(key, it)| (*key, (it.leader_epoch, it.last_stable_offset)))
+            .map(|(key, stored)| (*key, (stored.leader_epoch, stored.last_stable_offset)))
             .collect();
         !was_running && schemas.is_none_or(|key| !logs.running.contains(&key))
+    }
+
+    /// Starts to release the tails of the logs that this broker no longer backs up.
+    fn release_tails(self: &Arc<Self>, logs: &mut LogBackups, led: &BTreeMap<Key, LogFingerprint>) {
+        for key in self.backups.tails.keys() {
+            if !led.contains_key(&key) && logs.running.insert(key) {
+                let this = Arc::clone(self);
+                logs.tasks.spawn(boxed(async move {
+                    let _permit = this.user_log_permits.acquire().await;
+                    // After a failure the tail stays in the checkpoint, and the next round retries.
+                    if this.tiering.owns_bucket().await.is_ok() {
+                        let _ = this.backups.tails.release(&this.store, key).await;
+                    }
+                    (key, None)
+                }));
+            }
+        }
     }
 
     fn schemas_end(&self) -> Option<i64> {
@@ -504,7 +514,7 @@ impl BackupLoop {
             .replicas
             .partition(SCHEMAS_TOPIC, 0)
             .ok()
-            .filter(|it| it.is_leader() && !it.is_stalled())?;
+            .filter(|partition| partition.is_leader() && !partition.is_stalled())?;
         partition.log().ok().map(|log| log.high_watermark())
     }
 
@@ -517,56 +527,59 @@ impl BackupLoop {
         }
     }
 
-    async fn save_log(&self, partition: &Partition, mark: LogFingerprint) -> Result<(), String> {
+    /// Adds a small change to the log's tail in the checkpoint, or else uploads the log's changes.
+    async fn save_log(
+        &self,
+        partition: &Partition,
+        fingerprint: LogFingerprint,
+    ) -> Result<(), String> {
+        let LogFingerprint {
+            topic_id,
+            leader_epoch,
+            size_bytes,
+            ..
+        } = fingerprint;
         let topic = &partition.topic_partition().topic;
         let tails = &self.backups.tails;
         let reader = self.tail_readers.acquire().await;
-        let Ok(log) = partition.leader_log(mark.leader_epoch) else {
+        let Ok(log) = partition.leader_log(leader_epoch) else {
             return Ok(());
         };
-
-        if tails
-            .extend(
-                &log,
-                mark.topic_id,
-                mark.leader_epoch,
-                self.broker.clock.now_ms(),
-            )
-            .await
-        {
+        let now_ms = self.broker.clock.now_ms();
+        if tails.extend(&log, topic_id, leader_epoch, now_ms).await {
             return Ok(());
         }
-
         drop(reader);
-        let turns = if topic_name::is_internal(topic) {
-            &self.of_coordinators
+
+        let permits = if topic_name::is_internal(topic) {
+            &self.coordinator_log_permits
         } else {
-            &self.of_users
+            &self.user_log_permits
         };
-        let weight = (1 + (mark.size_bytes >> 20)).min(MAX_LOG_WEIGHT) as u32;
-        let _turn = if topic == SCHEMAS_TOPIC {
+        // Schemas need no permit, because restored records cannot be decoded without them.
+        let weight = (1 + (size_bytes >> 20)).min(MAX_LOG_WEIGHT) as u32;
+        let _permit = if topic == SCHEMAS_TOPIC {
             None
         } else {
-            Some(turns.acquire_many(weight).await)
+            Some(permits.acquire_many(weight).await)
         };
         self.tiering.owns_bucket().await?;
 
-        let Ok(log) = partition.leader_log(mark.leader_epoch) else {
+        let Ok(log) = partition.leader_log(leader_epoch) else {
             return Ok(());
         };
 
-        let is_leader = || partition.leader_log(mark.leader_epoch).is_ok();
-        match tails
-            .back_up(
-                &self.store,
-                &log,
-                mark.topic_id,
-                mark.leader_epoch,
-                self.broker.clock.now_ms(),
-                &is_leader,
-            )
-            .await
-        {
+        let is_leader = || partition.leader_log(leader_epoch).is_ok();
+        let now_ms = self.broker.clock.now_ms();
+        let stored = tails.back_up(
+            &self.store,
+            &log,
+            topic_id,
+            leader_epoch,
+            now_ms,
+            &is_leader,
+        );
+        match stored.await {
             Err(error) if is_leader() => Err(error.to_string()),
             _ => Ok(()),
         }

@@ -37,7 +37,8 @@ impl Journal {
         }
     }
 
-    pub(super) fn tell(&mut self, events: Vec<Event>, rules: Rules) {
+    /// Logs the events of a round.
+    pub(super) fn log_events(&mut self, events: Vec<Event>, rules: Rules) {
         let mut dropped: BTreeMap<Cause, usize> = BTreeMap::new();
         for event in events {
             match event {
@@ -45,9 +46,9 @@ impl Journal {
                     info!(moves, bytes, "the balancer has made a plan")
                 }
                 Event::Planned { .. } => {}
-                Event::Done(one) => self.end(one, None),
-                Event::GivenUp(one, cause) if self.begun.contains_key(&one.name) => {
-                    self.end(one, Some(with_advice(cause.to_string(), cause)))
+                Event::Done(movement) => self.end_move(movement, None),
+                Event::GivenUp(movement, cause) if self.begun.contains_key(&movement.name) => {
+                    self.end_move(movement, Some(with_advice(cause.to_string(), cause)))
                 }
                 Event::GivenUp(_, cause) => *dropped.entry(cause).or_default() += 1,
                 Event::Suspended { broker, limit } => {
@@ -68,54 +69,65 @@ impl Journal {
                     warn!(partition = %name, "a move of the balancer has stalled: {problem}");
                     self.begun
                         .entry(name)
-                        .and_modify(|it| it.problem = Some(problem));
+                        .and_modify(|begun| begun.problem = Some(problem));
                 }
-                Event::Hindered(it) if needs_operator(&it) && rules.allows_moves() => {
+                Event::Hindered(hindrance)
+                    if needs_operator(&hindrance) && rules.allows_moves() =>
+                {
                     warn!(
                         "the balancer cannot repair everything: {}",
-                        with_advice(it.to_string(), it.cause)
+                        with_advice(hindrance.to_string(), hindrance.cause)
                     );
                 }
-                Event::Hindered(it) if rules.allows_moves() => {
-                    info!("the balancer takes no action on: {it}")
+                Event::Hindered(hindrance) if rules.allows_moves() => {
+                    info!("the balancer takes no action on: {hindrance}")
                 }
                 Event::Hindered(_) => {}
             }
         }
 
-        dropped.into_iter().for_each(|(cause, moves)| {
+        for (cause, moves) in dropped {
             info!(
                 "the balancer has dropped {} from its plan, because {cause}",
                 format_move_count(moves)
-            )
-        });
+            );
+        }
     }
 
     /// Records that a replica move completed, or why it was abandoned.
-    pub(super) fn end(&mut self, one: Move, problem: Option<String>) {
+    pub(super) fn end_move(&mut self, movement: Move, problem: Option<String>) {
         let now_ms = self.node.clock.monotonic_ms();
-        let known = self.begun.remove(&one.name);
-        let (since_ms, copied) = known.map_or((now_ms, 0), |it| (it.since_ms, it.copied));
+        let known = self.begun.remove(&movement.name);
+        let (since_ms, copied) = known.map_or((now_ms, 0), |begun| (begun.since_ms, begun.copied));
         match &problem {
             Some(problem) => {
-                warn!(partition = %one.name, reason = %one.reason, "the balancer has abandoned a move, because {problem}")
+                warn!(
+                    partition = %movement.name,
+                    reason = %movement.reason,
+                    "the balancer has abandoned a move, because {problem}"
+                )
             }
             // The controller already logs leader changes, and a plan may have thousands.
-            None if one.copies.is_empty() => {}
+            None if movement.copies.is_empty() => {}
             None => {
-                info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move")
+                info!(
+                    partition = %movement.name,
+                    bytes = movement.bytes(),
+                    elapsed_ms = now_ms - since_ms,
+                    "the balancer has finished a move"
+                )
             }
         }
 
         let copied = if problem.is_none() {
-            one.bytes()
+            movement.bytes()
         } else {
             copied
         };
 
         self.node.balancer_status.shown().record_finished_move(
             StartedMove {
-                one,
+                one: movement,
                 since_ms,
                 copied,
                 problem,
@@ -126,24 +138,38 @@ impl Journal {
     }
 
     /// Publishes the balancer's status after a round.
-    pub(super) fn show(&mut self, balancer: &Balancer, rules: Rules, notes: Vec<String>) {
+    pub(super) fn publish_status(&mut self, balancer: &Balancer, rules: Rules, notes: Vec<String>) {
         let now_ms = self.node.clock.monotonic_ms();
         let mut known = std::mem::take(&mut self.begun);
-        for (one, copied) in balancer.running() {
-            let mut begun = known.remove(&one.name).unwrap_or_else(|| {
-                if !one.copies.is_empty() {
-                    let partition = &one.name;
-                    let to = one.destinations();
-                    let reason = one.reason;
-                    info!(%partition, from = ?one.from, to, bytes = one.bytes(), %reason, "the balancer moves a partition");
+        for (movement, copied) in balancer.running() {
+            let mut begun = known.remove(&movement.name).unwrap_or_else(|| {
+                if !movement.copies.is_empty() {
+                    let partition = &movement.name;
+                    let to = movement.destinations();
+                    let reason = movement.reason;
+                    info!(
+                        %partition,
+                        from = ?movement.from,
+                        to,
+                        bytes = movement.bytes(),
+                        %reason,
+                        "the balancer moves a partition"
+                    );
                 }
-                StartedMove { one: one.clone(), since_ms: now_ms, copied: 0, problem: None }
+                StartedMove {
+                    one: movement.clone(),
+                    since_ms: now_ms,
+                    copied: 0,
+                    problem: None,
+                }
             });
-            begun.one.reason = one.reason;
+            begun.one.reason = movement.reason;
 
-            let problem = begun.problem.filter(|_| balancer.is_stalled(&one.name));
+            let problem = begun
+                .problem
+                .filter(|_| balancer.is_stalled(&movement.name));
             self.begun.insert(
-                one.name.clone(),
+                movement.name.clone(),
                 StartedMove {
                     copied: copied.iter().copied().fold(0, u64::saturating_add),
                     problem,
@@ -153,10 +179,11 @@ impl Journal {
         }
 
         let planned = balancer.waiting();
+        // A plan that the balancer may not carry out is advice, which is logged once per reason.
         let reasons: BTreeSet<Reason> = planned
             .iter()
             .filter(|_| !rules.allows_moves())
-            .map(|it| it.reason)
+            .map(|movement| movement.reason)
             .collect_set();
 
         if let Some(reason) = reasons.difference(&self.advised).next() {
@@ -178,10 +205,9 @@ impl Journal {
             }
         }
 
-        notes
-            .iter()
-            .filter(|note| !self.notes.contains(note))
-            .for_each(|note| info!("{note}"));
+        for note in notes.iter().filter(|note| !self.notes.contains(note)) {
+            info!("{note}");
+        }
         self.advised = reasons;
         self.notes = notes.clone();
 
@@ -201,7 +227,9 @@ impl Journal {
 
     pub(super) fn set_failure(&self, failure: Option<String>) {
         let mut shown = self.node.balancer_status.shown();
-        if let Some(failure) = failure.as_ref().filter(|_| shown.failure != failure) {
+        if shown.failure != failure
+            && let Some(failure) = &failure
+        {
             warn!("the balancer cannot act, and tries again: {failure}");
         }
         shown.failure = failure;

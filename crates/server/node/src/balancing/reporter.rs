@@ -29,18 +29,15 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Polls for balancer commands until cancelled or the metadata quorum shuts down.
 pub(crate) async fn run(broker: Arc<Broker>) {
-    let (deletes_strays, mut last_order) = watch::channel(None);
+    let (deletes_strays, mut last_command) = watch::channel(None);
     // Runs separately, so that its requests and file deletions do not delay reports.
     let delete_strays = async {
-        while last_order.changed().await.is_ok() {
-            broker
-                .replicas
-                .delete_replaced_strays(|| {
-                    last_order
-                        .borrow()
-                        .is_some_and(|it| may_delete_strays(&broker.image(), it))
-                })
-                .await;
+        while last_command.changed().await.is_ok() {
+            let may_delete = || {
+                let settings = last_command.borrow();
+                settings.is_some_and(|settings| may_delete_strays(&broker.image(), settings))
+            };
+            broker.replicas.delete_replaced_strays(may_delete).await;
         }
     };
     tokio::select! {
@@ -54,9 +51,10 @@ async fn follow_leader(broker: &Arc<Broker>, deletes_strays: &watch::Sender<Opti
     let mut leader = broker.controller.leader();
     loop {
         let known = leader.borrow_and_update().clone();
+        let has_quorum_ended = async { leader.wait_for(|now| *now != known).await.is_err() };
         tokio::select! {
             biased;
-            has_ended = async { leader.wait_for(|now| *now != known).await.is_err() } => if has_ended { return },
+            has_ended = has_quorum_ended => if has_ended { return },
             () = serve(broker, &known, deletes_strays) => {}
         }
         // Stop deleting strays: the next controller may forbid it, or have no balancer at all.
@@ -91,14 +89,14 @@ async fn serve(
 
         match answer {
             Ok(None) => {}
-            Ok(Some(order)) => {
+            Ok(Some(command)) => {
                 let caught_up = broker
                     .metadata
-                    .wait_for(|image| image.provenance.offset >= order.metadata_offset);
+                    .wait_for(|image| image.provenance.offset >= command.metadata_offset);
                 let lags = timeout(METADATA_TIMEOUT, caught_up).await.is_err();
-                deletes_strays.send_replace(order.deletes_strays.filter(|_| !lags));
+                deletes_strays.send_replace(command.deletes_strays.filter(|_| !lags));
                 let broker = Arc::clone(broker);
-                report = spawn_blocking(move || execute(&broker, order, lags))
+                report = spawn_blocking(move || execute(&broker, command, lags))
                     .await
                     .ok();
             }
@@ -110,23 +108,21 @@ async fn serve(
 }
 
 /// Executes a command. `lags` means its metadata is missing, so a move would start unthrottled.
-fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
+fn execute(broker: &Broker, command: BrokerCommand, lags: bool) -> BrokerReport {
     let mut error_codes = Vec::new();
-    for (name, path) in &order.directories {
+    for (name, path) in &command.directories {
         let name = TopicPartition::new(&*name.topic, name.partition);
-        error_codes.push(
-            if lags {
-                ErrorCode::RequestTimedOut
-            } else {
-                alter_replica_log_dirs::start_replica_move(broker, name, Path::new(path))
-            }
-            .code(),
-        );
+        let error = if lags {
+            ErrorCode::RequestTimedOut
+        } else {
+            alter_replica_log_dirs::start_replica_move(broker, name, Path::new(path))
+        };
+        error_codes.push(error.code());
         broker.replica_moves.notify_one();
     }
 
     BrokerReport {
-        number: order.number,
+        number: command.number,
         error_codes,
         min_isr: broker.config().min_insync_replicas,
         has_directory_rate: broker
@@ -134,10 +130,11 @@ fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
             .static_config()
             .originals()
             .contains_key(DIRECTORY.rate),
-        directories: directories(broker, order.deletes_strays.is_some()),
+        directories: directories(broker, command.deletes_strays.is_some()),
     }
 }
 
+/// Describes the log directories. Returns none if a disk hangs, because reading it could block.
 fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
     let log_dirs = broker.replicas.log_dirs();
     let all = log_dirs.directories();
@@ -162,7 +159,7 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
             .chain(
                 futures
                     .iter()
-                    .map(|it| (&it.topic_partition, &it.log, true)),
+                    .map(|future| (&future.topic_partition, &future.log, true)),
             );
 
         for (name, log, is_future) in
@@ -182,12 +179,12 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
         let path = describe_log_dirs::absolute(&dir.path);
         let topics = topics
             .into_iter()
-            .map(|(topic, it)| (topic.to_owned(), it))
+            .map(|(topic, replicas)| (topic.to_owned(), replicas))
             .collect();
         let stray_bytes = quarantine
             .iter()
-            .filter(|it| it.path.parent() == Some(&dir.path))
-            .map(|it| it.bytes)
+            .filter(|stray| stray.path.parent() == Some(&dir.path))
+            .map(|stray| stray.bytes)
             .sum();
 
         DirectoryReport {

@@ -12,14 +12,14 @@ use indicatif::HumanBytes;
 use ottla_balance::{
     ActionDelays, Balancer, Mode, Move, PartitionName, ProduceRateMeter, RoundOutput,
 };
-use ottla_control_plane::balancing::poll::{BrokerReport, DirectoryReport};
+use ottla_control_plane::balancing::poll::BrokerReport;
 use ottla_control_plane::balancing::status::{BalancerStatus, millis};
 use ottla_control_plane::config::balancer::{BalancerConfig, stored_settings_bitmask};
 use ottla_controller::balancer::{
     BalancerOutcome, BalancerStep, Reassignment, StoredSettings, Throttles, stored_settings,
 };
 use ottla_data_plane::context::Node;
-use ottla_log::metadata::image::{BrokerRegistration, MetadataImage};
+use ottla_log::metadata::image::MetadataImage;
 use ottla_server_common::tasks::{is_stopping, spawn_blocking};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -45,11 +45,18 @@ pub(crate) async fn run(node: Arc<Node>) {
     let mut shutdown = node.shutdown_signal();
     loop {
         let known = leader.borrow_and_update().clone();
+        // Waiting for another leader or epoch fails once the quorum has shut down.
+        let has_quorum_ended = async {
+            let changed = leader.wait_for(|now| (now.id, now.epoch) != (known.id, known.epoch));
+            changed.await.is_err()
+        };
+        let balance = async { BalancerLoop::new(&node, known.epoch).run().await };
+
         let has_ended = tokio::select! {
             biased;
             _ = shutdown.wait_for(is_stopping) => true,
-            has_ended = async { leader.wait_for(|now| (now.id, now.epoch) != (known.id, known.epoch)).await.is_err() } => has_ended,
-            () = async { BalancerLoop::new(&node, known.epoch).run().await }, if known.id == node.node_id() => false,
+            has_ended = has_quorum_ended => has_ended,
+            () = balance, if known.id == node.node_id() => false,
         };
         *node.balancer_status.shown() = BalancerStatus::default();
         if has_ended {
@@ -58,26 +65,34 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
 }
 
-/// The state whose change triggers a round: settings, and brokers' epochs, states and directories.
-type RoundTrigger = (
-    StoredSettings,
-    Vec<(i32, i64, bool, Vec<Uuid>, Option<Vec<Uuid>>)>,
-);
+/// The state whose change triggers a round.
+#[derive(PartialEq)]
+struct RoundTrigger {
+    settings: StoredSettings,
+    brokers: Vec<BrokerState>,
+}
+
+#[derive(PartialEq)]
+struct BrokerState {
+    id: i32,
+    epoch: i64,
+    is_active: bool,
+    directories: Vec<Uuid>,
+    cordoned_directories: Option<Vec<Uuid>>,
+}
 
 fn round_trigger(image: &MetadataImage) -> RoundTrigger {
-    let broker = |it: &Arc<BrokerRegistration>| {
-        (
-            it.id,
-            it.epoch,
-            it.is_active(),
-            it.directories.clone(),
-            it.cordoned_directories.clone(),
-        )
-    };
-    (
-        stored_settings(image),
-        image.cluster.brokers.values().map(broker).collect(),
-    )
+    let brokers = image.cluster.brokers.values().map(|broker| BrokerState {
+        id: broker.id,
+        epoch: broker.epoch,
+        is_active: broker.is_active(),
+        directories: broker.directories.clone(),
+        cordoned_directories: broker.cordoned_directories.clone(),
+    });
+    RoundTrigger {
+        settings: stored_settings(image),
+        brokers: brokers.collect(),
+    }
 }
 
 /// Returns whether the cluster has any alternative placement for a replica.
@@ -90,43 +105,35 @@ fn can_move_replicas(image: &MetadataImage) -> bool {
             .any(|broker| broker.directories.len() > 1)
 }
 
-fn stray_notes(
-    reports: &BTreeMap<i32, BrokerReport>,
-    config: &BalancerConfig,
-) -> impl Iterator<Item = String> {
+fn stray_notes(reports: &BTreeMap<i32, BrokerReport>, config: &BalancerConfig) -> Vec<String> {
     let could_delete = config.rules.allows_moves() && !config.deletes_strays();
     let hint = if could_delete {
         ", or see balancer.delete.strays"
     } else {
         ""
     };
-    let directories = reports
-        .iter()
-        .flat_map(|(id, report)| report.directories.iter().map(move |it| (id, it)));
 
-    directories
-        .filter(|(_, it)| it.stray_bytes >= MIN_REPORTED_BYTES)
-        .map(
-            move |(
-                id,
-                DirectoryReport {
-                    stray_bytes, path, ..
-                },
-            )| {
-                let size = HumanBytes(*stray_bytes);
-                format!(
-                    "broker {id} has {size} of quarantined logs in {path}/*-stray; list and purge \
-                     them with 'ottla cluster quarantine'{hint}"
-                )
-            },
-        )
+    let mut notes = Vec::new();
+    for (id, report) in reports {
+        for dir in &report.directories {
+            if dir.stray_bytes >= MIN_REPORTED_BYTES {
+                notes.push(format!(
+                    "broker {id} has {} of quarantined logs in {}/*-stray; list and purge them \
+                     with 'ottla cluster quarantine'{hint}",
+                    HumanBytes(dir.stray_bytes),
+                    dir.path
+                ));
+            }
+        }
+    }
+    notes
 }
 
-fn reassignment(one: &Move) -> Reassignment {
+fn reassignment(movement: &Move) -> Reassignment {
     Reassignment {
-        name: one.name.clone(),
-        from: one.from.clone(),
-        to: one.to.clone(),
+        name: movement.name.clone(),
+        from: movement.from.clone(),
+        to: movement.to.clone(),
     }
 }
 
@@ -144,15 +151,14 @@ struct BalancerLoop {
 impl BalancerLoop {
     fn new(node: &Arc<Node>, epoch: i32) -> BalancerLoop {
         node.balancer_polls.open(epoch);
-        let (balancer, meter, config, stored, last_round_at) = Default::default();
         BalancerLoop {
             node: Arc::clone(node),
-            balancer,
-            meter,
+            balancer: Balancer::default(),
+            meter: ProduceRateMeter::default(),
             journal: Journal::new(Arc::clone(node)),
-            config,
-            stored,
-            last_round_at,
+            config: BalancerConfig::default(),
+            stored: None,
+            last_round_at: Duration::ZERO,
         }
     }
 
@@ -172,52 +178,47 @@ impl BalancerLoop {
         self.publish_round_deadline(Duration::ZERO);
 
         // A no-op step completes once this node has published all records of earlier epochs.
-        while self
-            .node
-            .controller
-            .balance(BalancerStep::Throttle(Throttles::default()))
-            .await
-            .is_err()
-        {
+        let no_op = || BalancerStep::Throttle(Throttles::default());
+        while self.node.controller.balance(no_op()).await.is_err() {
             sleep(SHORT_PAUSE).await;
         }
 
         loop {
             let image = self.node.image();
             let seen = round_trigger(&image);
-            self.configure(&seen.0);
+            self.configure(&seen.settings);
 
             let has_work = self.balancer.running().next().is_some()
                 || throttles::has_leftover_throttles(&image);
-            let pause =
-                if has_work || (self.config.rules.mode != Mode::Off && can_move_replicas(&image)) {
-                    drop(image);
-                    let outcome = self.round().await;
-                    self.journal.set_failure(outcome.as_ref().err().cloned());
-                    outcome.unwrap_or(ActionDelays::BUSY_ROUND_INTERVAL)
-                } else {
-                    drop(image);
-                    self.start_over();
-                    self.journal
-                        .show(&self.balancer, self.config.rules, Vec::new());
-                    self.journal.set_failure(None);
-                    Duration::from_secs(3600)
-                };
+            let is_needed =
+                has_work || (self.config.rules.mode != Mode::Off && can_move_replicas(&image));
+            drop(image);
+
+            let pause = if is_needed {
+                let outcome = self.round().await;
+                self.journal.set_failure(outcome.as_ref().err().cloned());
+                outcome.unwrap_or(ActionDelays::BUSY_ROUND_INTERVAL)
+            } else {
+                self.start_over();
+                self.journal
+                    .publish_status(&self.balancer, self.config.rules, Vec::new());
+                self.journal.set_failure(None);
+                Duration::from_secs(3600)
+            };
             self.publish_round_deadline(pause);
 
-            let _ = timeout(
-                pause,
-                self.node
-                    .metadata
-                    .wait_for(|image| round_trigger(image) != seen),
-            )
-            .await;
+            let triggered = self
+                .node
+                .metadata
+                .wait_for(|image| round_trigger(image) != seen);
+            let _ = timeout(pause, triggered).await;
         }
     }
 
     /// Resets all state but the settings. Active moves are recovered from their throttle markers.
     fn start_over(&mut self) {
-        (self.balancer, self.meter) = Default::default();
+        self.balancer = Balancer::default();
+        self.meter = ProduceRateMeter::default();
         self.balancer
             .configure(self.config.timers, self.config.rules);
     }
@@ -246,17 +247,18 @@ impl BalancerLoop {
 
     /// Runs one round, and returns the time until the next.
     async fn round(&mut self) -> Result<Duration, String> {
-        let running = self
+        // A command without directories only asks for a report.
+        let commands = self
             .node
             .image()
             .cluster
             .brokers
             .values()
-            .filter(|it| it.is_active())
-            .map(|it| (it.id, Vec::new()))
+            .filter(|broker| broker.is_active())
+            .map(|broker| (broker.id, Vec::new()))
             .collect();
 
-        let reports = Arc::new(self.ask(running).await);
+        let reports = Arc::new(self.ask(commands).await);
         let RoundOutput {
             cancel,
             take_back,
@@ -265,15 +267,13 @@ impl BalancerLoop {
             events,
             has_other_moves,
         } = self.decide(Arc::clone(&reports)).await?;
-        self.journal.tell(events, self.config.rules);
+        self.journal.log_events(events, self.config.rules);
 
-        let changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
+        let has_changes = !(cancel.is_empty() && begin.is_empty() && elect.is_empty());
         let (mut notes, unthrottled) = match self.throttle(&reports, has_other_moves).await {
-            Ok(both) => both,
+            Ok(throttled) => throttled,
             Err(failure) => {
-                begin
-                    .iter()
-                    .for_each(|one| self.balancer.on_move_not_sent(&one.name));
+                self.mark_not_sent(&begin);
                 return Err(failure);
             }
         };
@@ -282,14 +282,20 @@ impl BalancerLoop {
 
         let has_begun = !begin.is_empty();
         let begin = self.prepare(begin, &unthrottled).await;
-        let outcome = if changes {
+        let outcome = if has_changes {
             self.change(&cancel, begin, elect).await
         } else {
             Ok(())
         };
-        self.journal.show(&self.balancer, self.config.rules, notes);
+        self.journal
+            .publish_status(&self.balancer, self.config.rules, notes);
         outcome?;
 
+        Ok(self.pause_after_round(has_begun))
+    }
+
+    /// `has_begun` says whether the round has started moves.
+    fn pause_after_round(&self, has_begun: bool) -> Duration {
         let is_busy = self.balancer.running().next().is_some()
             || (self.config.rules.allows_moves() && !self.balancer.is_idle());
         let partitions = self
@@ -300,24 +306,20 @@ impl BalancerLoop {
             .map(|topic| topic.partition_count())
             .sum::<usize>() as u32;
 
-        let pause = match (has_begun, is_busy) {
-            (true, _) => SHORT_PAUSE.max(BUSY_PAUSE_PER_PARTITION * partitions),
-            (_, true) => {
-                ActionDelays::BUSY_ROUND_INTERVAL.max(BUSY_PAUSE_PER_PARTITION * partitions)
-            }
-            _ => self
-                .config
-                .timers
-                .idle_interval()
-                .max(IDLE_PAUSE_PER_PARTITION * partitions),
+        let pause = if has_begun {
+            SHORT_PAUSE.max(BUSY_PAUSE_PER_PARTITION * partitions)
+        } else if is_busy {
+            ActionDelays::BUSY_ROUND_INTERVAL.max(BUSY_PAUSE_PER_PARTITION * partitions)
+        } else {
+            let interval = self.config.timers.idle_interval();
+            interval.max(IDLE_PAUSE_PER_PARTITION * partitions)
         };
 
-        Ok(self
-            .balancer
-            .next_timer(self.last_round_at)
-            .map_or(pause, |at| pause.min(at.saturating_sub(self.now()))))
+        let next_timer = self.balancer.next_timer(self.last_round_at);
+        next_timer.map_or(pause, |at| pause.min(at.saturating_sub(self.now())))
     }
 
+    /// Plans a round on a blocking thread, to which it lends the balancer and the meter.
     async fn decide(
         &mut self,
         reports: Arc<BTreeMap<i32, BrokerReport>>,
@@ -328,12 +330,14 @@ impl BalancerLoop {
         let config = self.config.clone();
         let min_isr = self.node.config().min_insync_replicas;
         let now = self.now();
+
         let decided = spawn_blocking(move || {
             let cluster =
-                survey::build_cluster_model((&image, &reports), &config, min_isr, &mut meter, now);
+                survey::build_cluster_model(&image, &reports, &config, min_isr, &mut meter, now);
             (balancer.round(now, &cluster), balancer, meter)
         });
         self.last_round_at = now;
+
         let (round, balancer, meter) = decided.await.map_err(|_| {
             self.start_over();
             "its plan has failed; please report this with the controller's log"
@@ -343,9 +347,10 @@ impl BalancerLoop {
         Ok(round)
     }
 
+    /// Sends each broker the directories for its replicas, and returns the brokers' reports.
     async fn ask(
         &self,
-        orders: BTreeMap<i32, Vec<(PartitionName, String)>>,
+        commands: BTreeMap<i32, Vec<(PartitionName, String)>>,
     ) -> BTreeMap<i32, BrokerReport> {
         let metadata_offset = self.node.image().provenance.offset;
         let deletes_strays = self
@@ -355,7 +360,7 @@ impl BalancerLoop {
             .map(stored_settings_bitmask);
         self.node
             .balancer_polls
-            .ask(orders, deletes_strays, metadata_offset)
+            .ask(commands, deletes_strays, metadata_offset)
             .await
     }
 
@@ -374,7 +379,11 @@ impl BalancerLoop {
         reports: &BTreeMap<i32, BrokerReport>,
         has_other_moves: bool,
     ) -> Result<(Vec<String>, BTreeMap<String, String>), String> {
-        let moves = self.balancer.running().map(|(one, _)| one).collect();
+        let moves = self
+            .balancer
+            .running()
+            .map(|(movement, _)| movement)
+            .collect();
         let needs = ThrottleNeeds {
             moves,
             bytes_per_second: self.config.bytes_per_second,
@@ -389,28 +398,32 @@ impl BalancerLoop {
             .step(BalancerStep::Throttle(changes))
             .await?
             .unthrottled;
-        notes.extend(
-            refused
-                .iter()
-                .map(|(topic, why)| format!("the topic {topic} takes no throttle, because {why}")),
-        );
+        notes.extend(refused.iter().map(|(topic, reason)| {
+            format!("the topic {topic} takes no throttle, because {reason}")
+        }));
         Ok((notes, refused))
     }
 
     /// Moves replicas back to the given directories. The balancer retries if this has no effect.
     async fn revert_dir_moves(&self, replicas: Vec<(PartitionName, i32, String)>) {
-        let mut orders = BTreeMap::<i32, Vec<(PartitionName, String)>>::new();
-        replicas
-            .into_iter()
-            .for_each(|(name, id, path)| orders.entry(id).or_default().push((name, path)));
-        if !orders.is_empty() {
-            self.ask(orders).await;
+        let mut commands = BTreeMap::<i32, Vec<(PartitionName, String)>>::new();
+        for (name, id, path) in replicas {
+            commands.entry(id).or_default().push((name, path));
+        }
+        if !commands.is_empty() {
+            self.ask(commands).await;
         }
     }
 
-    fn abandon(&mut self, one: Move, why: String) {
-        self.balancer.refused(self.now(), &one.name);
-        self.journal.end(one, Some(why));
+    fn mark_not_sent(&mut self, moves: &[Move]) {
+        for movement in moves {
+            self.balancer.on_move_not_sent(&movement.name);
+        }
+    }
+
+    fn abandon(&mut self, movement: Move, reason: String) {
+        self.balancer.refused(self.now(), &movement.name);
+        self.journal.end_move(movement, Some(reason));
     }
 
     /// Sends brokers the target directories of new replicas. Returns the moves that can start.
@@ -420,47 +433,41 @@ impl BalancerLoop {
         unthrottled: &BTreeMap<String, String>,
     ) -> Vec<Move> {
         if self.stored != Some(stored_settings(&self.node.image())) {
-            moves
-                .iter()
-                .for_each(|one| self.balancer.on_move_not_sent(&one.name));
+            self.mark_not_sent(&moves);
             return Vec::new();
         }
 
         let mut refusals = BTreeMap::<PartitionName, String>::new();
-        let mut orders = BTreeMap::<i32, Vec<(PartitionName, String)>>::new();
-        for one in moves.iter().filter(|one| !one.copies.is_empty()) {
-            match unthrottled.get(&*one.name.topic) {
-                Some(why) => {
-                    _ = refusals.insert(
-                        one.name.clone(),
-                        format!("the topic takes no throttle: {why}"),
-                    )
-                }
-                None => {
-                    for (id, path) in one
-                        .copies
-                        .iter()
-                        .filter_map(|copy| Some((copy.broker, copy.directory.clone()?)))
-                    {
-                        orders.entry(id).or_default().push((one.name.clone(), path));
-                    }
+        let mut commands = BTreeMap::<i32, Vec<(PartitionName, String)>>::new();
+        for movement in moves.iter().filter(|movement| !movement.copies.is_empty()) {
+            if let Some(reason) = unthrottled.get(&*movement.name.topic) {
+                let reason = format!("the topic takes no throttle: {reason}");
+                refusals.insert(movement.name.clone(), reason);
+                continue;
+            }
+            for copy in &movement.copies {
+                if let Some(path) = copy.directory.clone() {
+                    commands
+                        .entry(copy.broker)
+                        .or_default()
+                        .push((movement.name.clone(), path));
                 }
             }
         }
 
-        let reports = if orders.is_empty() {
+        let reports = if commands.is_empty() {
             BTreeMap::new()
         } else {
-            self.ask(orders.clone()).await
+            self.ask(commands.clone()).await
         };
 
-        for (id, directories) in orders {
-            for (at, (name, path)) in directories.into_iter().enumerate() {
+        for (id, directories) in commands {
+            for (index, (name, path)) in directories.into_iter().enumerate() {
                 // A broker without the replica returns an error, but remembers the directory. One
                 // that timed out may still run the command, so that move keeps its markers.
                 let code = reports
                     .get(&id)
-                    .and_then(|it| it.error_codes.get(at))
+                    .and_then(|report| report.error_codes.get(index))
                     .map_or(ErrorCode::None, |code| ErrorCode::from_code(*code));
                 if !matches!(code, ErrorCode::None | ErrorCode::ReplicaNotAvailable) {
                     refusals.insert(
@@ -471,14 +478,13 @@ impl BalancerLoop {
             }
         }
 
-        let (refused, ready): (Vec<Move>, Vec<Move>) = moves
-            .into_iter()
-            .partition(|one| refusals.contains_key(&one.name));
-        for one in refused {
-            let why = refusals.remove(&one.name).unwrap_or_default();
-            self.abandon(one, why);
+        let mut ready = Vec::new();
+        for movement in moves {
+            match refusals.get(&movement.name) {
+                Some(reason) => self.abandon(movement, reason.clone()),
+                None => ready.push(movement),
+            }
         }
-
         ready
     }
 
@@ -493,12 +499,12 @@ impl BalancerLoop {
             cancel: self
                 .balancer
                 .running()
-                .filter(|(one, _)| cancel.contains(&one.name))
-                .map(|(one, _)| reassignment(one))
+                .filter(|(movement, _)| cancel.contains(&movement.name))
+                .map(|(movement, _)| reassignment(movement))
                 .collect(),
             begin: begin
                 .iter()
-                .filter(|one| one.from != one.to)
+                .filter(|movement| movement.from != movement.to)
                 .map(reassignment)
                 .collect(),
             elect,
@@ -506,17 +512,12 @@ impl BalancerLoop {
         };
 
         let mut outcome = self.step(step).await?;
-        for one in begin {
-            if let Some(why) = outcome.refused.remove(&one.name) {
-                self.abandon(
-                    one,
-                    format!(
-                        "the controller has refused it: {}",
-                        why.trim_end_matches('.')
-                    ),
-                );
-            } else if outcome.outdated.contains(&one.name) {
-                self.balancer.on_move_not_sent(&one.name);
+        for movement in begin {
+            if let Some(reason) = outcome.refused.remove(&movement.name) {
+                let reason = reason.trim_end_matches('.');
+                self.abandon(movement, format!("the controller has refused it: {reason}"));
+            } else if outcome.outdated.contains(&movement.name) {
+                self.balancer.on_move_not_sent(&movement.name);
             }
         }
 

@@ -20,40 +20,41 @@ type DirMoves<'a> = BTreeMap<(&'a str, i32), Vec<i32>>;
 
 /// Builds the cluster model. `min_isr` is this node's default; `meter` is fed the leaders' offsets.
 pub(super) fn build_cluster_model(
-    (image, reports): (&MetadataImage, &BTreeMap<i32, BrokerReport>),
+    image: &MetadataImage,
+    reports: &BTreeMap<i32, BrokerReport>,
     config: &BalancerConfig,
     min_isr: i32,
     meter: &mut ProduceRateMeter,
     now: Duration,
 ) -> Cluster {
-    let mut shifts = DirMoves::new();
-    for (id, (topic, replicas)) in reports.iter().flat_map(|(id, it)| {
-        it.directories
-            .iter()
-            .flat_map(|it| &it.topics)
-            .map(move |it| (*id, it))
-    }) {
-        replicas
-            .iter()
-            .filter(|it| it.is_future)
-            .for_each(|it| shifts.entry((topic, it.partition)).or_default().push(id));
+    let mut dir_moves = DirMoves::new();
+    for (&id, report) in reports {
+        for (topic, replicas) in report.directories.iter().flat_map(|dir| &dir.topics) {
+            for future in replicas.iter().filter(|replica| replica.is_future) {
+                dir_moves
+                    .entry((topic, future.partition))
+                    .or_default()
+                    .push(id);
+            }
+        }
     }
 
     let min_isr = reports
         .values()
-        .map(|it| it.min_isr)
+        .map(|report| report.min_isr)
         .fold(min_isr, i32::max)
         .unsigned_abs() as usize;
-    let mut cluster = Cluster::new(partitions(image, config, min_isr, &shifts));
+    let mut cluster = Cluster::new(partitions(image, config, min_isr, &dir_moves));
 
     for broker in image.cluster.brokers.values() {
         let report = reports
             .get(&broker.id)
-            .filter(|it| broker.is_active() && !it.directories.is_empty());
-        let directories = report.map(|it| {
-            it.directories
+            .filter(|report| broker.is_active() && !report.directories.is_empty());
+        let directories = report.map(|report| {
+            report
+                .directories
                 .iter()
-                .map(|it| directory(&cluster, broker.id, it, meter, now))
+                .map(|dir| directory(&cluster, broker.id, dir, meter, now))
                 .collect()
         });
 
@@ -78,15 +79,10 @@ fn partitions(
     image: &MetadataImage,
     config: &BalancerConfig,
     default_min_isr: usize,
-    shifts: &DirMoves<'_>,
+    dir_moves: &DirMoves<'_>,
 ) -> Vec<Partition> {
-    let mut partitions = Vec::with_capacity(
-        image
-            .topics
-            .iter()
-            .map(|topic| topic.partition_count())
-            .sum(),
-    );
+    let counts = image.topics.iter().map(|topic| topic.partition_count());
+    let mut partitions = Vec::with_capacity(counts.sum());
 
     for topic in image.topics.iter() {
         let configs = image.configs.resource(&ConfigResource::topic(&topic.name));
@@ -109,12 +105,12 @@ fn partitions(
         let min_isr = value("min.insync.replicas")
             .parse()
             .unwrap_or(default_min_isr);
-        for (&index, it) in &topic.partitions {
-            let (replicas, target) = original_and_target_replicas(it);
-            let receivers = if it.is_reassigning() {
-                Some(&it.adding_replicas)
+        for (&index, partition) in &topic.partitions {
+            let (replicas, target) = original_and_target_replicas(partition);
+            let receivers = if partition.is_reassigning() {
+                Some(&partition.adding_replicas)
             } else {
-                shifts.get(&(topic.name.as_str(), index))
+                dir_moves.get(&(topic.name.as_str(), index))
             };
 
             partitions.push(Partition {
@@ -123,10 +119,10 @@ fn partitions(
                     partition: index,
                 },
                 replicas,
-                target: it.is_reassigning().then_some(target),
-                leader: it.has_leader().then_some(it.leader),
-                isr: it.isr.clone(),
-                offline: it.offline_replicas(&image.cluster, |_| true),
+                target: partition.is_reassigning().then_some(target),
+                leader: partition.has_leader().then_some(partition.leader),
+                isr: partition.isr.clone(),
+                offline: partition.offline_replicas(&image.cluster, |_| true),
                 is_marked: receivers.is_some_and(|ids| {
                     !ids.is_empty() && ids.iter().all(|id| marked.contains(&(index, *id)))
                 }),
@@ -144,26 +140,26 @@ fn partitions(
 fn directory(
     cluster: &Cluster,
     id: i32,
-    it: &poll::DirectoryReport,
+    report: &poll::DirectoryReport,
     meter: &mut ProduceRateMeter,
     now: Duration,
 ) -> Directory {
     let mut replicas = Vec::new();
-    for (topic, replica) in it
+    for (topic, replica) in report
         .topics
         .iter()
-        .flat_map(|(topic, replicas)| replicas.iter().map(move |it| (topic, it)))
+        .flat_map(|(topic, replicas)| replicas.iter().map(move |replica| (topic, replica)))
     {
-        let Some(at) = cluster.position(topic, replica.partition) else {
+        let Some(position) = cluster.position(topic, replica.partition) else {
             continue;
         };
         replicas.push(StoredReplica {
-            partition: at,
+            partition: position,
             size: replica.size,
             is_future: replica.is_future,
         });
 
-        let partition = &cluster.partitions()[at];
+        let partition = &cluster.partitions()[position];
         if partition.leader == Some(id) && !replica.is_future && replica.size > 0 {
             meter.observe(
                 now,
@@ -174,12 +170,12 @@ fn directory(
         }
     }
 
-    let space = (it.total_bytes > 0).then_some((it.total_bytes, it.usable_bytes));
+    let space = (report.total_bytes > 0).then_some((report.total_bytes, report.usable_bytes));
     Directory {
-        path: it.path.clone(),
+        path: report.path.clone(),
         space,
-        is_offline: it.is_offline,
-        is_cordoned: it.is_cordoned,
+        is_offline: report.is_offline,
+        is_cordoned: report.is_cordoned,
         replicas,
     }
 }

@@ -18,15 +18,15 @@ use ottla_wire::internal::Collect;
 const DIR_MOVE_PREFIX: &str = "0";
 
 /// Returns the source and destination brokers of a move, each with the side to throttle.
-fn throttled_brokers(one: &Move) -> impl Iterator<Item = (i32, ThrottleSide)> {
-    let shifts = one
+fn throttled_brokers(movement: &Move) -> impl Iterator<Item = (i32, ThrottleSide)> {
+    let dir_moves = movement
         .copies
         .iter()
-        .filter(|it| one.from.contains(&it.broker))
-        .map(|it| (it.broker, DIRECTORY));
-    throttle_markers::senders_and_receivers(&one.from, &one.to)
+        .filter(|copy| movement.from.contains(&copy.broker))
+        .map(|copy| (copy.broker, DIRECTORY));
+    throttle_markers::senders_and_receivers(&movement.from, &movement.to)
         .into_iter()
-        .chain(shifts)
+        .chain(dir_moves)
 }
 
 /// Returns (topic, config name, value) for each throttled replicas config.
@@ -71,22 +71,18 @@ fn unreported_dir_move(
     topic: &str,
     entry: &str,
 ) -> Option<i32> {
-    let (partition, id) = throttle_markers::parse_entry(entry).filter(|_| {
-        entry
-            .split_once(':')
-            .is_some_and(|(_, id)| throttle_markers::owner_marker(id) == DIR_MOVE_PREFIX)
-    })?;
+    let (partition, id) = throttle_markers::parse_entry(entry)?;
+    let (_, marked_id) = entry.split_once(':')?;
+    if throttle_markers::owner_marker(marked_id) != DIR_MOVE_PREFIX {
+        return None;
+    }
+
     let has_reported = image.cluster.is_active(id)
         && reports
             .get(&id)
-            .is_some_and(|it| !it.directories.is_empty());
-    (!has_reported
-        && image
-            .topics
-            .partition(topic, partition)?
-            .replicas
-            .contains(&id))
-    .then_some(id)
+            .is_some_and(|report| !report.directories.is_empty());
+    let replicas = &image.topics.partition(topic, partition)?.replicas;
+    (!has_reported && replicas.contains(&id)).then_some(id)
 }
 
 /// Returns whether balancer throttles remain in the metadata, which may indicate unfinished moves.
@@ -94,7 +90,7 @@ pub(super) fn has_leftover_throttles(image: &MetadataImage) -> bool {
     rates_set_by_balancer(image).next().is_some()
         || throttled_replica_lists(image).any(|(.., list)| {
             throttle_markers::entries(list)
-                .any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it))
+                .any(|entry| throttle_markers::has_marker(CONTROLLER_MARK, entry))
         })
 }
 
@@ -113,27 +109,23 @@ pub(super) fn changes(
 ) -> (Throttles, Vec<String>) {
     let mut changes = Throttles::default();
     let mut rates = BTreeSet::new();
-    let mut notes = Vec::new();
 
-    for one in needs
+    // Throttle each move on the brokers that take part in it.
+    for movement in needs
         .moves
         .iter()
-        .filter(|one| image.topics.topic(&one.name.topic).is_some())
+        .filter(|movement| image.topics.topic(&movement.name.topic).is_some())
     {
-        for (id, side) in throttled_brokers(one) {
-            let entry = format!(
-                "{CONTROLLER_MARK}{}:{}{id}",
-                one.name.partition,
-                if side == DIRECTORY {
-                    DIR_MOVE_PREFIX
-                } else {
-                    ""
-                }
-            );
-
+        for (id, side) in throttled_brokers(movement) {
+            let prefix = if side == DIRECTORY {
+                DIR_MOVE_PREFIX
+            } else {
+                ""
+            };
+            let entry = format!("{CONTROLLER_MARK}{}:{prefix}{id}", movement.name.partition);
             changes
                 .lists
-                .entry((one.name.topic.to_string(), side.replicas))
+                .entry((movement.name.topic.to_string(), side.replicas))
                 .or_default()
                 .insert(entry);
 
@@ -142,27 +134,26 @@ pub(super) fn changes(
                 .configs
                 .value(&ConfigResource::broker(id), side.rate)
                 .is_some();
-            rates.extend(
-                (side == DIRECTORY || has_rate || image.cluster.is_active(id))
-                    .then_some((id, side.rate)),
-            );
+            if side == DIRECTORY || has_rate || image.cluster.is_active(id) {
+                rates.insert((id, side.rate));
+            }
         }
     }
 
+    // Compare with the stored lists. An empty list removes the balancer's entries.
     for (topic, name, list) in throttled_replica_lists(image) {
         let own: BTreeSet<String> = throttle_markers::entries(list)
-            .filter(|it| throttle_markers::has_marker(CONTROLLER_MARK, it))
+            .filter(|entry| throttle_markers::has_marker(CONTROLLER_MARK, entry))
             .map(str::to_owned)
             .collect_set();
         let key = (topic.to_owned(), name);
         let wanted = changes.lists.entry(key.clone()).or_default();
 
-        for (entry, id) in own
-            .iter()
-            .filter_map(|entry| Some((entry, unreported_dir_move(image, reports, topic, entry)?)))
-        {
-            wanted.insert(entry.clone());
-            rates.insert((id, DIRECTORY.rate));
+        for entry in &own {
+            if let Some(id) = unreported_dir_move(image, reports, topic, entry) {
+                wanted.insert(entry.clone());
+                rates.insert((id, DIRECTORY.rate));
+            }
         }
 
         if *wanted == own {
@@ -177,28 +168,43 @@ pub(super) fn changes(
             .map(|rate| (rate, None)),
     );
 
-    let wanted = format!("{CONTROLLER_MARK}{}", needs.bytes_per_second);
+    let notes = set_rates(&mut changes, image, reports, rates, needs.bytes_per_second);
+    (changes, notes)
+}
+
+/// Adds the changes that give each (broker, config name) in `rates` the balancer's rate. Returns a
+/// note for each that an operator has set, which is left alone.
+fn set_rates(
+    changes: &mut Throttles,
+    image: &MetadataImage,
+    reports: &BTreeMap<i32, BrokerReport>,
+    rates: BTreeSet<(i32, &'static str)>,
+    bytes_per_second: u64,
+) -> Vec<String> {
+    let wanted = format!("{CONTROLLER_MARK}{bytes_per_second}");
+    let mut notes = Vec::new();
     for (id, name) in rates {
         let present = image.configs.value(&ConfigResource::broker(id), name);
-        let own = present.filter(|it| throttle_markers::owner_marker(it) == CONTROLLER_MARK);
-        let foreign = present.filter(|it| throttle_markers::owner_marker(it) != CONTROLLER_MARK);
-        let is_in_file =
-            name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
+        let is_own =
+            present.is_some_and(|rate| throttle_markers::owner_marker(rate) == CONTROLLER_MARK);
+        let is_foreign = present.is_some() && !is_own;
+        let is_in_file = name == DIRECTORY.rate
+            && reports
+                .get(&id)
+                .is_some_and(|report| report.has_directory_rate);
+        let default = image.configs.value(&ConfigResource::broker_default(), name);
 
-        if is_in_file
-            || foreign
-                .or(image.configs.value(&ConfigResource::broker_default(), name))
-                .is_some()
-        {
+        if is_in_file || is_foreign || default.is_some() {
             notes.push(format!(
                 "broker {id} has its own {name}, which counts instead of \
                  balancer.throttle.bytes.per.second"
             ));
-            changes.rates.extend(own.map(|_| ((id, name), None)));
-        } else if own != Some(&wanted) {
+            if is_own {
+                changes.rates.insert((id, name), None);
+            }
+        } else if present != Some(&wanted) {
             changes.rates.insert((id, name), Some(wanted.clone()));
         }
     }
-
-    (changes, notes)
+    notes
 }

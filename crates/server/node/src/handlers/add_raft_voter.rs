@@ -26,19 +26,25 @@ pub(crate) async fn handle(
     }
 }
 
-async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCode, String)> {
-    if let Some(id) = request
-        .cluster_id
-        .as_ref()
-        .filter(|id| **id != node.cluster_id)
-    {
-        let text = format!(
-            "The given id \"{id}\" doesn't match the cluster id \"{}\"",
-            node.cluster_id
-        );
-        return Err((ErrorCode::InconsistentClusterId, text));
+/// Rejects a change of voters that names another cluster.
+pub(super) fn check_cluster_id(
+    node: &Node,
+    given: Option<&str>,
+) -> Result<(), (ErrorCode, String)> {
+    match given {
+        Some(id) if id != node.cluster_id => {
+            let text = format!(
+                "The given id \"{id}\" doesn't match the cluster id \"{}\"",
+                node.cluster_id
+            );
+            Err((ErrorCode::InconsistentClusterId, text))
+        }
+        _ => Ok(()),
     }
+}
 
+async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCode, String)> {
+    check_cluster_id(node, request.cluster_id.as_deref())?;
     if request.voter_id < 0 || request.voter_directory_id.is_zero() {
         return Err((
             ErrorCode::InvalidRequest,
@@ -103,19 +109,20 @@ async fn add(node: &Node, request: &AddRaftVoterRequest) -> Result<(), (ErrorCod
         return Err((ErrorCode::RequestTimedOut, text));
     };
 
-    if !(kraft_versions.0..=kraft_versions.1).contains(&quorum.kraft_version) {
+    let (min, max) = kraft_versions;
+    if !(min..=max).contains(&quorum.kraft_version) {
         let text = format!(
-            "Aborted add voter operation for {} since the kraft.version range (min: {}, max: {}) \
-             doesn't support the finalized version {}",
-            request.voter_id, kraft_versions.0, kraft_versions.1, quorum.kraft_version
+            "Aborted add voter operation for {} since the kraft.version range (min: {min}, max: \
+             {max}) doesn't support the finalized version {}",
+            request.voter_id, quorum.kraft_version
         );
         return Err((ErrorCode::InvalidRequest, text));
     }
 
-    let endpoints = request.listeners.iter().map(|it| VoterEndpoint {
-        name: it.name.clone(),
-        host: it.host.clone(),
-        port: it.port,
+    let endpoints = request.listeners.iter().map(|listener| VoterEndpoint {
+        name: listener.name.clone(),
+        host: listener.host.clone(),
+        port: listener.port,
     });
     let key = ReplicaKey {
         id: request.voter_id,

@@ -47,8 +47,8 @@ pub(crate) async fn handle(
         };
     }
 
-    if let Some(prepare) = PrepareLogsRequest::from_fields(&request.unknown_tagged_fields)
-        .filter(|_| request.dirs.is_empty())
+    if request.dirs.is_empty()
+        && let Some(prepare) = PrepareLogsRequest::from_fields(&request.unknown_tagged_fields)
     {
         let unknown_tagged_fields = deleted_topic::start_log_rebuild(broker, prepare).to_fields();
         return AlterReplicaLogDirsResponse {
@@ -58,8 +58,8 @@ pub(crate) async fn handle(
     }
 
     let broker = Arc::clone(broker);
-    if let Some(Value::Array(paths)) =
-        quarantine::field(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty())
+    if request.dirs.is_empty()
+        && let Some(Value::Array(paths)) = quarantine::field(&request.unknown_tagged_fields)
     {
         let errors = tokio::task::spawn_blocking(move || purge(&broker, &paths))
             .await
@@ -69,31 +69,7 @@ pub(crate) async fn handle(
         return response;
     }
 
-    let results = tokio::task::spawn_blocking(move || {
-        let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
-        for dir in request.dirs {
-            for topic in dir.topics {
-                let partitions = results.entry(topic.name.clone()).or_default();
-                for partition_index in topic.partitions {
-                    let error_code = start_replica_move(
-                        &broker,
-                        TopicPartition::new(topic.name.clone(), partition_index),
-                        Path::new(&dir.path),
-                    )
-                    .code();
-                    partitions.push(AlterReplicaLogDirPartitionResult {
-                        partition_index,
-                        error_code,
-                        ..Default::default()
-                    });
-                }
-            }
-        }
-
-        broker.replica_moves.notify_one();
-        results
-    });
-
+    let results = tokio::task::spawn_blocking(move || start_moves(&broker, request));
     let results = results.await.unwrap_or_default().into_iter();
     let results = results.map(|(topic_name, partitions)| AlterReplicaLogDirTopicResult {
         topic_name,
@@ -106,13 +82,38 @@ pub(crate) async fn handle(
     }
 }
 
+/// Starts the requested moves, and returns the results by topic. Blocks.
+fn start_moves(
+    broker: &Broker,
+    request: AlterReplicaLogDirsRequest,
+) -> BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> {
+    let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
+    for dir in request.dirs {
+        for topic in dir.topics {
+            let partitions = results.entry(topic.name.clone()).or_default();
+            for partition_index in topic.partitions {
+                let name = TopicPartition::new(topic.name.clone(), partition_index);
+                let error_code = start_replica_move(broker, name, Path::new(&dir.path)).code();
+                partitions.push(AlterReplicaLogDirPartitionResult {
+                    partition_index,
+                    error_code,
+                    ..Default::default()
+                });
+            }
+        }
+    }
+
+    broker.replica_moves.notify_one();
+    results
+}
+
 /// Deletes entries of the quarantine, and returns the errors. Only listed entries can be deleted.
 fn purge(broker: &Broker, paths: &[Value]) -> Value {
     let log_dirs = broker.replicas.log_dirs();
     let entries: BTreeMap<_, _> = log_dirs
         .quarantine_entries()
         .into_iter()
-        .map(|it| (absolute(&it.path), it))
+        .map(|entry| (absolute(&entry.path), entry))
         .collect();
     let delete = |path: &str| match entries.get(path) {
         Some(entry) => log_dirs

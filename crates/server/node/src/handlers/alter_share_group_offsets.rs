@@ -56,9 +56,10 @@ pub(crate) async fn handle(
                 .topic(&topic.topic_name)
                 .ok_or(ErrorCode::UnknownTopicOrPartition)
         });
-        found
-            .inspect_err(|&error| refused.push(topic_error(topic, error)))
-            .is_ok()
+        if let Err(error) = found {
+            refused.push(topic_error(topic, error));
+        }
+        found.is_ok()
     });
 
     match groups::alter_offsets(broker, request).await {

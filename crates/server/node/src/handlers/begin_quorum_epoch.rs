@@ -42,7 +42,6 @@ pub(crate) async fn handle(
             .is_some_and(|quorum| {
                 quorum.voters.len() == 1 && quorum.voters.get(node.node_id()).is_some()
             });
-
         if !is_sole_voter {
             return BeginQuorumEpochResponse {
                 unknown_tagged_fields,
@@ -80,13 +79,15 @@ pub(crate) async fn handle(
         ..Default::default()
     };
 
+    let node_endpoints =
+        leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address);
     BeginQuorumEpochResponse {
         topics: vec![TopicData {
             topic_name: CLUSTER_METADATA.to_owned(),
             partitions: vec![partition],
             ..Default::default()
         }],
-        node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
+        node_endpoints,
         unknown_tagged_fields: node
             .controller
             .history_fields(&request.unknown_tagged_fields),

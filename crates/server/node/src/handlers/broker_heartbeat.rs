@@ -22,7 +22,9 @@ pub(crate) async fn handle(
         node.heartbeat_connections
             .record_heartbeat(broker_id, &ctx.connection);
     }
+
     let response = node.controller.on_behalf_of(ctx).heartbeat(request).await;
+    // The controller may know a registration that this node's image does not have yet.
     if !is_registered && response.error_code == ErrorCode::None.code() {
         node.heartbeat_connections
             .record_heartbeat(broker_id, &ctx.connection);

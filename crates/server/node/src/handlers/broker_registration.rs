@@ -36,12 +36,12 @@ pub(crate) async fn handle(
     let quorum_epoch = node.controller.leader().borrow().epoch;
     let max_wait_ms =
         u64::try_from(node.config().broker_heartbeat_interval_ms).unwrap_or(0) * 3 / 2;
-    if node.heartbeat_connections.track_duplicate_id_ms(
+    let waited_ms = node.heartbeat_connections.track_duplicate_id_ms(
         request.broker_id,
         quorum_epoch,
         node.clock.monotonic_ms(),
-    ) < max_wait_ms
-    {
+    );
+    if waited_ms < max_wait_ms {
         return response;
     }
 

@@ -31,6 +31,7 @@ pub(crate) async fn handle(
     let denied = broker
         .access(ctx)
         .take_denied(Delete, &mut request.groups_names, |id| Resource::group(id));
+
     let mut results = Vec::new();
     let mut groups = Vec::new();
     let prepare = |group_id: String| async move {

@@ -32,9 +32,39 @@ use ottla_wire::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse
 #[derive(Clone)]
 struct PendingDeletion {
     partition: Arc<Partition>,
-    topic_at: usize,
-    partition_at: usize,
+    /// The position of the partition's result in the response.
+    topic_position: usize,
+    partition_position: usize,
     offset: i64,
+}
+
+/// What must still happen to a request's deletions before the response is sent.
+#[derive(Default)]
+struct Deletions {
+    /// Each needs a checkpoint.
+    all: Vec<PendingDeletion>,
+    unreplicated: Vec<PendingDeletion>,
+    tiered: Vec<PendingDeletion>,
+    concerns_backup: bool,
+}
+
+impl Deletions {
+    /// Records a deletion that the leader has applied, and returns the low watermark.
+    fn add(&mut self, deletion: PendingDeletion) -> Result<i64, ErrorCode> {
+        let log = deletion.partition.log()?;
+        let low_watermark = deletion.partition.low_watermark()?;
+        self.all.push(deletion.clone());
+
+        if log.is_tiered() {
+            self.tiered.push(deletion.clone());
+        } else {
+            self.concerns_backup |= log.config().cleanup_policy.compact;
+        }
+        if low_watermark < deletion.offset {
+            self.unreplicated.push(deletion);
+        }
+        Ok(low_watermark)
+    }
 }
 
 pub(crate) async fn handle(
@@ -44,10 +74,7 @@ pub(crate) async fn handle(
 ) -> DeleteRecordsResponse {
     let image = broker.image();
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
-    let mut trimmed = Vec::new();
-    let mut pending = Vec::new();
-    let mut tiered = Vec::new();
-    let mut concerns_backup = false;
+    let mut deletions = Deletions::default();
     let disk_wait = DiskWait::new(request.timeout_ms);
 
     for topic in request.topics {
@@ -63,95 +90,80 @@ pub(crate) async fn handle(
             && is_protected(broker, &result.name);
 
         for wanted in topic.partitions {
-            disk_wait
-                .before(broker, &result.name, wanted.partition_index)
-                .await;
+            let index = wanted.partition_index;
+            disk_wait.before(broker, &result.name, index).await;
 
-            let deleted = match image.topics.partition(&result.name, wanted.partition_index) {
-                _ if !is_allowed => Err(ErrorCode::TopicAuthorizationFailed),
-                None => Err(ErrorCode::UnknownTopicOrPartition),
-                Some(_) if topic_name::is_internal(&result.name) => {
-                    Err(ErrorCode::InvalidTopicException)
-                }
-                Some(_) if is_protected => Err(ErrorCode::PolicyViolation),
-                Some(_) => broker
+            let deleted = if !is_allowed {
+                Err(ErrorCode::TopicAuthorizationFailed)
+            } else if image.topics.partition(&result.name, index).is_none() {
+                Err(ErrorCode::UnknownTopicOrPartition)
+            } else if topic_name::is_internal(&result.name) {
+                Err(ErrorCode::InvalidTopicException)
+            } else if is_protected {
+                Err(ErrorCode::PolicyViolation)
+            } else {
+                broker
                     .replicas
-                    .partition(&result.name, wanted.partition_index)
+                    .partition(&result.name, index)
                     .and_then(|partition| {
                         let offset = partition.delete_records(wanted.offset)?;
-                        let (log, low_watermark) = (partition.log()?, partition.low_watermark()?);
-                        let deletion = PendingDeletion {
+                        deletions.add(PendingDeletion {
                             partition,
-                            topic_at: topics.len(),
-                            partition_at: result.partitions.len(),
+                            topic_position: topics.len(),
+                            partition_position: result.partitions.len(),
                             offset,
-                        };
-                        trimmed.push(deletion.clone());
-
-                        if log.is_tiered() {
-                            tiered.push(deletion.clone());
-                        } else {
-                            concerns_backup |= log.config().cleanup_policy.compact;
-                        }
-
-                        if low_watermark < offset {
-                            pending.push(deletion);
-                        }
-
-                        Ok(low_watermark)
-                    }),
+                        })
+                    })
             };
-
-            result
-                .partitions
-                .push(to_partition_result(wanted.partition_index, deleted));
+            result.partitions.push(to_partition_result(index, deleted));
         }
 
         topics.push(result);
     }
 
-    let unsynced = checkpoint_log_starts(broker, trimmed).await;
+    confirm(broker, deletions, &mut topics, request.timeout_ms).await;
+    DeleteRecordsResponse {
+        topics,
+        ..Default::default()
+    }
+}
 
-    let timeout_ms = request.timeout_ms;
+/// Waits until the deletions are durable everywhere, and updates their results in `topics`.
+async fn confirm(
+    broker: &Broker,
+    deletions: Deletions,
+    topics: &mut [DeleteRecordsTopicResult],
+    timeout_ms: i32,
+) {
+    let unsynced = checkpoint_log_starts(broker, deletions.all).await;
+
     let backup = async {
-        if let Some(backups) = broker.backups.as_ref().filter(|_| concerns_backup) {
-            backups
-                .store_log_starts(Duration::from_millis(
-                    u64::try_from(timeout_ms / 2).unwrap_or(0),
-                ))
-                .await;
+        if deletions.concerns_backup
+            && let Some(backups) = &broker.backups
+        {
+            let limit = Duration::from_millis(u64::try_from(timeout_ms / 2).unwrap_or(0));
+            backups.store_log_starts(limit).await;
         }
     };
-
-    let store = run_concurrently(tiered, |deletion: PendingDeletion| async move {
-        let error = Box::pin(
-            broker
-                .tiering
-                .as_ref()?
-                .confirm_deletion(&deletion.partition, deletion.offset),
-        )
-        .await
-        .err()?;
+    let store = run_concurrently(deletions.tiered, |deletion: PendingDeletion| async move {
+        let tiering = broker.tiering.as_ref()?;
+        let confirming = tiering.confirm_deletion(&deletion.partition, deletion.offset);
+        let error = Box::pin(confirming).await.err()?;
         Some((deletion, error))
     });
-
     let (unconfirmed, (), ()) = tokio::join!(
         store,
         backup,
-        wait_for_replicas(&mut topics, pending, timeout_ms)
+        wait_for_replicas(topics, deletions.unreplicated, timeout_ms)
     );
+
     let unsynced = unsynced
         .into_iter()
         .map(|deletion| (deletion, ErrorCode::KafkaStorageError));
 
     for (deletion, error) in unconfirmed.into_iter().flatten().chain(unsynced) {
-        let result = &mut topics[deletion.topic_at].partitions[deletion.partition_at];
+        let result = &mut topics[deletion.topic_position].partitions[deletion.partition_position];
         *result = to_partition_result(result.partition_index, Err(error));
-    }
-
-    DeleteRecordsResponse {
-        topics,
-        ..Default::default()
     }
 }
 
@@ -185,14 +197,15 @@ fn is_protected(broker: &Broker, topic: &str) -> bool {
         .config()
         .topic_policy
         .check_destructive_change(topic, "its records cannot be deleted");
-    checked
-        .map_err(|refusal| {
-            tracing::warn!(
-                "refused DeleteRecords: {}",
-                refusal.message.unwrap_or_default()
-            )
-        })
-        .is_err()
+    let Err(refusal) = checked else {
+        return false;
+    };
+
+    tracing::warn!(
+        "refused DeleteRecords: {}",
+        refusal.message.unwrap_or_default()
+    );
+    true
 }
 
 fn to_partition_result(
@@ -221,23 +234,25 @@ async fn wait_for_replicas(
 
     let deadline =
         tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-    let mut is_over = false;
+    let mut has_timed_out = false;
     while !pending.is_empty() {
         pending.retain(|pending| {
             let low_watermark = match pending.partition.low_watermark() {
-                Ok(low_watermark) if low_watermark < pending.offset && !is_over => return true,
+                Ok(low_watermark) if low_watermark < pending.offset && !has_timed_out => {
+                    return true;
+                }
                 Ok(low_watermark) if low_watermark < pending.offset => {
                     Err(ErrorCode::RequestTimedOut)
                 }
                 low_watermark => low_watermark,
             };
-            let result = &mut topics[pending.topic_at].partitions[pending.partition_at];
+            let result = &mut topics[pending.topic_position].partitions[pending.partition_position];
             *result = to_partition_result(result.partition_index, low_watermark);
             false
         });
 
         if !pending.is_empty() {
-            is_over = tokio::time::timeout_at(deadline, waiter.woken())
+            has_timed_out = tokio::time::timeout_at(deadline, waiter.woken())
                 .await
                 .is_err();
         }

@@ -64,6 +64,7 @@ pub(super) async fn delete(
     response
 }
 
+/// Removes the topics that the client may not delete, and returns their errors.
 fn take_denied(
     access: Access<'_>,
     image: &MetadataImage,
@@ -78,22 +79,19 @@ fn take_denied(
         .topic_names
         .iter()
         .map(|name| (Some(name.clone()), Uuid::ZERO));
-    let repeated = find_duplicates(
-        by_name.chain(
-            request
-                .topics
-                .iter()
-                .map(|topic| (topic.name.clone(), topic.topic_id)),
-        ),
-    );
+    let by_name_or_id = request
+        .topics
+        .iter()
+        .map(|topic| (topic.name.clone(), topic.topic_id));
+    let repeated = find_duplicates(by_name.chain(by_name_or_id));
 
-    let mut stays = |name: Option<String>, topic_id: Uuid| {
-        let is_single = !repeated.contains(&(name.clone(), topic_id));
+    let mut keep_or_deny = |name: Option<String>, topic_id: Uuid| {
+        let is_unique = !repeated.contains(&(name.clone(), topic_id));
         let allowed = match name {
-            Some(name) if is_single && topic_id.is_zero() => {
+            Some(name) if is_unique && topic_id.is_zero() => {
                 check_name(access, image, &name).map_err(|error| (Some(name), error))
             }
-            None if is_single && !topic_id.is_zero() => check_id(access, image, topic_id),
+            None if is_unique && !topic_id.is_zero() => check_id(access, image, topic_id),
             // The controller rejects these regardless of permissions.
             _ => Ok(()),
         };
@@ -114,10 +112,10 @@ fn take_denied(
 
     request
         .topic_names
-        .retain(|name| stays(Some(name.clone()), Uuid::ZERO));
+        .retain(|name| keep_or_deny(Some(name.clone()), Uuid::ZERO));
     request
         .topics
-        .retain(|topic| stays(topic.name.clone(), topic.topic_id));
+        .retain(|topic| keep_or_deny(topic.name.clone(), topic.topic_id));
     denied
 }
 

@@ -147,8 +147,8 @@ fn describe(
         .iter()
         .filter(|(entity, _)| filter.matches(entity, request.strict));
 
-    let place = |key: &str| VALUE_ORDER.iter().position(|known| *known == key);
-    let in_order = |values: &BTreeMap<String, f64>| {
+    let position = |key: &str| VALUE_ORDER.iter().position(|known| *known == key);
+    let sorted_values = |values: &BTreeMap<String, f64>| {
         let mut values: Vec<ValueData> = values
             .iter()
             .map(|(key, &value)| ValueData {
@@ -157,7 +157,7 @@ fn describe(
                 ..Default::default()
             })
             .collect();
-        values.shared_sort_by_key(|value| place(&value.key));
+        values.shared_sort_by_key(|value| position(&value.key));
         values
     };
 
@@ -170,7 +170,7 @@ fn describe(
                 ..Default::default()
             })
             .collect(),
-        values: in_order(values),
+        values: sorted_values(values),
         ..Default::default()
     };
     Ok(matching.map(entry).collect())

@@ -48,12 +48,12 @@ pub(crate) async fn handle(
         }
     };
 
-    let (own, name, other_name) = match ctx.listener_kind {
+    let (own_type, name, other_name) = match ctx.listener_kind {
         ListenerKind::Broker => (BROKERS, "BROKER", "CONTROLLER"),
         ListenerKind::Controller => (CONTROLLERS, "CONTROLLER", "BROKER"),
     };
     match request.endpoint_type {
-        wanted if wanted == own => {}
+        wanted if wanted == own_type => {}
         BROKERS | CONTROLLERS => {
             return refused(
                 ErrorCode::MismatchedEndpointType,
@@ -79,8 +79,8 @@ pub(crate) async fn handle(
     let controller_id = match ctx.listener_kind {
         ListenerKind::Broker => nodes
             .iter()
-            .find(|it| !it.is_fenced)
-            .map_or(-1, |it| it.broker_id),
+            .find(|broker| !broker.is_fenced)
+            .map_or(-1, |broker| broker.broker_id),
         ListenerKind::Controller => node.controller.leader().borrow().id,
     };
 
@@ -93,7 +93,7 @@ pub(crate) async fn handle(
         } else {
             i32::MIN
         },
-        endpoint_type: own,
+        endpoint_type: own_type,
         ..Default::default()
     }
 }

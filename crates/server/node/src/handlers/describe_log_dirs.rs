@@ -15,7 +15,7 @@ use ottla_log::internal::damage::report;
 use ottla_log::internal::quarantine::report::{self as quarantine, Value};
 use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
-use ottla_log::storage::log_dirs::{FutureReplica, LogDir};
+use ottla_log::storage::log_dirs::{FutureReplica, LogDir, LogDirs};
 use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -57,50 +57,36 @@ pub(crate) async fn handle(
             })
             .collect()
     });
-
-    let logs = broker.replicas.log_dirs().logs();
-    let wanted_logs: Vec<&Arc<Log>> = logs
-        .iter()
-        .filter(|log| {
-            let name = log.topic_partition();
-            wanted
-                .as_ref()
-                .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
-        })
-        .collect();
-
-    let futures = broker.replicas.log_dirs().future_replicas();
-    let wanted_futures: Vec<&FutureReplica> = futures
-        .iter()
-        .filter(|future| {
-            let name = &future.topic_partition;
-            wanted
-                .as_ref()
-                .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
-        })
-        .collect();
+    let is_wanted = |name: &TopicPartition| {
+        wanted
+            .as_ref()
+            .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
+    };
 
     let log_dirs = broker.replicas.log_dirs();
-    let mut unwritable = Vec::new();
-    if request
-        .unknown_tagged_fields
+    let logs = log_dirs.logs();
+    let wanted_logs: Vec<&Arc<Log>> = logs
+        .iter()
+        .filter(|log| is_wanted(log.topic_partition()))
+        .collect();
+    let futures = log_dirs.future_replicas();
+    let wanted_futures: Vec<&FutureReplica> = futures
+        .iter()
+        .filter(|future| is_wanted(&future.topic_partition))
+        .collect();
+
+    let fields = &request.unknown_tagged_fields;
+    let wants_write_test = fields
         .as_slice()
         .iter()
-        .any(|field| field.tag == WRITE_TEST_TAG)
-        && broker.access(ctx).may(ClusterAction, Resource::CLUSTER)
-    {
-        let test =
-            |path: PathBuf| async move { (!log_dirs.is_writable(&path).await).then_some(path) };
-        let paths: Vec<PathBuf> = log_dirs
-            .health_by_dir()
-            .into_iter()
-            .map(|(path, _)| path)
-            .collect();
-        unwritable.extend(run_concurrently(paths, test).await.into_iter().flatten());
+        .any(|field| field.tag == WRITE_TEST_TAG);
+    let mut unwritable = Vec::new();
+    if wants_write_test && broker.access(ctx).may(ClusterAction, Resource::CLUSTER) {
+        unwritable = unwritable_dirs(log_dirs).await;
     }
 
     let stores_metadata = !unwritable.contains(&broker.config().metadata_log_dir);
-    let answers = |dir: &LogDir| {
+    let is_responsive = |dir: &LogDir| {
         stores_metadata
             && !unwritable.contains(&dir.path)
             && log_dirs
@@ -111,64 +97,69 @@ pub(crate) async fn handle(
     let results = log_dirs
         .directories()
         .iter()
-        .map(|dir| describe(dir, answers(dir), &wanted_logs, &wanted_futures))
+        .map(|dir| describe(dir, is_responsive(dir), &wanted_logs, &wanted_futures))
         .collect();
     let mut response = DescribeLogDirsResponse {
         results,
         ..Default::default()
     };
 
-    if report::is_requested(&request.unknown_tagged_fields) {
+    if report::is_requested(fields) {
         response.unknown_tagged_fields = broker.damage_report().await.to_fields();
         service_report::add_to(&mut response.unknown_tagged_fields, &service_states::all());
-
-        let mut found = overridden_settings(&broker.image(), broker.dynamic_config.static_config());
-        found.extend(BackupLoop::from_broker(broker).and_then(|it| it.users_notice()));
-        found.extend(can_stop::notice(broker.node_id()));
-        found.extend(
-            broker
-                .metrics
-                .elections
-                .unclean_notice(broker.clock.now_ms()),
-        );
-        found.extend(failed_copy_notice(broker));
-        notices::add_to(&mut response.unknown_tagged_fields, &found);
+        notices::add_to(&mut response.unknown_tagged_fields, &health_notices(broker));
     }
 
-    if ottla_tiered_storage::report::is_requested(&request.unknown_tagged_fields) {
-        let is_wanted = |name: &TopicPartition| {
-            wanted
-                .as_ref()
-                .is_none_or(|wanted| wanted.contains(&(name.topic.as_str(), name.partition)))
-        };
-        if let Some(report) = tier_report::broker_report(broker, is_wanted) {
-            report.add_to(&mut response.unknown_tagged_fields);
-        }
+    if ottla_tiered_storage::report::is_requested(fields)
+        && let Some(report) = tier_report::broker_report(broker, is_wanted)
+    {
+        report.add_to(&mut response.unknown_tagged_fields);
     }
 
-    if quarantine::field(&request.unknown_tagged_fields).is_some() {
-        let replicas = Arc::clone(&broker.replicas);
-        let list = move || {
-            replicas
-                .log_dirs()
-                .quarantine_entries()
-                .iter()
-                .map(|it| replicas.describe_quarantined(it).to_json())
-                .collect::<Value>()
-        };
-        quarantine::add_field(
-            &mut response.unknown_tagged_fields,
-            &tokio::task::spawn_blocking(list).await.unwrap_or_default(),
-        );
+    if quarantine::field(fields).is_some() {
+        let entries = list_quarantine(broker).await;
+        quarantine::add_field(&mut response.unknown_tagged_fields, &entries);
     }
 
     response
 }
 
+/// Returns the directories in which a test write fails.
+async fn unwritable_dirs(log_dirs: &LogDirs) -> Vec<PathBuf> {
+    let test = |(path, _): (PathBuf, _)| async move {
+        (!log_dirs.is_writable(&path).await).then_some(path)
+    };
+    let failed = run_concurrently(log_dirs.health_by_dir(), test).await;
+    failed.into_iter().flatten().collect()
+}
+
+/// Returns the notices that `ottla health` shows for this broker.
+fn health_notices(broker: &Arc<Broker>) -> Vec<notices::Notice> {
+    let mut found = overridden_settings(&broker.image(), broker.dynamic_config.static_config());
+    found.extend(BackupLoop::from_broker(broker).and_then(|backups| backups.users_notice()));
+    found.extend(can_stop::notice(broker.node_id()));
+    let elections = &broker.metrics.elections;
+    found.extend(elections.unclean_notice(broker.clock.now_ms()));
+    found.extend(failed_copy_notice(broker));
+    found
+}
+
+async fn list_quarantine(broker: &Broker) -> Value {
+    let replicas = Arc::clone(&broker.replicas);
+    let list = move || {
+        let entries = replicas.log_dirs().quarantine_entries();
+        entries
+            .iter()
+            .map(|entry| replicas.describe_quarantined(entry).to_json())
+            .collect()
+    };
+    tokio::task::spawn_blocking(list).await.unwrap_or_default()
+}
+
 /// Describes a log directory. The size of a stalled disk is reported as unknown.
 fn describe(
     dir: &LogDir,
-    answers: bool,
+    is_responsive: bool,
     logs: &[&Arc<Log>],
     futures: &[&FutureReplica],
 ) -> DescribeLogDirsResult {
@@ -214,7 +205,7 @@ fn describe(
             });
     }
 
-    let (total_bytes, usable_bytes) = answers
+    let (total_bytes, usable_bytes) = is_responsive
         .then(|| volume_capacity(&dir.path))
         .flatten()
         .unwrap_or((-1, -1));

@@ -97,13 +97,13 @@ fn producers(
     let log = partition.check_disk().and_then(|()| partition.log())?;
     let active = log.active_producers().into_iter();
     Ok(active
-        .map(|it| ProducerState {
-            producer_id: it.producer_id,
-            producer_epoch: i32::from(it.producer_epoch),
-            last_sequence: it.last_sequence,
-            last_timestamp: it.last_timestamp,
-            coordinator_epoch: it.coordinator_epoch,
-            current_txn_start_offset: it.current_txn_start_offset,
+        .map(|producer| ProducerState {
+            producer_id: producer.producer_id,
+            producer_epoch: i32::from(producer.producer_epoch),
+            last_sequence: producer.last_sequence,
+            last_timestamp: producer.last_timestamp,
+            coordinator_epoch: producer.coordinator_epoch,
+            current_txn_start_offset: producer.current_txn_start_offset,
             ..Default::default()
         })
         .collect())

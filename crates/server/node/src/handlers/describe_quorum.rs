@@ -27,7 +27,6 @@ pub(crate) async fn handle(
         }
         _ => false,
     };
-
     if !asks_for_the_log {
         return error_response(
             &request,

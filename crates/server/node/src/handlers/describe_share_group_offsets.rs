@@ -41,9 +41,10 @@ pub(crate) async fn handle(
 ) -> DescribeShareGroupOffsetsResponse {
     let groups = run_concurrently(request.groups, |group| async move {
         let group_id = group.group_id.clone();
-        let described = match broker.share_groups_enabled() {
-            true => describe(broker, broker.access(ctx), group).await,
-            false => Err(ErrorCode::UnsupportedVersion),
+        let described = if broker.share_groups_enabled() {
+            describe(broker, broker.access(ctx), group).await
+        } else {
+            Err(ErrorCode::UnsupportedVersion)
         };
 
         match described {
@@ -81,15 +82,10 @@ async fn describe(
 
     match group.topics {
         None => {
-            for (topic_id, partitions) in broker
-                .groups
-                .initialized_share_partitions(&group.group_id)
-                .await?
-            {
-                if let Some(topic) = image
-                    .topics
-                    .topic_by_id(topic_id)
-                    .filter(|topic| access.may(Describe, Resource::topic(&topic.name)))
+            let initialized = broker.groups.initialized_share_partitions(&group.group_id);
+            for (topic_id, partitions) in initialized.await? {
+                if let Some(topic) = image.topics.topic_by_id(topic_id)
+                    && access.may(Describe, Resource::topic(&topic.name))
                 {
                     wanted.insert(
                         topic_id,
@@ -123,18 +119,12 @@ async fn describe(
         Vec::from_iter(wanted),
         |(topic_id, (topic_name, indexes))| async move {
             let partitions = run_concurrently(indexes, |partition| async move {
-                (
+                let key = SharePartitionKey {
+                    group_id: group_id.clone(),
+                    topic_id,
                     partition,
-                    read_summary(
-                        broker,
-                        &SharePartitionKey {
-                            group_id: group_id.clone(),
-                            topic_id,
-                            partition,
-                        },
-                    )
-                    .await,
-                )
+                };
+                (partition, read_summary(broker, &key).await)
             });
 
             let partitions = describe_with_lag(broker, &topic_name, partitions.await).await;

@@ -57,16 +57,17 @@ fn describe(
 ) -> DescribeTopicPartitionsResponse {
     let cursor = request.cursor.as_ref();
     let first_topic = cursor.map_or("", |cursor| cursor.topic_name.as_str());
-    let all = request.topics.is_empty();
+    let wants_all = request.topics.is_empty();
     let named: BTreeSet<&str> = request
         .topics
         .iter()
         .map(|topic| topic.name.as_str())
         .filter(|name| *name >= first_topic)
         .collect_set();
-    let cursor_is_wrong = cursor
-        .is_some_and(|cursor| cursor.partition_index < 0 || !all && !named.contains(first_topic));
 
+    let cursor_is_wrong = cursor.is_some_and(|cursor| {
+        cursor.partition_index < 0 || (!wants_all && !named.contains(first_topic))
+    });
     if cursor_is_wrong {
         let topics = request
             .topics
@@ -80,30 +81,21 @@ fn describe(
 
     let (named, denied): (Vec<&str>, Vec<&str>) =
         named.into_iter().partition(|name| may_describe(name));
-    let names: Box<dyn Iterator<Item = &str>> = match all {
-        true => Box::new(
-            image
-                .topics
-                .iter_from(first_topic)
-                .map(|topic| topic.name.as_str())
-                .filter(|name| may_describe(name)),
-        ),
-        false => Box::new(named.into_iter()),
+    let names: Box<dyn Iterator<Item = &str>> = if wants_all {
+        let names = image
+            .topics
+            .iter_from(first_topic)
+            .map(|topic| topic.name.as_str());
+        Box::new(names.filter(|name| may_describe(name)))
+    } else {
+        Box::new(named.into_iter())
     };
 
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut remaining = limit;
-    let next = |topic: &str, partition_index: i32| {
-        Some(Cursor {
-            topic_name: topic.to_owned(),
-            partition_index,
-            ..Default::default()
-        })
-    };
-
     for name in names {
         if remaining == 0 {
-            response.next_cursor = next(name, 0);
+            response.next_cursor = Some(cursor_at(name, 0));
             break;
         }
 
@@ -139,7 +131,7 @@ fn describe(
         });
 
         if end < topic.partition_count() {
-            response.next_cursor = next(name, i32::try_from(end).unwrap_or(i32::MAX));
+            response.next_cursor = Some(cursor_at(name, i32::try_from(end).unwrap_or(i32::MAX)));
             break;
         }
     }
@@ -150,6 +142,14 @@ fn describe(
             .map(|name| topic_error(name, ErrorCode::TopicAuthorizationFailed)),
     );
     response
+}
+
+fn cursor_at(topic: &str, partition_index: i32) -> Cursor {
+    Cursor {
+        topic_name: topic.to_owned(),
+        partition_index,
+        ..Default::default()
+    }
 }
 
 fn describe_partitions(
@@ -164,7 +164,7 @@ fn describe_partitions(
             .cluster
             .broker(partition.leader)
             .filter(|leader| leader.listener(listener_name).is_some());
-        let is_there = |broker: &BrokerRegistration| {
+        let is_reachable = |broker: &BrokerRegistration| {
             !broker.fenced && broker.listener(listener_name).is_some()
         };
 
@@ -176,7 +176,7 @@ fn describe_partitions(
             isr_nodes: partition.isr.clone(),
             eligible_leader_replicas: Some(partition.elr.clone()),
             last_known_elr: Some(partition.last_known_elr.clone()),
-            offline_replicas: partition.offline_replicas(&image.cluster, is_there),
+            offline_replicas: partition.offline_replicas(&image.cluster, is_reachable),
             ..Default::default()
         }
     };

@@ -48,9 +48,11 @@ fn describe(
                 .filter(|(_, user)| !user_store::is_marker(user))
                 .map(|(_, user)| (user.as_str(), 1)),
         ),
-        Some(named) => named
-            .iter()
-            .for_each(|user| *users.entry(&user.name).or_default() += 1),
+        Some(named) => {
+            for user in named {
+                *users.entry(&user.name).or_default() += 1;
+            }
+        }
     }
 
     let results = users.into_iter().map(|(user, count)| {

@@ -55,9 +55,9 @@ pub(crate) async fn handle(
     let mut successors: Vec<ReplicaKey> = partition
         .preferred_candidates
         .iter()
-        .map(|it| ReplicaKey {
-            id: it.candidate_id,
-            directory_id: it.candidate_directory_id,
+        .map(|candidate| ReplicaKey {
+            id: candidate.candidate_id,
+            directory_id: candidate.candidate_directory_id,
         })
         .collect();
 
@@ -88,13 +88,15 @@ pub(crate) async fn handle(
         ..Default::default()
     };
 
+    let node_endpoints =
+        leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address);
     EndQuorumEpochResponse {
         topics: vec![TopicData {
             topic_name: CLUSTER_METADATA.to_owned(),
             partitions: vec![partition],
             ..Default::default()
         }],
-        node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
+        node_endpoints,
         unknown_tagged_fields: node
             .controller
             .history_fields(&request.unknown_tagged_fields),

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use ottla_control_plane::quorum::METADATA_TOPIC_ID;
 use ottla_data_plane::context::Node;
-use ottla_log::raft::fetching::{FetchAsked, FetchedContent};
+use ottla_log::raft::fetching::{FetchAnswer, FetchAsked, FetchedContent};
 use ottla_log::raft::voters::ReplicaKey;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_name::CLUSTER_METADATA;
@@ -76,7 +76,8 @@ pub(crate) async fn handle(
     };
 
     ctx.connection.set_fetches_as_follower(replica_id >= 0);
-    let (waiting, began) = (node.metrics.requests.waits(ctx.api), Instant::now());
+    let waiting = node.metrics.requests.waits(ctx.api);
+    let began = Instant::now();
     let answered = node
         .controller
         .fetch_metadata_log(asked, partition.high_watermark, max_wait_ms)
@@ -88,9 +89,27 @@ pub(crate) async fn handle(
         return refused(ErrorCode::BrokerNotAvailable);
     };
 
-    let answer = answered.answer;
-    let leader_id = answer.leader_id.unwrap_or(-1);
+    let leader_id = answered.answer.leader_id.unwrap_or(-1);
+    let topic = FetchableTopicResponse {
+        topic: CLUSTER_METADATA.to_owned(),
+        topic_id: METADATA_TOPIC_ID,
+        partitions: vec![partition_data(answered.answer, leader_id)],
+        ..Default::default()
+    };
+    let node_endpoints =
+        leader_endpoint!(NodeEndpoint, ctx, since 16, leader_id, answered.leader_address);
+    let unknown_tagged_fields = node
+        .controller
+        .history_fields(&request.unknown_tagged_fields);
+    FetchResponse {
+        responses: vec![topic],
+        node_endpoints,
+        unknown_tagged_fields,
+        ..Default::default()
+    }
+}
 
+fn partition_data(answer: FetchAnswer, leader_id: i32) -> PartitionData {
     let mut partition = PartitionData {
         error_code: answer.error.code(),
         high_watermark: answer.high_watermark.unwrap_or(-1),
@@ -121,23 +140,7 @@ pub(crate) async fn handle(
         }
     }
 
-    let topic = FetchableTopicResponse {
-        topic: CLUSTER_METADATA.to_owned(),
-        topic_id: METADATA_TOPIC_ID,
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    let node_endpoints =
-        leader_endpoint!(NodeEndpoint, ctx, since 16, leader_id, answered.leader_address);
-    let unknown_tagged_fields = node
-        .controller
-        .history_fields(&request.unknown_tagged_fields);
-    FetchResponse {
-        responses: vec![topic],
-        node_endpoints,
-        unknown_tagged_fields,
-        ..Default::default()
-    }
+    partition
 }
 
 /// Returns the requested partition if the request is for exactly the metadata partition.

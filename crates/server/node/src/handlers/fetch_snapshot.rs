@@ -33,13 +33,10 @@ pub(crate) async fn handle(
         return refused(ErrorCode::InconsistentClusterId);
     }
 
-    let ([topic], Some(asked)) = (
-        &request.topics[..],
-        request
-            .topics
-            .first()
-            .and_then(|topic| topic.partitions.first()),
-    ) else {
+    let [topic] = &request.topics[..] else {
+        return refused(ErrorCode::InvalidRequest);
+    };
+    let Some(asked) = topic.partitions.first() else {
         return refused(ErrorCode::InvalidRequest);
     };
 
@@ -86,13 +83,15 @@ pub(crate) async fn handle(
         ..Default::default()
     };
 
+    let node_endpoints =
+        leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address);
     FetchSnapshotResponse {
         topics: vec![TopicSnapshot {
             name: topic.name.clone(),
             partitions: vec![partition],
             ..Default::default()
         }],
-        node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
+        node_endpoints,
         ..Default::default()
     }
 }

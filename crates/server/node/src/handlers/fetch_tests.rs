@@ -722,7 +722,8 @@ async fn a_hand_over_waits_only_for_records_that_were_acknowledged_without_the_f
             isolation: FetchIsolation::LogEnd,
         };
         let outcome = partition.fetch_as_follower_while_stalled(&params, FOLLOWER);
-        outcome.map(|it| matches!(it, FetchOutcome::Data(info) if !info.records.is_empty()))
+        outcome
+            .map(|outcome| matches!(outcome, FetchOutcome::Data(info) if !info.records.is_empty()))
     };
 
     leader.append_with_acks(0, -1).expect("appended");

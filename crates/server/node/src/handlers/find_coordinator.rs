@@ -40,9 +40,9 @@ pub(crate) async fn handle(
             let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
 
             // Kafka sends a message only if it rejects the whole request.
-            let is_of_key = [GROUP, TRANSACTION, SHARE].contains(&request.key_type)
+            let is_about_key = [GROUP, TRANSACTION, SHARE].contains(&request.key_type)
                 && error != ErrorCode::ClusterAuthorizationFailed;
-            let error_message = Some(if is_of_key {
+            let error_message = Some(if is_about_key {
                 String::new()
             } else {
                 error.message().to_owned()
@@ -120,7 +120,8 @@ async fn find(
         return Err(ErrorCode::InvalidRequest);
     }
 
-    if broker.image().topics.topic(topic).is_none() && std::mem::take(may_create) {
+    if broker.image().topics.topic(topic).is_none() && *may_create {
+        *may_create = false;
         auto_topic_creation::create_topics(broker, None, &[topic]).await;
     }
 

@@ -41,14 +41,11 @@ pub(crate) async fn handle(
         return answer.await.into_response();
     }
 
-    let pattern = match request
+    let pattern = request
         .transactional_id_pattern
-        .filter(|pattern| !pattern.is_empty())
-        .map(|it| anchored_regex(&it))
-        .transpose()
-    {
-        Ok(pattern) => pattern,
-        Err(_) => return failed(ErrorCode::InvalidRegularExpression),
+        .filter(|pattern| !pattern.is_empty());
+    let Ok(pattern) = pattern.as_deref().map(anchored_regex).transpose() else {
+        return failed(ErrorCode::InvalidRegularExpression);
     };
 
     let mut states = None;

@@ -36,9 +36,9 @@ pub(crate) async fn handle(
         let allowed = broker.access(ctx).check(Read, Resource::topic(&topic.name));
         let exists =
             |index: i32| allowed.is_ok() && image.topics.partition(&topic.name, index).is_some();
-        let (exist, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
+        let (existing, missing): (Vec<_>, Vec<_>) = std::mem::take(&mut topic.partitions)
             .into_iter()
-            .partition(|p| exists(p.partition_index));
+            .partition(|wanted| exists(wanted.partition_index));
 
         if !missing.is_empty() {
             let partition = |index: i32| OffsetDeleteResponsePartition {
@@ -49,14 +49,15 @@ pub(crate) async fn handle(
                     .code(),
                 ..Default::default()
             };
-            results
-                .entry(topic.name.clone())
-                .or_default()
-                .extend(missing.iter().map(|p| partition(p.partition_index)));
+            results.entry(topic.name.clone()).or_default().extend(
+                missing
+                    .iter()
+                    .map(|wanted| partition(wanted.partition_index)),
+            );
         }
 
-        if !exist.is_empty() {
-            topic.partitions = exist;
+        if !existing.is_empty() {
+            topic.partitions = existing;
             known.push(topic);
         }
     }
@@ -75,17 +76,13 @@ pub(crate) async fn handle(
             .extend(topic.partitions);
     }
 
-    response
-        .topics
-        .extend(
-            results
-                .into_iter()
-                .map(|(name, partitions)| OffsetDeleteResponseTopic {
-                    name,
-                    partitions,
-                    ..Default::default()
-                }),
-        );
-
+    let topics = results
+        .into_iter()
+        .map(|(name, partitions)| OffsetDeleteResponseTopic {
+            name,
+            partitions,
+            ..Default::default()
+        });
+    response.topics.extend(topics);
     response
 }

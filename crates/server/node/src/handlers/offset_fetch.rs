@@ -18,7 +18,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
 use ottla_wire::protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
@@ -44,15 +44,12 @@ pub(crate) async fn handle(
     }
 
     let topics = request.topics.map(|topics| {
-        let topic =
-            |t: ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic| {
-                OffsetFetchRequestTopics {
-                    name: t.name,
-                    partition_indexes: t.partition_indexes,
-                    ..Default::default()
-                }
-            };
-        topics.into_iter().map(topic).collect()
+        let convert = |topic: OffsetFetchRequestTopic| OffsetFetchRequestTopics {
+            name: topic.name,
+            partition_indexes: topic.partition_indexes,
+            ..Default::default()
+        };
+        topics.into_iter().map(convert).collect()
     });
 
     let group = OffsetFetchRequestGroup {
@@ -70,17 +67,17 @@ pub(crate) async fn handle(
 
 /// Converts a topic result to the single-group format used before version 8.
 fn single_group_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
-    let partition = |p: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
-        partition_index: p.partition_index,
-        committed_offset: p.committed_offset,
-        committed_leader_epoch: p.committed_leader_epoch,
-        metadata: p.metadata,
-        error_code: p.error_code,
+    let convert = |partition: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
+        partition_index: partition.partition_index,
+        committed_offset: partition.committed_offset,
+        committed_leader_epoch: partition.committed_leader_epoch,
+        metadata: partition.metadata,
+        error_code: partition.error_code,
         ..Default::default()
     };
     OffsetFetchResponseTopic {
         name: topic.name,
-        partitions: topic.partitions.into_iter().map(partition).collect(),
+        partitions: topic.partitions.into_iter().map(convert).collect(),
         ..Default::default()
     }
 }
@@ -133,16 +130,16 @@ async fn fetch_group(
         }
     }
 
-    let all = group.topics.is_none();
+    let wants_all = group.topics.is_none();
     let mut response = match broker.groups.fetch_offsets(group, require_stable).await {
         Ok(response) => response,
         Err(error) => return group_error(&asked, error, ctx.api_version),
     };
-    if all {
+    if wants_all {
         access.hide(&mut response.topics, |topic| Resource::topic(&topic.name));
     }
 
-    if by_id && all {
+    if by_id && wants_all {
         // Offsets are stored by topic name. A deleted topic has no id, so it is omitted.
         response.topics.retain_mut(|topic| {
             topic.topic_id = image

@@ -50,20 +50,19 @@ pub(crate) async fn handle(
                 ..Default::default()
             };
 
-            result.partitions.push(
-                match log.map(|log| log.end_offset_for_epoch(wanted.leader_epoch)) {
-                    Ok(Some((leader_epoch, end_offset))) => EpochEndOffset {
-                        leader_epoch,
-                        end_offset,
-                        ..unknown
-                    },
-                    Ok(None) => unknown,
-                    Err(error) => EpochEndOffset {
-                        error_code: error.code(),
-                        ..unknown
-                    },
+            let answer = match log.map(|log| log.end_offset_for_epoch(wanted.leader_epoch)) {
+                Ok(Some((leader_epoch, end_offset))) => EpochEndOffset {
+                    leader_epoch,
+                    end_offset,
+                    ..unknown
                 },
-            );
+                Ok(None) => unknown,
+                Err(error) => EpochEndOffset {
+                    error_code: error.code(),
+                    ..unknown
+                },
+            };
+            result.partitions.push(answer);
         }
 
         topics.push(result);

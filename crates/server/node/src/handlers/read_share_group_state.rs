@@ -32,16 +32,20 @@ pub(crate) async fn handle(
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
-        let partitions = run_concurrently(topic.partitions, |it| async move {
+        let partitions = run_concurrently(topic.partitions, |wanted| async move {
             let key = SharePartitionKey {
                 group_id: group_id.clone(),
                 topic_id,
-                partition: it.partition,
+                partition: wanted.partition,
             };
-            let partition = it.partition;
-            let wants_log_epoch = log_epoch::from_fields(&it.unknown_tagged_fields).is_some();
+            let partition = wanted.partition;
+            let wants_log_epoch = log_epoch::from_fields(&wanted.unknown_tagged_fields).is_some();
 
-            match broker.share_coordinator.read(key, it.leader_epoch).await {
+            match broker
+                .share_coordinator
+                .read(key, wanted.leader_epoch)
+                .await
+            {
                 Ok((read, log_epoch)) => PartitionResult {
                     partition,
                     state_epoch: read.state_epoch,

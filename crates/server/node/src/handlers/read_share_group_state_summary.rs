@@ -34,13 +34,13 @@ pub(crate) async fn handle(
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
-        let partitions = run_concurrently(topic.partitions, |it| async move {
+        let partitions = run_concurrently(topic.partitions, |wanted| async move {
             let key = SharePartitionKey {
                 group_id: group_id.clone(),
                 topic_id,
-                partition: it.partition,
+                partition: wanted.partition,
             };
-            let partition = it.partition;
+            let partition = wanted.partition;
 
             match broker.share_coordinator.read_summary(key).await {
                 Ok(summary) => PartitionResult {

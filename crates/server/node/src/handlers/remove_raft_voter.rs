@@ -29,18 +29,7 @@ pub(crate) async fn handle(
 }
 
 async fn remove(node: &Node, request: &RemoveRaftVoterRequest) -> Result<(), (ErrorCode, String)> {
-    if let Some(id) = request
-        .cluster_id
-        .as_ref()
-        .filter(|id| **id != node.cluster_id)
-    {
-        let text = format!(
-            "The given id \"{id}\" doesn't match the cluster id \"{}\"",
-            node.cluster_id
-        );
-        return Err((ErrorCode::InconsistentClusterId, text));
-    }
-
+    super::add_raft_voter::check_cluster_id(node, request.cluster_id.as_deref())?;
     if request.voter_id < 0 || request.voter_directory_id.is_zero() {
         return Err((
             ErrorCode::InvalidRequest,

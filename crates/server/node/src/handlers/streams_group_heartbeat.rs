@@ -176,15 +176,15 @@ fn topics_of(topology: &Topology) -> Vec<&str> {
 /// Rejects a topology that uses Kafka's internal topics or invalid topic names.
 fn check_names(topology: &Topology) -> Result<(), String> {
     let names = topics_of(topology);
-    let chosen = |choose: &dyn Fn(&str) -> bool| {
+    let names_where = |predicate: &dyn Fn(&str) -> bool| {
         names
             .iter()
             .copied()
-            .filter(|name| choose(name))
+            .filter(|name| predicate(name))
             .collect::<Vec<_>>()
     };
 
-    let internal = chosen(&topic_name::is_internal);
+    let internal = names_where(&topic_name::is_internal);
     if !internal.is_empty() {
         return Err(format!(
             "Use of Kafka internal topics {} in a Kafka Streams topology is prohibited.",
@@ -192,7 +192,7 @@ fn check_names(topology: &Topology) -> Result<(), String> {
         ));
     }
 
-    let invalid = chosen(&|name| topic_name::validate(name).is_err());
+    let invalid = names_where(&|name| topic_name::validate(name).is_err());
     if !invalid.is_empty() {
         return Err(format!(
             "Topic names {} are not valid topic names.",

@@ -70,10 +70,10 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
         return Err(ErrorCode::InvalidRequest);
     }
 
-    let endpoints = request.listeners.iter().map(|it| VoterEndpoint {
-        name: it.name.clone(),
-        host: it.host.clone(),
-        port: it.port,
+    let endpoints = request.listeners.iter().map(|listener| VoterEndpoint {
+        name: listener.name.clone(),
+        host: listener.host.clone(),
+        port: listener.port,
     });
     let mut endpoints: Vec<VoterEndpoint> = endpoints.collect();
 

@@ -68,13 +68,15 @@ pub(crate) async fn handle(
         ..Default::default()
     };
 
+    let node_endpoints =
+        leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address);
     VoteResponse {
         topics: vec![TopicData {
             topic_name: CLUSTER_METADATA.to_owned(),
             partitions: vec![partition],
             ..Default::default()
         }],
-        node_endpoints: leader_endpoint!(NodeEndpoint, ctx, since 1, leader_id, answered.leader_address),
+        node_endpoints,
         unknown_tagged_fields: node
             .controller
             .history_fields(&request.unknown_tagged_fields),

@@ -32,22 +32,22 @@ pub(crate) async fn handle(
     let group_id = &request.group_id;
     let results = run_concurrently(request.topics, |topic| async move {
         let topic_id = topic.topic_id;
-        let partitions = run_concurrently(topic.partitions, |it| async move {
+        let partitions = run_concurrently(topic.partitions, |update| async move {
             let key = SharePartitionKey {
                 group_id: group_id.clone(),
                 topic_id,
-                partition: it.partition,
+                partition: update.partition,
             };
-            let partition = it.partition;
+            let partition = update.partition;
             let write = WriteState {
-                state_epoch: it.state_epoch,
-                leader_epoch: it.leader_epoch,
-                start_offset: it.start_offset,
-                delivery_complete_count: it.delivery_complete_count,
-                state_batches: it.state_batches.iter().map(Into::into).collect(),
+                state_epoch: update.state_epoch,
+                leader_epoch: update.leader_epoch,
+                start_offset: update.start_offset,
+                delivery_complete_count: update.delivery_complete_count,
+                state_batches: update.state_batches.iter().map(Into::into).collect(),
             };
 
-            let log_epoch = log_epoch::from_fields(&it.unknown_tagged_fields);
+            let log_epoch = log_epoch::from_fields(&update.unknown_tagged_fields);
             match broker
                 .share_coordinator
                 .write_state(key, write, log_epoch)

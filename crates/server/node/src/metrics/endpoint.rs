@@ -36,10 +36,11 @@ pub(crate) struct MetricsSources {
 impl MetricsSources {
     /// Creates an empty set of sources, and loads the endpoint's TLS keys if configured.
     pub(crate) fn new(config: &BrokerConfig) -> Result<Arc<MetricsSources>, String> {
-        let address = config
+        // The setting is `HOST:PORT`, optionally after a scheme.
+        let host = config
             .settings()
             .text(METRICS_LISTENER)
-            .and_then(|it| Some(it.rsplit('/').next()?.rsplit_once(':')?.0.to_owned()));
+            .and_then(|url| Some(url.rsplit('/').next()?.rsplit_once(':')?.0.to_owned()));
         let config = MetricsConfig::of(config)?;
         let tls = config
             .tls
@@ -47,9 +48,9 @@ impl MetricsSources {
             .map(|settings| ServerTls::new(settings, SecurityProtocol::Ssl))
             .transpose();
         let tls = tls.map_err(|error| format!("{METRICS_LISTENER}: {error}"))?;
-        tls.iter()
-            .flat_map(ServerTls::warnings)
-            .for_each(|warning| warn!("{METRICS_LISTENER}: {warning}"));
+        for warning in tls.iter().flat_map(ServerTls::warnings) {
+            warn!("{METRICS_LISTENER}: {warning}");
+        }
 
         if tls.is_none() && config.login.is_some() {
             warn!(
@@ -61,7 +62,7 @@ impl MetricsSources {
         let guard = MetricsSecurity {
             tls: tls.map(Arc::new),
             login: config.login.clone(),
-            host: address,
+            host,
         };
         Ok(Arc::new(MetricsSources {
             node: OnceLock::new(),
@@ -96,6 +97,7 @@ impl endpoint::MonitoredServer for MetricsSources {
             per_partition: self.config.per_partition,
             max_group_series: self.config.max_group_series,
         };
+        // Dropping the returned future drops the sender, which ends the scrape.
         let (is_wanted, abandoned) = oneshot::channel::<()>();
 
         // A scrape is long and locks partitions, so it gets a thread of its own.
@@ -118,15 +120,11 @@ impl endpoint::MonitoredServer for MetricsSources {
     }
 
     fn unhealthy(&self) -> Option<&'static str> {
-        if self.broker.get().is_some_and(|broker| {
-            broker
-                .replicas
-                .log_dirs()
-                .directories()
-                .iter()
-                .all(|dir| !dir.online)
-        }) {
-            return Some("every log directory has failed");
+        if let Some(broker) = self.broker.get() {
+            let dirs = broker.replicas.log_dirs().directories();
+            if dirs.iter().all(|dir| !dir.online) {
+                return Some("every log directory has failed");
+            }
         }
 
         let node = self.node.get()?;

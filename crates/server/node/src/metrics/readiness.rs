@@ -34,7 +34,7 @@ fn replica_unready_reason(image: &MetadataImage, broker_id: i32) -> Option<Strin
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.values())
-        .filter(|it| is_missing_from_isr(it, broker_id))
+        .filter(|partition| is_missing_from_isr(partition, broker_id))
     {
         let is_offline = own
             .zip(partition.directory(broker_id))

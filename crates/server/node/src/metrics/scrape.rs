@@ -35,19 +35,19 @@ pub(super) struct ScrapeTarget {
 }
 
 /// Renders all metrics in the given exposition format.
-pub(super) async fn scrape(subject: ScrapeTarget, format: Format) -> String {
+pub(super) async fn scrape(target: ScrapeTarget, format: Format) -> String {
     let mut out = Exposition::new(format);
-    if let Some(node) = &subject.node {
-        let (now, earlier) = counter_snapshots(node, subject.broker.as_deref());
-        write_node_metrics(&mut out, node, subject.broker.is_some(), &now, &earlier).await;
-        authentication::write_certificate_expiry(&mut out, node, subject.tls.as_deref());
-        if let Some(broker) = &subject.broker {
-            write_broker_metrics(&mut out, broker, subject.per_partition, &now, &earlier);
+    if let Some(node) = &target.node {
+        let (now, earlier) = counter_snapshots(node, target.broker.as_deref());
+        write_node_metrics(&mut out, node, target.broker.is_some(), &now, &earlier).await;
+        authentication::write_certificate_expiry(&mut out, node, target.tls.as_deref());
+        if let Some(broker) = &target.broker {
+            write_broker_metrics(&mut out, broker, target.per_partition, &now, &earlier);
             groups::write_groups(
                 &mut out,
                 broker,
-                subject.per_partition,
-                subject.max_group_series,
+                target.per_partition,
+                target.max_group_series,
             )
             .await;
         }
@@ -78,7 +78,7 @@ fn counter_snapshots(
 async fn write_node_metrics(
     out: &mut Exposition,
     node: &Node,
-    serves: bool,
+    is_serving: bool,
     now: &CounterSnapshot,
     earlier: &CounterSnapshot,
 ) {
@@ -87,9 +87,9 @@ async fn write_node_metrics(
         .ok()
         .flatten();
     let image = node.image();
-    requests::requests(out, now, earlier);
+    requests::write_requests(out, now, earlier);
     if node.config().is_broker() {
-        cluster::broker_state(out, node, &image, serves);
+        cluster::write_broker_state(out, node, &image, is_serving);
     }
 
     cluster::write_error_counts(out, node);
@@ -111,7 +111,7 @@ async fn write_node_metrics(
     }
 
     node::write_version(out);
-    node::connections(out, node);
+    node::write_connections(out, node);
     node::write_memory_pool(out, node);
     node::write_corruption_count(out);
     authentication::write_logins(out, node);
@@ -127,16 +127,16 @@ fn write_broker_metrics(
 ) {
     let image = broker.image();
     requests::write_waiting_requests(out, broker);
-    requests::topics(out, broker, &image);
-    partitions::partitions(out, broker, &image, per_partition);
+    requests::write_topics(out, broker, &image);
+    partitions::write_partitions(out, broker, &image, per_partition);
     partitions::write_log_dirs(out, broker, now, earlier);
     partitions::write_cleaner(out, broker);
-    replication::replication(out, broker);
-    tiering::tiering(out, broker, &image, per_partition);
-    groups::share_coordinator(out, broker, per_partition);
+    replication::write_replication(out, broker);
+    tiering::write_tiering(out, broker, &image, per_partition);
+    groups::write_share_coordinator(out, broker, per_partition);
     broker.shares.metrics(out);
-    node::telemetry(out, broker);
-    node::fetch_sessions(out, broker);
+    node::write_telemetry(out, broker);
+    node::write_fetch_sessions(out, broker);
     broker.schema_validation.metrics(out, &image);
 }
 

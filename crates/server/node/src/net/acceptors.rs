@@ -24,7 +24,7 @@ use crate::node::start_error::StartError;
 
 struct Acceptors {
     role: Role,
-    admissions: Arc<ConnectionLimiter>,
+    limiter: Arc<ConnectionLimiter>,
     ports: Ports,
     /// The tasks of each listener. They hold its ports and its connections.
     open: BTreeMap<Arc<str>, JoinSet<()>>,
@@ -36,13 +36,13 @@ pub(crate) async fn run(
     role: Role,
     mut config: Arc<BrokerConfig>,
     bound: Vec<BoundListener>,
-    admissions: Arc<ConnectionLimiter>,
+    limiter: Arc<ConnectionLimiter>,
 ) {
     let node = Arc::clone(role.node());
     let mut shutdown = role.shutdown_signal();
     let mut acceptors = Acceptors {
         role,
-        admissions,
+        limiter,
         ports: Ports::new(),
         open: BTreeMap::new(),
     };
@@ -76,7 +76,7 @@ impl Acceptors {
                 socket,
                 Arc::clone(&bound.name),
                 bound.security.clone(),
-                Arc::clone(&self.admissions),
+                Arc::clone(&self.limiter),
             ));
         }
     }
@@ -108,13 +108,13 @@ impl Acceptors {
                 .static_config()
                 .listeners
                 .iter()
-                .all(|it| it.listener != endpoint.listener)
+                .all(|in_file| in_file.listener != endpoint.listener)
         };
 
-        let ports = self.ports.clone();
+        let old_ports = self.ports.clone();
         let kind = self.role.listener_kind();
         let is_own = |endpoint: &&Endpoint| endpoints::kind(endpoint, new) == kind;
-        let named = |config: &BrokerConfig, name: &str| {
+        let find_in = |config: &BrokerConfig, name: &str| {
             config
                 .listeners
                 .iter()
@@ -122,12 +122,10 @@ impl Acceptors {
                 .cloned()
         };
 
-        for Endpoint { listener, .. } in old
-            .listeners
-            .iter()
-            .filter(is_own)
-            .filter(|endpoint| named(new, &endpoint.listener).is_none())
-        {
+        for Endpoint { listener, .. } in old.listeners.iter().filter(is_own) {
+            if find_in(new, listener).is_some() {
+                continue;
+            }
             info!("closing listener {listener}");
             if let Some(mut accepting) = self.open.remove(listener.as_str()) {
                 // Wait for the close, as a new listener may need the port.
@@ -139,7 +137,7 @@ impl Acceptors {
         for endpoint in new.listeners.iter().filter(is_own) {
             let stayed_closed =
                 is_added(endpoint) && !self.open.contains_key(endpoint.listener.as_str());
-            match named(old, &endpoint.listener).filter(|_| !stayed_closed) {
+            match find_in(old, &endpoint.listener).filter(|_| !stayed_closed) {
                 None => match self.open(endpoint, new).await {
                     Ok(Some(bound)) => {
                         info!("listener {} is open on port {}", bound.name, bound.port);
@@ -157,7 +155,7 @@ impl Acceptors {
         }
 
         if let Role::Broker(broker) = &self.role
-            && self.ports != ports
+            && self.ports != old_ports
         {
             self.register(broker, new).await;
         }
@@ -171,15 +169,13 @@ impl Acceptors {
         };
 
         let advertised = endpoints::advertised(config, &self.ports).await.brokers;
-        for name in self
-            .ports
-            .keys()
-            .filter(|name| advertised.iter().all(|endpoint| endpoint.name != ***name))
-        {
-            warn!(
-                "clients cannot use listener {name} until the node restarts with it in \
-                 advertised.listeners"
-            );
+        for name in self.ports.keys() {
+            if advertised.iter().all(|endpoint| endpoint.name != **name) {
+                warn!(
+                    "clients cannot use listener {name} until the node restarts with it in \
+                     advertised.listeners"
+                );
+            }
         }
 
         let listeners = advertised
@@ -195,8 +191,8 @@ impl Acceptors {
         };
 
         let request = registration.registration_request(registered.id);
-        let code =
-            ErrorCode::from_code(broker.controller.register_broker(request).await.error_code);
+        let response = broker.controller.register_broker(request).await;
+        let code = ErrorCode::from_code(response.error_code);
         if code != ErrorCode::None {
             error!("failed to advertise the new listeners; a restart is required: {code}");
         }

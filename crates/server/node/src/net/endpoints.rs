@@ -51,7 +51,7 @@ impl BoundListener<ReservedSocket> {
 }
 
 fn listen(sockets: Vec<ReservedSocket>) -> Result<Vec<TcpListener>, StartError> {
-    let one = |socket: ReservedSocket| {
+    let listen_on = |socket: ReservedSocket| {
         let address = socket
             .local_addr()
             .map(|address| address.to_string())
@@ -60,7 +60,7 @@ fn listen(sockets: Vec<ReservedSocket>) -> Result<Vec<TcpListener>, StartError> 
             .listen()
             .map_err(|source| StartError::Listen { address, source })
     };
-    sockets.into_iter().map(one).collect()
+    sockets.into_iter().map(listen_on).collect()
 }
 
 /// The bound port of each listener, by listener name.
@@ -121,14 +121,8 @@ pub(crate) async fn open_one(
     others: &Ports,
 ) -> Result<Option<BoundListener<ReservedSocket>>, StartError> {
     let kind = kind(endpoint, config);
-    let (sockets, port) = match reserve(
-        endpoint.host.as_deref().unwrap_or_default(),
-        endpoint.port,
-        config,
-        others,
-    )
-    .await
-    {
+    let host = endpoint.host.as_deref().unwrap_or_default();
+    let (sockets, port) = match reserve(host, endpoint.port, config, others).await {
         Err(error) if kind == ListenerKind::Controller => {
             // Several nodes on one machine may share a properties file and differ only in --listen
             // and --data. Then they have the same controller port, and only one of them can open
@@ -194,7 +188,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
             .ok()
             .filter(|address| !address.is_unspecified())
     };
-    let is_apart = |other: &Endpoint| {
+    let has_other_address = |other: &Endpoint| {
         address_of(host)
             .zip(other.host.as_deref().and_then(address_of))
             .is_some_and(|(a, b)| a != b)
@@ -203,7 +197,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
     if let Some(other) = config
         .listeners
         .iter()
-        .find(|other| port != 0 && other.port == port && !is_apart(other))
+        .find(|other| port != 0 && other.port == port && !has_other_address(other))
     {
         let source = io::Error::new(
             ErrorKind::AddrInUse,
@@ -277,14 +271,16 @@ pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> Advertis
     let controller = controller.map(|endpoint| advertised_controller(config, endpoint));
     let named = |endpoint: &Endpoint| endpoint.host.clone().filter(|host| !is_wildcard(host));
 
-    let machine = match config
+    // The machine's name takes a DNS lookup, so get it only if it is needed.
+    let are_all_named = config
         .advertised_listeners
         .iter()
         .chain(&controller)
-        .all(|endpoint| named(endpoint).is_some())
-    {
-        true => String::new(),
-        false => host_name::fully_qualified_name().await,
+        .all(|endpoint| named(endpoint).is_some());
+    let machine = if are_all_named {
+        String::new()
+    } else {
+        host_name::fully_qualified_name().await
     };
 
     let host = |endpoint: &Endpoint| named(endpoint).unwrap_or_else(|| machine.clone());

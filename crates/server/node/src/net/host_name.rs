@@ -66,11 +66,11 @@ fn canonical_name(
         .iter()
         .find(|address| address.is_ipv4())
         .or(addresses.first())?;
-    let leads_back = |name: &String| addresses_of(name).contains(&address);
+    let resolves_back = |name: &String| addresses_of(name).contains(&address);
     let is_local = |name: &String| name == "localhost" || name.starts_with("localhost.");
     Some(
         name_of(address)
-            .filter(|name| !is_local(name) && leads_back(name))
+            .filter(|name| !is_local(name) && resolves_back(name))
             .unwrap_or_else(|| host_name.to_owned()),
     )
 }

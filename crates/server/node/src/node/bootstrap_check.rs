@@ -79,13 +79,12 @@ pub(super) fn mark_self_formatted(config: &BrokerConfig) -> Result<(), StorageEr
 /// Returns how long this node, if it is an empty voter, waits for the other voters.
 pub(super) fn bootstrap_timeout_ms(config: &BrokerConfig) -> u64 {
     let is_self_formatted = fs::exists(&config.metadata_log_dir.join(SELF_FORMATTED_FILE));
-    config
-        .bootstrap_timeout_ms()
-        .unwrap_or(if is_self_formatted {
-            SELF_FORMATTED_TIMEOUT_MS
-        } else {
-            0
-        })
+    let default_ms = if is_self_formatted {
+        SELF_FORMATTED_TIMEOUT_MS
+    } else {
+        0
+    };
+    config.bootstrap_timeout_ms().unwrap_or(default_ms)
 }
 
 /// Returns the config that refers to other nodes, and the matching `kafka-storage format` options.
@@ -136,19 +135,17 @@ fn other_bootstrap_server(config: &BrokerConfig) -> Option<String> {
     let ports = controller_ports(config);
 
     let is_own = |server: &&String| {
-        if config
-            .quorum_voters()
-            .any(|(_, own)| own.eq_ignore_ascii_case(server))
-        {
+        // Callers have already ruled out other voters.
+        let mut voters = config.quorum_voters();
+        if voters.any(|(_, own)| own.eq_ignore_ascii_case(server)) {
             return true;
         }
         let Some((host, port)) = server_address(server) else {
             return false;
         };
-        let is_of_neighbour = servers.len() > 1 && listens_elsewhere(&host, config);
-        (ports.contains(&port) || ports.contains(&0))
-            && is_this_machine(&host, config)
-            && !is_of_neighbour
+        let is_other_local_node = servers.len() > 1 && listens_elsewhere(&host, config);
+        let has_own_port = ports.contains(&port) || ports.contains(&0);
+        has_own_port && is_this_machine(&host, config) && !is_other_local_node
     };
 
     let other = servers.iter().find(|server| !is_own(server))?;
@@ -203,6 +200,7 @@ fn is_this_machine(host: &str, config: &BrokerConfig) -> bool {
     if names.any(|name| name.eq_ignore_ascii_case(host)) {
         return true;
     }
+
     let addresses: Vec<IpAddr> = (host, 0)
         .to_socket_addrs()
         .map(|all| all.map(|address| address.ip()).collect())
@@ -216,12 +214,12 @@ fn is_this_machine(host: &str, config: &BrokerConfig) -> bool {
 /// Returns whether `address` is local, by trying to bind to it. Detects `ip_nonlocal_bind`, which
 /// makes every bind succeed, by also trying a reserved address. Sends no packets.
 fn is_local(address: IpAddr) -> bool {
-    let nobodys: IpAddr = match address {
+    let reserved: IpAddr = match address {
         IpAddr::V4(_) => Ipv4Addr::new(192, 0, 2, 1).into(),
         IpAddr::V6(_) => Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1).into(),
     };
-    let can_have = |address: IpAddr| UdpSocket::bind((address, 0)).is_ok();
-    address.is_loopback() || can_have(address) && !can_have(nobodys)
+    let can_bind = |address: IpAddr| UdpSocket::bind((address, 0)).is_ok();
+    address.is_loopback() || (can_bind(address) && !can_bind(reserved))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::nodes::NodeCredentials;
 use ottla_control_plane::backup_state::BackupState;
 use ottla_control_plane::config::tiering::TieringConfig;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
@@ -88,38 +89,9 @@ impl BrokerParts {
     ) -> BrokerParts {
         let dynamic_config: &Arc<DynamicConfig> = node.dynamic_config();
         let clock: &Arc<dyn Clock> = node.clock();
-        let log_configs = {
-            let dynamic_config = Arc::clone(dynamic_config);
-            Box::new(move |image: &MetadataImage, topic: &str| {
-                dynamic_config.log_config(image, topic)
-            })
-        };
-        let record_limits = {
-            let dynamic_config = Arc::clone(dynamic_config);
-            Box::new(move |image: &MetadataImage, topic: &str| {
-                dynamic_config.max_decompressed_message_bytes(image, topic)
-            })
-        };
-        let tier_configs = {
-            let dynamic_config = Arc::clone(dynamic_config);
-            Box::new(move |image: &MetadataImage, topic: &str| {
-                dynamic_config.current().tier_config(image, topic)
-            })
-        };
-
         let credentials = node.authentication().outgoing.broker_credentials();
 
-        // A dynamic `num.replica.fetchers` takes effect only at startup.
-        let replicas = replication::replicas(
-            &dynamic_config.current(),
-            clock,
-            log_dirs,
-            log_configs,
-            record_limits,
-            tier_configs,
-            credentials.clone(),
-        );
-
+        let replicas = create_replicas(dynamic_config, clock, log_dirs, credentials.clone());
         replicas
             .host()
             .await_registration(registration.incarnation_id);
@@ -221,8 +193,8 @@ impl BrokerParts {
         self,
         node: Arc<Node>,
         reserved: Vec<BoundListener<ReservedSocket>>,
-        admissions: Arc<ConnectionLimiter>,
-        given_up: DiskAbandoned,
+        limiter: Arc<ConnectionLimiter>,
+        disk_abandoned: DiskAbandoned,
         topics: &StartupTopics,
     ) -> Result<BrokerRole, StartError> {
         let config = self.config;
@@ -233,17 +205,12 @@ impl BrokerParts {
             self.lifecycle,
         );
 
-        tokio::select! {
-            biased;
-            // Abort startup if the metadata log fails, because the broker could never catch up.
-            reason = node.controller.failed() => {
-                return Err(QuorumError::from(RaftLogError::Failed(format!("the controller failed: {reason}"))).into());
-            }
-            wait_until_unfenced = lifecycle.wait_until_unfenced() => wait_until_unfenced.map_err(|code| QuorumError::RegistrationRefused { code })?,
-        }
+        wait_until_unfenced(&node, &lifecycle).await?;
 
         let backups = BackupState::new(&config).map(Arc::new);
-        if let Some(tier) = self.tier.as_ref().filter(|_| backups.is_some()) {
+        if backups.is_some()
+            && let Some(tier) = &self.tier
+        {
             boxed(last::clear_shutdown_record(
                 tier.storage().clone(),
                 node.cluster_id.clone(),
@@ -257,7 +224,8 @@ impl BrokerParts {
             .into_iter()
             .map(BoundListener::listen)
             .collect::<Result<_, _>>()?;
-        let slots = usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
+        let session_slots =
+            usize::try_from(config.max_incremental_fetch_session_cache_slots).unwrap_or(0);
 
         let tiering = self.tier.map(|tier| {
             let parts = TieringParts {
@@ -276,7 +244,7 @@ impl BrokerParts {
                 node.controller.clone(),
                 Arc::clone(&node.clock),
             )),
-            fetch_sessions: FetchSessions::new(slots, self.random),
+            fetch_sessions: FetchSessions::new(session_slots, self.random),
             backups,
             topics_in_creation: Arc::default(),
             replica_moves: Notify::new(),
@@ -305,9 +273,9 @@ impl BrokerParts {
             Role::Broker(Arc::clone(&broker)),
             Arc::clone(&config),
             bound,
-            admissions,
+            limiter,
         )));
-        let housekeeping = housekeeping::start(&config, &broker, &given_up);
+        let housekeeping = housekeeping::start(&config, &broker, &disk_abandoned);
         Ok(BrokerRole {
             broker,
             lifecycle,
@@ -353,7 +321,8 @@ impl BrokerRole {
         }
 
         let ended = async { while self.housekeeping.join_next().await.is_some() {} };
-        if tokio::time::timeout(HOUSEKEEPING_TIMEOUT, disks.await_unless_hung(None, ended))
+        let ended = disks.await_unless_hung(None, ended);
+        if tokio::time::timeout(HOUSEKEEPING_TIMEOUT, ended)
             .await
             .is_err()
         {
@@ -375,6 +344,50 @@ impl BrokerRole {
                 .await;
         }
     }
+}
+
+async fn wait_until_unfenced(node: &Node, lifecycle: &Lifecycle) -> Result<(), QuorumError> {
+    tokio::select! {
+        biased;
+        // Abort startup if the metadata log fails, because the broker could never catch up.
+        reason = node.controller.failed() => {
+            Err(RaftLogError::Failed(format!("the controller failed: {reason}")).into())
+        }
+        unfenced = lifecycle.wait_until_unfenced() => {
+            unfenced.map_err(|code| QuorumError::RegistrationRefused { code })
+        }
+    }
+}
+
+/// Creates the replica manager, which looks up each topic's configs in `dynamic_config`.
+fn create_replicas(
+    dynamic_config: &Arc<DynamicConfig>,
+    clock: &Arc<dyn Clock>,
+    log_dirs: &Arc<LogDirs>,
+    credentials: NodeCredentials,
+) -> Arc<Replicas> {
+    let configs = Arc::clone(dynamic_config);
+    let log_configs = move |image: &MetadataImage, topic: &str| configs.log_config(image, topic);
+
+    let configs = Arc::clone(dynamic_config);
+    let record_limits = move |image: &MetadataImage, topic: &str| {
+        configs.max_decompressed_message_bytes(image, topic)
+    };
+
+    let configs = Arc::clone(dynamic_config);
+    let tier_configs =
+        move |image: &MetadataImage, topic: &str| configs.current().tier_config(image, topic);
+
+    // A dynamic `num.replica.fetchers` takes effect only at startup.
+    replication::replicas(
+        &dynamic_config.current(),
+        clock,
+        log_dirs,
+        Box::new(log_configs),
+        Box::new(record_limits),
+        Box::new(tier_configs),
+        credentials,
+    )
 }
 
 fn cordoned_directories(

@@ -13,7 +13,7 @@ use ottla_control_plane::controller_link::heartbeat_trigger::{
 use ottla_controller::replica_reports::{EMPTY_BROKER_EPOCH, LogEnd};
 use ottla_data_plane::context::Broker;
 use ottla_log::metadata::features::MetadataVersion;
-use ottla_log::metadata::image::{MetadataImage, directory};
+use ottla_log::metadata::image::{MetadataImage, PartitionRegistration, directory};
 use ottla_log::storage::log_dirs::{LogDir, LogDirs};
 use ottla_replication::tier::is_tiered;
 use ottla_server_common::tasks::{is_stopping, spawn_blocking};
@@ -42,61 +42,77 @@ pub(super) fn previous_broker_epoch(
     broker_id: i32,
 ) -> i64 {
     let epoch = log_dirs.previous_broker_epoch();
-    let present = log_dirs.directories();
-    if epoch < 0 && !log_dirs.has_offline_directory() && log_dirs.logs().is_empty() {
-        return EMPTY_BROKER_EPOCH;
+    if epoch < 0 {
+        let is_empty = !log_dirs.has_offline_directory() && log_dirs.logs().is_empty();
+        return if is_empty { EMPTY_BROKER_EPOCH } else { epoch };
     }
 
+    if let Some(id) = find_missing_directory(log_dirs, image, broker_id, epoch) {
+        warn!(
+            "the log directory {id} had replicas and is not in log.dirs, so the last stop does not \
+             count as clean"
+        );
+        return -1;
+    }
+    if has_eligible_replica_with_gap(log_dirs, image, broker_id) {
+        return -1;
+    }
+    epoch
+}
+
+/// Returns a directory that is absent although the metadata assigns it a replica of this broker.
+/// `epoch` is that of the broker's last clean shutdown.
+fn find_missing_directory(
+    log_dirs: &LogDirs,
+    image: &MetadataImage,
+    broker_id: i32,
+    epoch: i64,
+) -> Option<Uuid> {
+    let present = log_dirs.directories();
     let last_registration = image
         .cluster
         .broker(broker_id)
         .filter(|own| own.epoch == epoch);
-    let mut assigned = image.topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .filter_map(move |(&index, partition)| {
+
+    for topic in image.topics.iter() {
+        for (&index, partition) in &topic.partitions {
+            let Some(id) = partition.directory(broker_id) else {
+                continue;
+            };
+            let has_log = || {
+                log_dirs
+                    .log(&TopicPartition::new(topic.name.clone(), index))
+                    .is_some()
+            };
+
+            // A replica that the last process recreated keeps its old directory while it has no
+            // leader.
+            let was_recreated = last_registration.is_some_and(|own| !own.has_online_directory(id))
+                && has_log()
+                && !is_eligible(partition, broker_id);
+            if was_recreated {
+                continue;
+            }
+
+            let is_missing = if id == directory::LOST {
                 // A replica that was handed over, or a tiered one that this broker cannot serve, is
                 // also marked LOST, but still has its log.
-                let has_log = || {
-                    log_dirs
-                        .log(&TopicPartition::new(topic.name.clone(), index))
-                        .is_some()
-                };
-                let is_eligible =
-                    || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
-
-                // A replica that the last process recreated keeps its old directory while it has no
-                // leader.
-                let was_recreated = |id| {
-                    last_registration.is_some_and(|own| !own.has_online_directory(id))
-                        && has_log()
-                        && !is_eligible()
-                };
-                partition
-                    .directory(broker_id)
-                    .filter(|&id| !was_recreated(id))
-                    .filter(|&id| {
-                        id != directory::LOST
-                            || (!has_log() && (!is_tiered(image, &topic.name) || is_eligible()))
-                    })
-            })
-    });
-
-    match assigned.find(|&id| {
-        id == directory::LOST
-            || (!directory::is_reserved(id) && present.iter().all(|dir| dir.id != id))
-    }) {
-        Some(id) if epoch >= 0 => {
-            warn!(
-                "the log directory {id} had replicas and is not in log.dirs, so the last stop does \
-                 not count as clean"
-            );
-            -1
+                !has_log() && (!is_tiered(image, &topic.name) || is_eligible(partition, broker_id))
+            } else {
+                !directory::is_reserved(id) && present.iter().all(|dir| dir.id != id)
+            };
+            if is_missing {
+                return Some(id);
+            }
         }
-        _ if epoch >= 0 && has_eligible_replica_with_gap(log_dirs, image, broker_id) => -1,
-        _ => epoch,
     }
+
+    None
+}
+
+/// Returns whether the controller may elect this broker's replica.
+fn is_eligible(partition: &PartitionRegistration, broker_id: i32) -> bool {
+    partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id)
 }
 
 /// Returns whether an electable replica has an unexplained offset gap, so electing it could lose
@@ -109,9 +125,7 @@ fn has_eligible_replica_with_gap(
 ) -> bool {
     for topic in image.topics.iter() {
         for (&index, partition) in topic.partitions.iter() {
-            if partition.replicas.len() < 2
-                || !(partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id))
-            {
+            if partition.replicas.len() < 2 || !is_eligible(partition, broker_id) {
                 continue;
             }
 
@@ -141,9 +155,9 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
         .await
         .is_err()
     {
-        let own = (broker.node_id(), broker.controller.broker_epoch());
         let failed = unreported_failures(
-            own,
+            broker.node_id(),
+            broker.controller.broker_epoch(),
             &broker.image(),
             &broker.replicas.log_dirs().directories(),
         );
@@ -158,14 +172,9 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
             spawn_blocking(move || replicas.take_failed_logs_offline()),
         )
         .await;
-        let code = ErrorCode::from_code(
-            broker
-                .controller
-                .report_offline_directories(failed)
-                .await
-                .error_code,
-        );
 
+        let response = broker.controller.report_offline_directories(failed).await;
+        let code = ErrorCode::from_code(response.error_code);
         if code != ErrorCode::None {
             warn!(
                 "could not report the failed log directory to the controller, retrying: {}",
@@ -178,13 +187,14 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
 /// Returns the offline directories that are still in the broker's registration. Empty while the
 /// broker is fenced: it leads nothing, and the reporting heartbeat would unfence it.
 fn unreported_failures(
-    (id, epoch): (i32, i64),
+    broker_id: i32,
+    epoch: i64,
     image: &MetadataImage,
     directories: &[LogDir],
 ) -> Vec<Uuid> {
     let Some(own) = image
         .cluster
-        .broker(id)
+        .broker(broker_id)
         .filter(|own| own.epoch == epoch && !own.fenced)
     else {
         return Vec::new();
@@ -202,33 +212,37 @@ fn unreported_failures(
 pub(super) async fn report_assignments(broker: Arc<Broker>) {
     // The last metadata and directory state for which all assignments were up to date.
     let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
-    let mut refusal_changes = 0;
+    let mut known_refusal_changes = 0;
     let mut newest_broker_epoch = None;
     loop {
         // An election after a crash waits for the reports when a broker has registered again.
         let has_new_broker =
-            |image: &MetadataImage| last_registration(image) != newest_broker_epoch;
+            |image: &MetadataImage| latest_broker_epoch(image) != newest_broker_epoch;
         let _ = timeout(INTERVAL, broker.metadata.wait_for(has_new_broker)).await;
 
         let image = broker.image();
         let directories = broker.replicas.log_dirs().directories();
-        newest_broker_epoch = last_registration(&image);
-        if std::mem::replace(&mut refusal_changes, broker.replicas.refusal_changes())
-            != refusal_changes
-        {
-            settled = None;
-        }
-        if settled.take().is_some_and(|(known, known_directories)| {
-            same_assignments(&known, &image) && known_directories == directories
-        }) {
+        newest_broker_epoch = latest_broker_epoch(&image);
+        let refusal_changes = broker.replicas.refusal_changes();
+        let is_unchanged = settled.take().is_some_and(|(known, known_directories)| {
+            refusal_changes == known_refusal_changes
+                && same_assignments(&known, &image)
+                && known_directories == directories
+        });
+        known_refusal_changes = refusal_changes;
+        if is_unchanged {
             settled = Some((image, directories));
             continue;
         }
-        let sweeping = Arc::clone(&broker);
-        let (requests, is_final) = spawn_blocking(move || due_requests(&sweeping))
+
+        let for_task = Arc::clone(&broker);
+        let (requests, is_final) = spawn_blocking(move || due_requests(&for_task))
             .await
             .unwrap_or_default();
-        settled = (requests.is_empty() && is_final).then_some((image, directories));
+        if requests.is_empty() && is_final {
+            settled = Some((image, directories));
+        }
+
         for request in requests {
             let response = broker
                 .controller
@@ -244,7 +258,7 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
     }
 }
 
-fn last_registration(image: &MetadataImage) -> Option<i64> {
+fn latest_broker_epoch(image: &MetadataImage) -> Option<i64> {
     image
         .cluster
         .brokers
@@ -264,46 +278,45 @@ fn same_assignments(a: &MetadataImage, b: &MetadataImage) -> bool {
             .all(|(a, b)| Arc::ptr_eq(a, b))
 }
 
+/// Returns whether the cluster's `metadata.version` records the directory of each replica.
+pub(super) fn has_directory_assignments(image: &MetadataImage) -> bool {
+    let level = image.features.metadata_version;
+    level.is_some_and(|level| MetadataVersion(level).has_directories())
+}
+
 /// Returns the requests for the replicas that have no leader or another directory in the metadata.
 /// Also returns whether the result is stable, meaning no replica is moving or missing its log.
 fn due_requests(broker: &Broker) -> (Vec<AssignReplicasToDirsRequest>, bool) {
     let image = broker.image();
-    if !image
-        .features
-        .metadata_version
-        .is_some_and(|level| MetadataVersion(level).has_directories())
-    {
+    if !has_directory_assignments(&image) {
         return (Vec::new(), true);
     }
 
     let mut is_final = broker.replicas.log_dirs().future_replicas().is_empty();
-    let partitions = broker.replicas.partitions().into_iter();
-    let replicas = partitions.filter_map(|partition| {
-        let directory = broker.replicas.directory_to_report(&partition);
-        is_final &= directory.is_some();
-        Some((
-            partition.topic_id(),
-            partition.topic_partition().partition,
-            directory?,
-        ))
-    });
+    let mut due = Vec::new();
+    let mut others = Vec::new();
+    for partition in broker.replicas.partitions() {
+        let Some(directory) = broker.replicas.directory_to_report(&partition) else {
+            is_final = false;
+            continue;
+        };
 
-    let (mut due, others): (Vec<_>, Vec<_>) =
-        replicas.partition(|&(topic_id, index, directory)| {
-            let partition = image
-                .topics
-                .topic_by_id(topic_id)
-                .and_then(|topic| topic.partition(index));
-            !directory::is_reserved(directory)
-                && partition.is_some_and(|it| !it.has_leader() && it.replicas.len() > 1)
-        });
+        let topic_id = partition.topic_id();
+        let index = partition.topic_partition().partition;
+        let topic = image.topics.topic_by_id(topic_id);
+        let awaits_election = topic
+            .and_then(|topic| topic.partition(index))
+            .is_some_and(|state| !state.has_leader() && state.replicas.len() > 1);
+        if awaits_election && !directory::is_reserved(directory) {
+            due.push((topic_id, index, directory));
+        } else {
+            others.push((topic_id, index, directory));
+        }
+    }
+    let others = others.into_iter();
+    due.extend(unreported_directories(broker.node_id(), &image, others));
 
-    due.extend(unreported_directories(
-        broker.node_id(),
-        &image,
-        others.into_iter(),
-    ));
-
+    // Each request carries the ends of its logs, which the controller compares in an election.
     let request = |replicas| {
         let mut request = directories_request(
             (broker.node_id(), broker.controller.broker_epoch()),
@@ -336,7 +349,7 @@ fn log_end(broker: &Broker, image: &MetadataImage, topic_id: Uuid, index: i32) -
         .replicas
         .partition(&topic.name, index)
         .ok()
-        .filter(|it| it.topic_id() == topic_id && !it.is_stalled())?;
+        .filter(|partition| partition.topic_id() == topic_id && !partition.is_stalled())?;
 
     // Read the epoch first: once it has no leader, nothing is appended to the log.
     let current_leader_epoch = partition.registration().leader_epoch;
@@ -406,7 +419,7 @@ mod tests {
                 ..Default::default()
             };
             image.cluster.brokers.insert(1, Arc::new(own));
-            unreported_failures((1, 20), &image, &directories)
+            unreported_failures(1, 20, &image, &directories)
         };
         assert_eq!(
             (untold(&[sound, failed]), untold(&[sound])),

@@ -22,13 +22,10 @@ pub(super) fn hold_space(dir: &Path) -> Option<File> {
     let (total_bytes, _) = fs::space(dir).ok().filter(|&space| has_room(space))?;
     let path = dir.join(".reserved");
     let file = fs::open_or_create(&path).ok()?;
-    let written = fs::write_at(
-        &file,
-        &path,
-        &vec![1; MAX_HELD_BYTES.min(reserved_bytes(total_bytes) / 2) as usize],
-        0,
-    );
-    fs::remove_file(&path).and(written).ok().map(|()| file)
+    let held_bytes = MAX_HELD_BYTES.min(reserved_bytes(total_bytes) / 2);
+    let written = fs::write_at(&file, &path, &vec![1; held_bytes as usize], 0);
+    fs::remove_file(&path).ok()?;
+    written.is_ok().then_some(file)
 }
 
 /// Returns whether a node that cannot store metadata must exit. A broker does so only as the active
@@ -42,7 +39,8 @@ pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>)
     others.retain(|&id| id != node.node_id());
 
     let Some(broker) = broker else {
-        return others.len() == voters || 2 * others.len() > voters;
+        let is_observer = others.len() == voters;
+        return is_observer || 2 * others.len() > voters;
     };
     if node.controller.leader().borrow().id != node.node_id() {
         return false;
@@ -57,9 +55,6 @@ pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>)
     });
 
     let successors = Successors::ask(broker, others.iter().copied().collect()).await;
-    2 * others
-        .iter()
-        .filter(|&&id| !successors.is_troubled(id))
-        .count()
-        > voters
+    others.retain(|&id| !successors.is_troubled(id));
+    2 * others.len() > voters
 }

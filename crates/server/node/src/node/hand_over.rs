@@ -27,12 +27,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn leave_isrs(broker: &Broker, partitions: &[Arc<Partition>]) -> ErrorCode {
     let replicas: Vec<_> = partitions
         .iter()
-        .map(|it| {
-            (
-                it.topic_id(),
-                it.topic_partition().partition,
-                directory::LOST,
-            )
+        .map(|partition| {
+            let index = partition.topic_partition().partition;
+            (partition.topic_id(), index, directory::LOST)
         })
         .collect();
     let response = timeout(
@@ -68,25 +65,14 @@ impl Successors {
                 data: Bytes::new(),
             });
 
-            let response = timeout(
-                REQUEST_TIMEOUT,
-                broker.inter_broker.call_even_if_fenced(id, &request),
-            )
-            .await
-            .ok()??;
-            Some((
-                id,
-                (!response.results.is_empty()).then(|| WritableDisks::of(response.results)),
-            ))
+            let call = broker.inter_broker.call_even_if_fenced(id, &request);
+            let dirs = timeout(REQUEST_TIMEOUT, call).await.ok()??.results;
+            let is_denied = dirs.is_empty();
+            Some((id, (!is_denied).then(|| WritableDisks::of(dirs))))
         };
 
-        Successors(
-            run_concurrently(Vec::from_iter(ids), ask)
-                .await
-                .into_iter()
-                .flatten()
-                .collect(),
-        )
+        let answers = run_concurrently(Vec::from_iter(ids), ask).await;
+        Successors(answers.into_iter().flatten().collect())
     }
 
     pub(super) fn can_take(&self, id: i32, name: &TopicPartition) -> bool {
@@ -120,7 +106,7 @@ impl Successors {
             response
                 .brokers
                 .iter()
-                .all(|it| it.node_id != broker.node_id())
+                .all(|listed| listed.node_id != broker.node_id())
         })
     }
 }
@@ -128,16 +114,22 @@ impl Successors {
 impl WritableDisks {
     fn of(mut dirs: Vec<DescribeLogDirsResult>) -> WritableDisks {
         dirs.retain(|dir| {
-            u64::try_from(dir.total_bytes)
-                .ok()
-                .zip(u64::try_from(dir.usable_bytes).ok())
-                .is_some_and(has_room)
+            // A directory that failed the test write reports its sizes as -1.
+            let total_bytes = u64::try_from(dir.total_bytes).ok();
+            let usable_bytes = u64::try_from(dir.usable_bytes).ok();
+            total_bytes.zip(usable_bytes).is_some_and(has_room)
         });
+
         let mut replicas = BTreeSet::new();
         for topic in dirs.iter().flat_map(|dir| &dir.topics) {
-            let current = topic.partitions.iter().filter(|it| !it.is_future_key);
+            let current = topic
+                .partitions
+                .iter()
+                .filter(|replica| !replica.is_future_key);
             replicas.extend(
-                current.map(|it| TopicPartition::new(topic.name.clone(), it.partition_index)),
+                current.map(|replica| {
+                    TopicPartition::new(topic.name.clone(), replica.partition_index)
+                }),
             );
         }
         WritableDisks {

@@ -49,178 +49,189 @@ const SKIP_VERIFICATION_MS: i64 = 5 * 60_000;
 pub(super) fn start(
     config: &BrokerConfig,
     broker: &Arc<Broker>,
-    given_up: &DiskAbandoned,
+    disk_abandoned: &DiskAbandoned,
 ) -> JoinSet<()> {
-    let mut tasks = JoinSet::new();
-    tasks.spawn(boxed(run_until_shutdown(
+    let mut scheduler = Scheduler {
+        config,
         broker,
-        directories::report_failures(Arc::clone(broker)),
-    )));
-    tasks.spawn(boxed(run_until_shutdown(
-        broker,
-        directories::report_assignments(Arc::clone(broker)),
-    )));
-    tasks.spawn(boxed(run_until_shutdown(
-        broker,
-        resume_after_stalls(Arc::clone(broker)),
-    )));
-    tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
-    tasks.spawn(boxed(flush_rolled_segments(
-        Arc::clone(broker),
-        given_up.clone(),
-    )));
-
-    tasks.spawn(boxed(run_until_shutdown(
-        broker,
-        backup::rounds::run(Arc::clone(broker)),
-    )));
-    tasks.spawn(boxed(run_until_shutdown(
-        broker,
-        balancing::reporter::run(Arc::clone(broker)),
-    )));
-    tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
-    tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
-    tasks.spawn(boxed(repairs::recopy::run(Arc::clone(broker))));
-    tasks.spawn(boxed(run_until_shutdown(
-        broker,
-        repairs::holes::run(Arc::clone(broker)),
-    )));
-
-    tasks.spawn(boxed(run_until_shutdown(
-        broker,
-        dead_letters::writer::run(Arc::clone(broker)),
-    )));
-    tasks.spawn(boxed(run_until_shutdown(
-        broker,
-        orphaned_transactions::run(Arc::clone(broker)),
-    )));
-    if let Some(tiering) = &broker.tiering {
-        tasks.spawn(boxed(run_until_shutdown(broker, Arc::clone(tiering).run())));
-    }
-
-    let initial_delay =
-        Duration::from_millis(u64::try_from(config.log_initial_task_delay_ms).unwrap_or(0));
-    for dir in 0..broker.replicas.log_dirs().directories().len() {
-        tasks.spawn(boxed(scrubs::run(
-            Arc::clone(broker),
-            dir,
-            ScrubConfig::of(config.originals()).unwrap_or_default(),
-            initial_delay,
-        )));
-    }
-
-    tasks.spawn(boxed(replication::change_isrs(Arc::clone(broker))));
-    let producer_ids =
-        Arc::clone(&broker.producer_ids).run_prefetch_loop(broker.controller.clone());
-    tasks.spawn(boxed(run_until_shutdown(broker, producer_ids)));
-
-    if config.is_remote_storage_enabled() {
-        tasks.spawn(boxed(run_until_shutdown(
-            broker,
-            recover_epoch_histories(Arc::clone(broker)),
-        )));
-    }
-
-    let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
-        // Treat huge intervals as disabled, which is how Kafka's configs express "never".
-        if let Some(interval) = u64::try_from(interval_ms)
-            .ok()
-            .filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000)
-        {
-            let first = Duration::from_millis(u64::try_from(first_ms).unwrap_or(0));
-            tasks.spawn(boxed(run_periodically(
-                first,
-                Duration::from_millis(interval),
-                Arc::clone(broker),
-                given_up.clone(),
-                work,
-            )));
-        }
+        disk_abandoned,
+        tasks: JoinSet::new(),
     };
+    scheduler.start_loops();
+    scheduler.schedule_sweeps();
+    scheduler.schedule_log_maintenance();
+    scheduler.schedule_expiry();
 
-    every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
-        broker.append_queue.release_decoders();
-        return_freed_memory();
-        broker.replicas.log_dirs().fail_missing_dirs();
-        broker.replicas.log_dirs().remove_deleted();
-    });
-
-    let initial = config.log_initial_task_delay_ms;
-
-    // The calls in this task never block on a hung disk.
-    every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
-        broker.replicas.take_failed_logs_offline();
-        broker.replicas.catch_up();
-        broker.replicas.open_missing_logs();
-        broker.replicas.wake_after_retention();
-    });
-
-    if config.is_remote_storage_enabled() {
-        every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
-            broker.replicas.roll_for_uploads()
-        });
-        every(0, SWEEP_INTERVAL_MS, |broker| {
-            broker.replicas.reserve_space_for_uploads()
-        });
-        every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, repairs::backfill::run);
-    }
-
-    every(initial, config.log_retention_check_interval_ms, |broker| {
-        broker.replicas.log_dirs().delete_old_segments();
-    });
-    every(initial, config.log_retention_check_interval_ms, |broker| {
-        broker.replicas.expire_quarantine()
-    });
-    every(initial, config.log_flush_scheduler_interval_ms, |broker| {
-        broker.replicas.log_dirs().flush_dirty_logs()
-    });
-
-    let checkpoint_ms = config
-        .log_flush_offset_checkpoint_interval_ms
-        .min(config.log_flush_start_offset_checkpoint_interval_ms);
-    every(initial, i64::from(checkpoint_ms), |broker| {
-        broker.replicas.log_dirs().checkpoint_offsets()
-    });
-
-    let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
-    every(high_watermark_ms, high_watermark_ms, |broker| {
-        broker.replicas.log_dirs().checkpoint_high_watermarks()
-    });
-    every(high_watermark_ms, high_watermark_ms, |broker| {
-        broker.replicas.log_dirs().remove_idle_padding()
-    });
-
-    every(SKIP_VERIFICATION_MS, SKIP_VERIFICATION_MS, |broker| {
-        broker
-            .replicas
-            .log_dirs()
-            .logs()
-            .iter()
-            .for_each(|log| log.age());
-        ottla_log::internal::damage::tick_verification_window();
-    });
-
-    let producer_check_ms = i64::from(config.producer_id_expiration_check_interval_ms);
-    every(producer_check_ms, producer_check_ms, |broker| {
-        let log_dirs = broker.replicas.log_dirs();
-        log_dirs
-            .set_producer_id_expiration_ms(i64::from(broker.config().producer_id_expiration_ms));
-        log_dirs.remove_expired_producers();
-    });
-    every(TOPIC_COUNTERS_MS, TOPIC_COUNTERS_MS, |broker| {
-        let exists = |topic: &str| broker.image().topics.topic(topic).is_some();
-        broker.metrics.topics.remove_deleted(exists);
-    });
-    broker
-        .replicas
-        .log_dirs()
-        .configure_cleaner(cleaner_config(config));
-
+    let log_dirs = broker.replicas.log_dirs();
+    log_dirs.configure_cleaner(cleaner_config(config));
     if config.log_cleaner_enable {
-        tasks.spawn(boxed(run_cleaners(Arc::clone(broker), given_up.clone())));
+        scheduler.spawn(run_cleaners(Arc::clone(broker), disk_abandoned.clone()));
     }
 
-    tasks
+    scheduler.tasks
+}
+
+/// Spawns a broker's background tasks.
+struct Scheduler<'a> {
+    config: &'a BrokerConfig,
+    broker: &'a Arc<Broker>,
+    disk_abandoned: &'a DiskAbandoned,
+    tasks: JoinSet<()>,
+}
+
+impl Scheduler<'_> {
+    /// Spawns a task that watches for the shutdown itself.
+    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(boxed(task));
+    }
+
+    /// Spawns a task that is cancelled at shutdown.
+    fn spawn_until_shutdown(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn(run_until_shutdown(self.broker, task));
+    }
+
+    /// Runs the blocking `work` after `delay_ms`, and then with a pause of `interval_ms`.
+    fn every(&mut self, delay_ms: i64, interval_ms: i64, work: fn(&Broker)) {
+        // Treat huge intervals as disabled, which is how Kafka's configs express "never".
+        if interval_ms <= 0 || interval_ms >= i64::from(u32::MAX) * 1000 {
+            return;
+        }
+        self.spawn(run_periodically(
+            millis(delay_ms),
+            millis(interval_ms),
+            Arc::clone(self.broker),
+            self.disk_abandoned.clone(),
+            work,
+        ));
+    }
+
+    /// Starts the tasks that have their own loop.
+    fn start_loops(&mut self) {
+        let broker = || Arc::clone(self.broker);
+        self.spawn_until_shutdown(directories::report_failures(broker()));
+        self.spawn_until_shutdown(directories::report_assignments(broker()));
+        self.spawn_until_shutdown(resume_after_stalls(broker()));
+        self.spawn(directories::follow_cordoned(broker()));
+        self.spawn(flush_rolled_segments(broker(), self.disk_abandoned.clone()));
+
+        self.spawn_until_shutdown(backup::rounds::run(broker()));
+        self.spawn_until_shutdown(balancing::reporter::run(broker()));
+        self.spawn(replica_moves::run(broker()));
+        self.spawn(repairs::run(broker()));
+        self.spawn(repairs::recopy::run(broker()));
+        self.spawn_until_shutdown(repairs::holes::run(broker()));
+
+        self.spawn_until_shutdown(dead_letters::writer::run(broker()));
+        self.spawn_until_shutdown(orphaned_transactions::run(broker()));
+        if let Some(tiering) = &self.broker.tiering {
+            self.spawn_until_shutdown(Arc::clone(tiering).run());
+        }
+
+        let config = self.config;
+        let initial_delay = millis(config.log_initial_task_delay_ms);
+        for dir in 0..self.broker.replicas.log_dirs().directories().len() {
+            self.spawn(scrubs::run(
+                broker(),
+                dir,
+                ScrubConfig::of(config.originals()).unwrap_or_default(),
+                initial_delay,
+            ));
+        }
+
+        self.spawn(replication::change_isrs(broker()));
+        let producer_ids = Arc::clone(&self.broker.producer_ids);
+        self.spawn_until_shutdown(producer_ids.run_prefetch_loop(self.broker.controller.clone()));
+        if config.is_remote_storage_enabled() {
+            self.spawn_until_shutdown(recover_epoch_histories(broker()));
+        }
+    }
+
+    /// Schedules the work that is due every second.
+    fn schedule_sweeps(&mut self) {
+        self.every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
+            broker.append_queue.release_decoders();
+            return_freed_memory();
+            broker.replicas.log_dirs().fail_missing_dirs();
+            broker.replicas.log_dirs().remove_deleted();
+        });
+
+        // The calls in this task never block on a hung disk.
+        self.every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
+            broker.replicas.take_failed_logs_offline();
+            broker.replicas.catch_up();
+            broker.replicas.open_missing_logs();
+            broker.replicas.wake_after_retention();
+        });
+
+        if self.config.is_remote_storage_enabled() {
+            self.every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
+                broker.replicas.roll_for_uploads()
+            });
+            self.every(0, SWEEP_INTERVAL_MS, |broker| {
+                broker.replicas.reserve_space_for_uploads()
+            });
+            self.every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, repairs::backfill::run);
+        }
+    }
+
+    /// Schedules retention, flushes and checkpoints.
+    fn schedule_log_maintenance(&mut self) {
+        let config = self.config;
+        let delay_ms = config.log_initial_task_delay_ms;
+        self.every(delay_ms, config.log_retention_check_interval_ms, |broker| {
+            broker.replicas.log_dirs().delete_old_segments();
+        });
+        self.every(delay_ms, config.log_retention_check_interval_ms, |broker| {
+            broker.replicas.expire_quarantine()
+        });
+        self.every(delay_ms, config.log_flush_scheduler_interval_ms, |broker| {
+            broker.replicas.log_dirs().flush_dirty_logs()
+        });
+
+        let checkpoint_ms = config
+            .log_flush_offset_checkpoint_interval_ms
+            .min(config.log_flush_start_offset_checkpoint_interval_ms);
+        self.every(delay_ms, i64::from(checkpoint_ms), |broker| {
+            broker.replicas.log_dirs().checkpoint_offsets()
+        });
+
+        let high_watermark_ms = config.replica_high_watermark_checkpoint_interval_ms;
+        self.every(high_watermark_ms, high_watermark_ms, |broker| {
+            broker.replicas.log_dirs().checkpoint_high_watermarks()
+        });
+        self.every(high_watermark_ms, high_watermark_ms, |broker| {
+            broker.replicas.log_dirs().remove_idle_padding()
+        });
+    }
+
+    /// Schedules the expiry of unverified reads, of idle producers and of deleted topics' counters.
+    fn schedule_expiry(&mut self) {
+        self.every(SKIP_VERIFICATION_MS, SKIP_VERIFICATION_MS, |broker| {
+            for log in &broker.replicas.log_dirs().logs() {
+                log.age();
+            }
+            ottla_log::internal::damage::tick_verification_window();
+        });
+
+        let producer_check_ms = i64::from(self.config.producer_id_expiration_check_interval_ms);
+        self.every(producer_check_ms, producer_check_ms, |broker| {
+            let log_dirs = broker.replicas.log_dirs();
+            log_dirs.set_producer_id_expiration_ms(i64::from(
+                broker.config().producer_id_expiration_ms,
+            ));
+            log_dirs.remove_expired_producers();
+        });
+
+        self.every(TOPIC_COUNTERS_MS, TOPIC_COUNTERS_MS, |broker| {
+            let exists = |topic: &str| broker.image().topics.topic(topic).is_some();
+            broker.metrics.topics.remove_deleted(exists);
+        });
+    }
+}
+
+/// Converts milliseconds to a duration. A negative number counts as zero.
+fn millis(ms: i64) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
 /// Cancels `work` at shutdown. Without a quorum it would block until its request timed out.
@@ -241,11 +252,11 @@ pub(super) fn run_until_shutdown<F: Future<Output = ()>>(
 /// Runs `work` on the blocking pool, and returns whether it finished. Stops waiting when a hung
 /// disk is abandoned, because the work may never return and the other disks still need it.
 async fn run_blocking(
-    given_up: &mut DiskAbandoned,
+    disk_abandoned: &mut DiskAbandoned,
     what: &str,
     work: impl FnOnce() + Send + 'static,
 ) -> bool {
-    given_up.mark_unchanged();
+    disk_abandoned.mark_unchanged();
     tokio::select! {
         biased;
         ended = spawn_blocking(work) => {
@@ -254,27 +265,31 @@ async fn run_blocking(
             }
             true
         }
-        Ok(()) = given_up.changed() => false,
+        Ok(()) = disk_abandoned.changed() => false,
     }
 }
 
 /// Fsyncs each segment when it rolls, so that a power failure mostly affects the active segment.
-async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
+async fn flush_rolled_segments(broker: Arc<Broker>, mut disk_abandoned: DiskAbandoned) {
     let mut shutdown = broker.shutdown_signal();
     loop {
+        let log_dirs = broker.replicas.log_dirs();
         let rolled = tokio::select! {
             biased;
             _ = shutdown.wait_for(is_stopping) => return,
-            rolled = std::future::poll_fn(|context| broker.replicas.log_dirs().poll_rolled(context)) => rolled,
+            rolled = std::future::poll_fn(|context| log_dirs.poll_rolled(context)) => rolled,
         };
         broker.replicas.wake_tier(&rolled);
+
         let broker = Arc::clone(&broker);
         let flush = move || {
-            rolled.iter().for_each(|topic_partition| {
-                broker.replicas.log_dirs().flush_rolled(topic_partition)
-            })
+            for topic_partition in &rolled {
+                broker.replicas.log_dirs().flush_rolled(topic_partition);
+            }
         };
-        while !run_blocking(&mut given_up, "syncing rolled segments", flush.clone()).await {}
+        let what = "syncing rolled segments";
+        // Start again if a disk was abandoned, because the segments on the others are still due.
+        while !run_blocking(&mut disk_abandoned, what, flush.clone()).await {}
     }
 }
 
@@ -289,7 +304,7 @@ async fn resume_after_stalls(broker: Arc<Broker>) {
 async fn recover_epoch_histories(broker: Arc<Broker>) {
     loop {
         broker.replicas.recover_leader_epochs().await;
-        tokio::time::sleep(Duration::from_millis(SWEEP_INTERVAL_MS.unsigned_abs())).await;
+        tokio::time::sleep(millis(SWEEP_INTERVAL_MS)).await;
     }
 }
 
@@ -319,7 +334,7 @@ fn cleaner_config(config: &BrokerConfig) -> CleanerConfig {
 
 /// Runs up to `log.cleaner.threads` concurrent compaction workers. They start immediately, because
 /// `log.initial.task.delay.ms` does not apply to compaction. Source: `LogCleaner`.
-async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
+async fn run_cleaners(broker: Arc<Broker>, mut disk_abandoned: DiskAbandoned) {
     let mut shutdown = broker.shutdown_signal();
     let mut running = JoinSet::new();
     let mut pause = Duration::ZERO;
@@ -333,23 +348,20 @@ async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
             .log_dirs()
             .configure_cleaner(cleaner_config(&config));
 
-        if given_up.has_changed().unwrap_or(false) {
+        if disk_abandoned.has_changed().unwrap_or(false) {
             // Cleaners may be stuck for ever on the abandoned disk.
-            given_up.mark_unchanged();
+            disk_abandoned.mark_unchanged();
             running.detach_all();
         }
 
+        // A worker ends when no log needs compaction, so replace those that have ended.
         while running.try_join_next().is_some() {}
         while running.len() < usize::try_from(config.log_cleaner_threads).unwrap_or(0) {
             let broker = Arc::clone(&broker);
             running.spawn_blocking(move || while broker.replicas.log_dirs().clean() {});
         }
 
-        pause = Duration::from_millis(
-            u64::try_from(config.log_cleaner_backoff_ms)
-                .unwrap_or(0)
-                .max(1),
-        );
+        pause = millis(config.log_cleaner_backoff_ms.max(1));
     }
 
     broker.replicas.log_dirs().stop_cleaning();
@@ -361,23 +373,21 @@ async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
 }
 
 async fn run_periodically(
-    first: Duration,
+    delay: Duration,
     interval: Duration,
     broker: Arc<Broker>,
-    mut given_up: DiskAbandoned,
+    mut disk_abandoned: DiskAbandoned,
     work: fn(&Broker),
 ) {
     let mut shutdown = broker.shutdown_signal();
-    let mut pause = first;
+    let mut pause = delay;
     while tokio::time::timeout(pause, shutdown.wait_for(is_stopping))
         .await
         .is_err()
     {
         let broker = Arc::clone(&broker);
-        run_blocking(&mut given_up, "periodic work on the logs", move || {
-            work(&broker)
-        })
-        .await;
+        let run = move || work(&broker);
+        run_blocking(&mut disk_abandoned, "periodic work on the logs", run).await;
         pause = interval;
     }
 }

@@ -32,7 +32,7 @@ const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct DiskWatchdog {
     log_dirs: Arc<LogDirs>,
     is_stopping: Arc<AtomicBool>,
-    given_up: DiskAbandoned,
+    disk_abandoned: DiskAbandoned,
     _running: mpsc::Sender<()>,
 }
 
@@ -47,7 +47,7 @@ impl DiskWatchdog {
         limit_ms: u64,
     ) -> std::io::Result<DiskWatchdog> {
         let (running, ended) = mpsc::channel();
-        let (giving_up, given_up) = watch::channel(());
+        let (abandoned_sender, disk_abandoned) = watch::channel(());
         let is_stopping = Arc::<AtomicBool>::default();
         let watcher = Watcher {
             watch: HangWatchdog::new(log_dirs.health_by_dir()),
@@ -55,7 +55,7 @@ impl DiskWatchdog {
             followers,
             limit_ms,
             is_stopping: Arc::clone(&is_stopping),
-            giving_up,
+            abandoned_sender,
         };
 
         std::thread::Builder::new()
@@ -64,13 +64,13 @@ impl DiskWatchdog {
         Ok(DiskWatchdog {
             log_dirs: Arc::clone(log_dirs),
             is_stopping,
-            given_up,
+            disk_abandoned,
             _running: running,
         })
     }
 
-    pub(super) fn given_up(&self) -> DiskAbandoned {
-        self.given_up.clone()
+    pub(super) fn disk_abandoned(&self) -> DiskAbandoned {
+        self.disk_abandoned.clone()
     }
 
     /// Switches to the shorter hang timeout used during shutdown.
@@ -84,22 +84,19 @@ impl DiskWatchdog {
         dir: Option<&Path>,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        let health_by_dir = self
+        let disks: Vec<Arc<DirHealth>> = self
             .log_dirs
             .health_by_dir()
             .into_iter()
-            .filter(|(path, _)| dir.is_none_or(|dir| dir == path));
-        let health_by_dir: Vec<Arc<DirHealth>> = health_by_dir.map(|(_, health)| health).collect();
-        let mut given_up = self.given_up();
+            .filter(|(path, _)| dir.is_none_or(|dir| dir == path))
+            .map(|(_, health)| health)
+            .collect();
+        let mut disk_abandoned = self.disk_abandoned();
 
         let hung = async {
             // Waiting cannot fail, because the sender lives as long as `self`.
-            let _ = given_up
-                .wait_for(|()| {
-                    health_by_dir
-                        .iter()
-                        .any(|health| health.is_offline_after_hang())
-                })
+            let _ = disk_abandoned
+                .wait_for(|()| disks.iter().any(|health| health.is_offline_after_hang()))
                 .await;
             tokio::time::sleep(SHUTDOWN_STEP_TIMEOUT).await;
         };
@@ -119,10 +116,26 @@ struct Watcher {
     followers: Arc<FollowerConnections>,
     limit_ms: u64,
     is_stopping: Arc<AtomicBool>,
-    giving_up: watch::Sender<()>,
+    abandoned_sender: watch::Sender<()>,
 }
 
 impl Watcher {
+    /// Returns the current hang timeouts, which are bounded during shutdown.
+    fn limits(&self) -> HangLimits {
+        let mut limits = HangLimits {
+            call_ms: self.limit_ms,
+            bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR),
+        };
+        if self.is_stopping.load(Ordering::Relaxed) {
+            limits.call_ms = self.limit_ms.min(STOPPING_LIMIT_MS);
+            if self.limit_ms == u64::MAX {
+                limits.bulk_call_ms = STOPPING_BULK_LIMIT_MS;
+            }
+        }
+        limits
+    }
+
+    /// Checks the disks regularly, until the sender of `ended` is dropped.
     fn run(mut self, ended: &mpsc::Receiver<()>) {
         let mut interval_ms = IDLE_INTERVAL_MS;
         let mut alarm_left_ms = 0_u64;
@@ -131,24 +144,14 @@ impl Watcher {
         while ended.recv_timeout(Duration::from_millis(interval_ms))
             == Err(mpsc::RecvTimeoutError::Timeout)
         {
-            let mut limits = HangLimits {
-                call_ms: self.limit_ms,
-                bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR),
-            };
-            if self.is_stopping.load(Ordering::Relaxed) {
-                limits.call_ms = self.limit_ms.min(STOPPING_LIMIT_MS);
-                if self.limit_ms == u64::MAX {
-                    limits.bulk_call_ms = STOPPING_BULK_LIMIT_MS;
-                }
-            }
-
-            let sight = self.watch.look(interval_ms, limits);
+            let limits = self.limits();
+            let observed = self.watch.look(interval_ms, limits);
             if let Some(workers) = self.workers {
-                workers.replace_blocked(sight.blocked_threads);
+                workers.replace_blocked(observed.blocked_threads);
             }
 
             let was_alarmed = alarm_left_ms > 0;
-            alarm_left_ms = if sight.is_held_up || (was_alarmed && sight.has_overdue_call) {
+            alarm_left_ms = if observed.is_held_up || (was_alarmed && observed.has_overdue_call) {
                 ALARM_CLEAR_MS
             } else {
                 alarm_left_ms.saturating_sub(interval_ms)
@@ -160,15 +163,15 @@ impl Watcher {
                 _ => {}
             }
 
-            if sight.has_new_stall {
+            if observed.has_new_stall {
                 self.followers.close_all();
             }
 
-            if sight.has_given_up {
-                self.giving_up.send_replace(());
+            if observed.has_given_up {
+                self.abandoned_sender.send_replace(());
             }
 
-            interval_ms = if sight.has_call {
+            interval_ms = if observed.has_call {
                 BUSY_INTERVAL_MS
             } else {
                 IDLE_INTERVAL_MS

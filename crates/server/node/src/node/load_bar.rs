@@ -112,17 +112,17 @@ fn bar(target: ProgressDrawTarget) -> ProgressBar {
         .with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
-fn draw(bar: &ProgressBar, now: Loaded) {
-    if now.logs_found == 0 {
+fn draw(bar: &ProgressBar, loaded: Loaded) {
+    if loaded.logs_found == 0 {
         return;
     }
-    bar.set_length(now.logs_found);
-    bar.set_position(now.logs_loaded);
-    if now.segments_recovered > 0 {
+    bar.set_length(loaded.logs_found);
+    bar.set_position(loaded.logs_loaded);
+    if loaded.segments_recovered > 0 {
         bar.set_message(format!(
             "recovery has read {} of {} segments",
-            HumanBytes(now.bytes_recovered),
-            now.segments_recovered
+            HumanBytes(loaded.bytes_recovered),
+            loaded.segments_recovered
         ));
     }
     bar.tick();

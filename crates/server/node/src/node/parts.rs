@@ -151,16 +151,16 @@ impl NodeParts {
         // Publish to the configs first, because other components read them. Publish to the metadata
         // cache late, so that a topic is writable by the time clients see it. Only the connections
         // of removed users are closed after that, when those users can no longer log in.
-        let mut all: Vec<Arc<dyn Publisher>> =
+        let mut ordered: Vec<Arc<dyn Publisher>> =
             vec![Arc::clone(&dynamic_config) as _, Arc::clone(&quotas) as _];
         let authorizer = dynamic_config.static_config().authorizer.clone();
         let access_control = authorizer
             .map(|authorizer| Arc::new(AccessControl::new(authorizer, Arc::clone(&clock))));
-        all.extend(access_control.clone().map(|control| control as _));
-        all.extend(publishers);
+        ordered.extend(access_control.clone().map(|control| control as _));
+        ordered.extend(publishers);
 
         let user_connections = Arc::new(UserConnections::default());
-        all.extend([
+        ordered.extend([
             Arc::clone(&elections) as Arc<dyn Publisher>,
             Arc::clone(&metadata) as _,
             Arc::clone(&user_connections) as _,
@@ -170,7 +170,7 @@ impl NodeParts {
         let registration = quorum.controller_registration();
         quorum.set_cluster_runtime(runtimes.cluster.clone());
 
-        let controller = quorum.start(broker, all)?;
+        let controller = quorum.start(broker, ordered)?;
         let node = Arc::new(Node {
             shutdown: watch::Sender::new(false),
             quorum_ended: watch::Sender::new(false),
@@ -197,7 +197,6 @@ impl NodeParts {
             quotas,
             runtimes,
         });
-
         if node.config().is_controller() {
             tokio::spawn(boxed(controller_registration::run(
                 Arc::clone(&node),
@@ -465,7 +464,7 @@ mod tests {
                 image
                     .cluster
                     .broker(2)
-                    .is_some_and(|it| it.epoch >= broker_epoch && !it.fenced)
+                    .is_some_and(|broker| broker.epoch >= broker_epoch && !broker.fenced)
             })
             .await;
 
@@ -557,7 +556,7 @@ mod tests {
             cluster
                 .brokers
                 .iter()
-                .map(|it| it.broker_id)
+                .map(|broker| broker.broker_id)
                 .collect::<Vec<_>>(),
             [node.node_id()]
         );

@@ -42,6 +42,14 @@ const MERGE_DAMAGED_LOGS_DELAY: Duration = Duration::from_secs(20);
 /// After this long without a source for the batches, readers get a non-retriable error.
 const DECLARE_LOST_DELAY: Duration = Duration::from_secs(30);
 const ABANDON_HOLES_DELAY: Duration = Duration::from_secs(3);
+const UPLOADED_SEGMENT_ADVICE: &str =
+    "the damaged segment is uploaded, and leaves the disk once the store confirms that";
+
+enum Outcome {
+    NoDamage,
+    /// All known damage is repaired, but more may have been found meanwhile.
+    Repaired,
+}
 
 /// Why a log repair failed.
 struct Failure {
@@ -50,6 +58,24 @@ struct Failure {
     has_no_source: bool,
 }
 
+impl Failure {
+    /// Returns a failure that a later attempt may overcome.
+    fn temporary(advice: impl Into<String>) -> Failure {
+        Failure {
+            advice: advice.into(),
+            has_no_source: false,
+        }
+    }
+
+    fn without_source(advice: String) -> Failure {
+        Failure {
+            advice,
+            has_no_source: true,
+        }
+    }
+}
+
+/// Starts a repair of each log in which damage is found, until the broker stops.
 pub(super) async fn run(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     let mut discoveries = damage::subscribe_to_damage();
@@ -68,13 +94,17 @@ pub(super) async fn run(broker: Arc<Broker>) {
             _ = shutdown.wait_for(is_stopping) => break,
             _ = discoveries.changed() => {
                 let logs = broker.replicas.log_dirs().logs();
-                due.extend(logs.iter().filter(|log| log.has_damage()).map(|log| log.topic_partition().clone()));
+                let damaged = logs.iter().filter(|log| log.has_damage());
+                due.extend(damaged.map(|log| log.topic_partition().clone()));
             }
-            Some(Ok(ended)) = tasks.join_next() => drop(running.remove(&ended)),
+            Some(Ok(ended)) = tasks.join_next() => {
+                running.remove(&ended);
+            }
         }
+
         // Keep a partition queued while its repair task runs, because that task may miss new
         // corruption.
-        for topic_partition in due.extract_if(.., |it| running.insert(it.clone())) {
+        for topic_partition in due.extract_if(.., |name| running.insert(name.clone())) {
             let broker = Arc::clone(&broker);
             let permits = Arc::clone(&permits);
             tasks.spawn(boxed(async move {
@@ -83,6 +113,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
             }));
         }
     }
+
     // Wait for running repairs, so that none modifies a log after the broker closes it.
     while tasks.join_next().await.is_some() {}
 }
@@ -107,8 +138,9 @@ async fn repair_with_retries(
         let mut attempt = std::pin::pin!(async {
             // Stop waiting for a permit if a disk stalls, because repairs stuck on it may hold them
             // all.
-            let _turn = run_unless_stalled(is_any_stalled, permits.acquire()).await;
-            let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
+            let _permit = run_unless_stalled(is_any_stalled, permits.acquire()).await;
+            let broker = Arc::clone(broker);
+            let topic_partition = topic_partition.clone();
             spawn_blocking(move || repair(&broker, &topic_partition, may_mix, retries_reads)).await
         });
 
@@ -121,17 +153,14 @@ async fn repair_with_retries(
         };
 
         let failure = match outcome {
-            Ok(Ok(false)) => return,
-            Ok(Ok(true)) => {
+            Ok(Ok(Outcome::NoDamage)) => return,
+            Ok(Ok(Outcome::Repaired)) => {
                 failures = 0;
                 failing_since = None;
                 continue;
             }
             Ok(Err(failure)) => failure,
-            Err(panic) => Failure {
-                advice: format!("the repair failed: {panic}"),
-                has_no_source: false,
-            },
+            Err(panic) => Failure::temporary(format!("the repair failed: {panic}")),
         };
 
         if failing_since.is_none() {
@@ -145,23 +174,20 @@ async fn repair_with_retries(
             });
         }
 
-        let failing = failing_since.get_or_insert_with(Instant::now).elapsed();
+        let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
         if broker.is_stopping() {
             return;
         }
 
-        if failing >= FAILURE_REPORT_DELAY
-            && repairs.advise(
-                topic_partition,
-                &failure.advice,
-                failure.has_no_source && failing >= DECLARE_LOST_DELAY,
-            )
+        let is_lost = failure.has_no_source && failing_for >= DECLARE_LOST_DELAY;
+        if failing_for >= FAILURE_REPORT_DELAY
+            && repairs.advise(topic_partition, &failure.advice, is_lost)
         {
             error!("{topic_partition} is still damaged: {}", failure.advice);
         }
 
         transfer_leadership(broker, topic_partition, &mut hand_over_at).await;
-        if failing >= ABANDON_HOLES_DELAY {
+        if failing_for >= ABANDON_HOLES_DELAY {
             let broker = Arc::clone(broker);
             let name = topic_partition.clone();
             let has_no_source = failure.has_no_source;
@@ -169,13 +195,8 @@ async fn repair_with_retries(
                 spawn_blocking(move || holes::abandon_repair(&broker, &name, has_no_source)).await;
         }
 
-        if timeout(
-            RETRY_BACKOFF.exact(failures),
-            shutdown.wait_for(is_stopping),
-        )
-        .await
-        .is_ok()
-        {
+        let pause = RETRY_BACKOFF.exact(failures);
+        if timeout(pause, shutdown.wait_for(is_stopping)).await.is_ok() {
             return;
         }
         failures += 1;
@@ -195,13 +216,16 @@ async fn transfer_leadership(
         return;
     };
 
-    let asking = Arc::clone(broker);
-    let asked = Arc::clone(&partition);
-    if Instant::now() >= *not_before
-        && spawn_blocking(move || has_better_leader(&asking, &asked))
-            .await
-            .unwrap_or(false)
-    {
+    if Instant::now() < *not_before {
+        return;
+    }
+
+    let check = {
+        let broker = Arc::clone(broker);
+        let partition = Arc::clone(&partition);
+        spawn_blocking(move || has_better_leader(&broker, &partition))
+    };
+    if check.await.unwrap_or(false) {
         *not_before = Instant::now() + HANDOVER_RETRY_DELAY;
         warn!(
             "{topic_partition}: handing the partition to another replica, because this one is \
@@ -214,15 +238,15 @@ async fn transfer_leadership(
 
 /// Returns whether this broker is the leader and a new leader could serve more records. Blocks.
 fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
-    let Some((log, damage)) = partition
-        .leader_log(-1)
-        .ok()
-        .and_then(|log| log.damage().pop().map(|damage| (log, damage)))
-    else {
+    let Ok(log) = partition.leader_log(-1) else {
+        return false;
+    };
+    let Some(damage) = log.damage().pop() else {
         return false;
     };
     let mut peers = Peer::all(broker, partition);
     peers.retain(|peer| peer.is_in_sync());
+
     // A corrupt uncommitted batch blocks followers, and so all writes. A new leader drops it.
     let is_uncommitted = damage.offsets.end > log.high_watermark();
     let offset = damage.offsets.start.max(log.log_start_offset());
@@ -232,152 +256,121 @@ fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
     peers.iter().any(helps) && peers[0].has_answered()
 }
 
-/// Tries to repair all corruption in a log. Returns false if there is none. Blocks.
+/// Tries to repair all corruption in a log. If `may_mix` is set, a new copy of a compacted log may
+/// combine its batches with those of a damaged replica. Blocks.
 fn repair(
     broker: &Broker,
     topic_partition: &TopicPartition,
     may_mix: bool,
     retries_reads: bool,
-) -> Result<bool, Failure> {
-    let log = broker.replicas.log_dirs().log(topic_partition);
-    if let Some(log) = log.as_ref().filter(|_| retries_reads) {
+) -> Result<Outcome, Failure> {
+    let repairs = &broker.replicas.host().repairs;
+    let Some(log) = broker.replicas.log_dirs().log(topic_partition) else {
+        repairs.note(topic_partition, false);
+        return Ok(Outcome::NoDamage);
+    };
+    if retries_reads {
         log.retry_bad_blocks();
     }
 
-    let damage = log.as_ref().map(|log| log.damage()).unwrap_or_default();
-    if let Some(log) = log.as_ref().filter(|_| damage.is_empty() || retries_reads) {
+    let damage = log.damage();
+    if damage.is_empty() || retries_reads {
         match log.rebuild_txn_indexes() {
             Ok(count) => {
-                _ = broker
-                    .replicas
-                    .host()
-                    .repairs
-                    .repaired
-                    .fetch_add(count, Ordering::Relaxed)
+                repairs.repaired.fetch_add(count, Ordering::Relaxed);
             }
             Err(error) if damage.is_empty() => {
-                broker.replicas.host().repairs.note(topic_partition, true);
-                return Err(Failure {
-                    advice: format!(
-                        "rebuilding a transaction index failed, and is tried again: {error}"
-                    ),
-                    has_no_source: false,
-                });
+                repairs.note(topic_partition, true);
+                return Err(Failure::temporary(format!(
+                    "rebuilding a transaction index failed, and is tried again: {error}"
+                )));
             }
             // The index needs the damaged batches.
             Err(_) => {}
         }
     }
 
-    broker
-        .replicas
-        .host()
-        .repairs
-        .note(topic_partition, !damage.is_empty());
-
-    let (Some(log), Some(last)) = (log, damage.last()) else {
-        return Ok(false);
+    repairs.note(topic_partition, !damage.is_empty());
+    let Some(last) = damage.last() else {
+        return Ok(Outcome::NoDamage);
     };
 
-    let Ok(partition) = broker
+    let partition = broker
         .replicas
         .partition(&topic_partition.topic, topic_partition.partition)
-    else {
-        return Err(Failure {
-            advice: "the repair waits for the cluster's metadata".to_owned(),
-            has_no_source: false,
-        });
-    };
-
+        .map_err(|_| Failure::temporary("the repair waits for the cluster's metadata"))?;
     if log.is_frozen() {
-        return Err(Failure {
-            advice: "the repair waits until this broker has remote storage".to_owned(),
-            has_no_source: false,
-        });
+        return Err(Failure::temporary(
+            "the repair waits until this broker has remote storage",
+        ));
     }
 
     let peers = Peer::all(broker, &partition);
     if peers.is_empty() {
         if log.delete_damaged_if_uploaded() {
-            return Err(uploaded_segment_failure());
+            return Err(Failure::temporary(UPLOADED_SEGMENT_ADVICE));
         }
-        let advice = format!(
+        return Err(Failure::without_source(format!(
             "the partition has no other replica, so {}",
             data_loss_advice(&log, last)
-        );
-        return Err(Failure {
-            advice,
-            has_no_source: true,
-        });
+        )));
     }
 
-    let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
-    let mut failed = None;
-    for damage in &damage {
-        // A replica that compacted differently may not match, so try each replica as the preferred
-        // source.
-        match try_each_source_first(&sources, |sources| {
-            log.repair(damage, sources)
-                .map(|it| note_repaired(broker, topic_partition, &it))
-        }) {
-            Ok(()) => {}
-            Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => {
-                failed = Some(error)
-            }
-            Err(_) => {}
-        }
+    let Err(error) = repair_from_peers(broker, &partition, &log, &damage, &peers, may_mix) else {
+        return Ok(Outcome::Repaired);
+    };
+    if log.delete_damaged_if_uploaded() {
+        return Err(Failure::temporary(UPLOADED_SEGMENT_ADVICE));
     }
-
-    if matches!(failed, Some(RepairError::NeedsRebuild)) {
-        let rebuild = |mixes| {
-            try_each_source_first(&sources, |sources| {
-                rebuild(broker, &partition, &log, sources, mixes)
-            })
-        };
-
-        failed = rebuild(false)
-            .or_else(|error| {
-                if may_mix && peers.iter().any(Peer::is_damaged) {
-                    rebuild(true)
-                } else {
-                    Err(error)
-                }
-            })
-            .err();
-    }
-
-    match failed {
-        None => Ok(true),
-        Some(_) if log.delete_damaged_if_uploaded() => Err(uploaded_segment_failure()),
-        Some(RepairError::NoSource(reason)) if peers.iter().any(|peer| peer.has_denied()) => {
-            Err(Failure {
-                advice: format!("{reason}; Apache Kafka needs that permission for a repair"),
-                has_no_source: false,
-            })
-        }
-        Some(RepairError::NoSource(reason)) => {
-            let advice = format!(
-                "{reason}; the repair goes on when a replica can give the records. If none ever \
-                 can, {}",
-                data_loss_advice(&log, last)
-            );
-            Err(Failure {
-                advice,
-                has_no_source: true,
-            })
-        }
-        Some(error) => Err(Failure {
-            advice: format!("the repair failed, and is tried again: {error}"),
-            has_no_source: false,
-        }),
-    }
+    Err(match error {
+        RepairError::NoSource(reason) if peers.iter().any(Peer::has_denied) => Failure::temporary(
+            format!("{reason}; Apache Kafka needs that permission for a repair"),
+        ),
+        RepairError::NoSource(reason) => Failure::without_source(format!(
+            "{reason}; the repair goes on when a replica can give the records. If none ever can, \
+             {}",
+            data_loss_advice(&log, last)
+        )),
+        error => Failure::temporary(format!("the repair failed, and is tried again: {error}")),
+    })
 }
 
-fn uploaded_segment_failure() -> Failure {
-    Failure {
-        advice: "the damaged segment is uploaded, and leaves the disk once the store confirms that"
-            .to_owned(),
-        has_no_source: false,
+/// Repairs each damaged range in place, and makes a new copy of the log if one needs that.
+fn repair_from_peers(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    log: &Arc<Log>,
+    damage: &[Damage],
+    peers: &[Peer<'_>],
+    may_mix: bool,
+) -> Result<(), RepairError> {
+    let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
+    let mut result = Ok(());
+    for range in damage {
+        // A replica that compacted differently may not match, so try each replica as the preferred
+        // source.
+        let attempt = try_each_source_first(&sources, |sources| {
+            let repaired = log.repair(range, sources)?;
+            note_repaired(broker, partition.topic_partition(), &repaired);
+            Ok(())
+        });
+        // Keep the first error, unless a later range needs a new copy.
+        if result.is_ok() || matches!(attempt, Err(RepairError::NeedsRebuild)) {
+            result = attempt;
+        }
+    }
+    if !matches!(result, Err(RepairError::NeedsRebuild)) {
+        return result;
+    }
+
+    let rebuild = |mixes| {
+        try_each_source_first(&sources, |sources| {
+            rebuild(broker, partition, log, sources, mixes)
+        })
+    };
+    match rebuild(false) {
+        Err(_) if may_mix && peers.iter().any(Peer::is_damaged) => rebuild(true),
+        result => result,
     }
 }
 
@@ -401,6 +394,7 @@ fn try_each_source_first(
     outcome
 }
 
+/// Replaces the log with a new copy, whose damaged ranges come from `sources`.
 fn rebuild(
     broker: &Broker,
     partition: &Arc<Partition>,
@@ -416,14 +410,15 @@ fn rebuild(
          place"
     );
     rebuild.catch_up(|| broker.is_stopping())?;
+
     let damage = log.damage();
-    let forget_gaps = || {
-        damage
-            .iter()
-            .filter(|it| it.is_hole())
-            .for_each(|hole| partition.forget_gap(hole.offsets.end))
-    };
-    partition.replace_log(|| rebuild.finish().inspect(|_| forget_gaps()).map(Some))?;
+    partition.replace_log(|| {
+        let new_log = rebuild.finish()?;
+        for hole in damage.iter().filter(|range| range.is_hole()) {
+            partition.forget_gap(hole.offsets.end);
+        }
+        Ok::<_, RepairError>(Some(new_log))
+    })?;
     broker.replicas.register_group_commit(partition);
     note_repaired(broker, topic_partition, &damage);
     Ok(())
@@ -450,10 +445,12 @@ fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Da
 fn data_loss_advice(log: &Log, last: &Damage) -> String {
     let name = log.topic_partition();
     let dir = log.dir();
-    let meanwhile = match topic_name::is_internal(&name.topic) {
-        true => "Its coordinator cannot load it".to_owned(),
-        false => format!("Consumers can go on at offset {}", last.offsets.end),
+    let meanwhile = if topic_name::is_internal(&name.topic) {
+        "Its coordinator cannot load it".to_owned()
+    } else {
+        format!("Consumers can go on at offset {}", last.offsets.end)
     };
+
     if log.is_tiered() && log.highest_remote_offset().is_none() {
         return "the repair waits for the list of remote segments".to_owned();
     }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_data_plane::context::Broker;
-use ottla_log::metadata::features::MetadataVersion;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
 use ottla_log::storage::log_dirs::{FutureReplica, MoveError};
 use ottla_server_common::tasks::{is_stopping, spawn_blocking};
@@ -35,20 +34,13 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) async fn run(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     loop {
-        let mut futures = broker.replicas.log_dirs().future_replicas();
+        let log_dirs = broker.replicas.log_dirs();
+        let mut futures = log_dirs.future_replicas();
 
         // Skip future logs whose source log is offline.
-        if futures
-            .extract_if(.., |future| {
-                broker
-                    .replicas
-                    .log_dirs()
-                    .log(&future.topic_partition)
-                    .is_none()
-            })
-            .count()
-            > 0
-        {
+        let count = futures.len();
+        futures.retain(|future| log_dirs.log(&future.topic_partition).is_some());
+        if futures.len() < count {
             let broker = Arc::clone(&broker);
             let _ = spawn_blocking(move || quarantine_abandoned(&broker)).await;
         }
@@ -62,10 +54,15 @@ pub(crate) async fn run(broker: Arc<Broker>) {
         }
 
         for future in futures {
-            let pause = copy_next_chunk(&broker, &future).await.unwrap_or_else(|failure| {
-                warn!(topic_partition = %future.topic_partition, "moving the replica failed, trying again: {failure}");
-                FAILURE_PAUSE
-            });
+            let pause = copy_next_chunk(&broker, &future)
+                .await
+                .unwrap_or_else(|failure| {
+                    warn!(
+                        topic_partition = %future.topic_partition,
+                        "moving the replica failed, trying again: {failure}"
+                    );
+                    FAILURE_PAUSE
+                });
             if tokio::time::timeout(pause, shutdown.wait_for(is_stopping))
                 .await
                 .is_ok()
@@ -103,13 +100,13 @@ async fn copy_next_chunk(broker: &Arc<Broker>, future: &FutureReplica) -> Result
     let step_bytes = usize::try_from(bytes_per_second)
         .unwrap_or(STEP_BYTES)
         .clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
-    let bytes = run_blocking(broker, topic_partition, move |broker, it| {
-        broker.replicas.log_dirs().copy_to_future(it, step_bytes)
+    let bytes = run_blocking(broker, topic_partition, move |broker, name| {
+        broker.replicas.log_dirs().copy_to_future(name, step_bytes)
     })
     .await?;
 
     // Check the remaining bytes too: the final copy is unthrottled, and a few records can be large.
-    let rest = broker
+    let remaining_bytes = broker
         .replicas
         .log_dirs()
         .log(topic_partition)
@@ -118,7 +115,7 @@ async fn copy_next_chunk(broker: &Arc<Broker>, future: &FutureReplica) -> Result
         });
 
     let is_near = future.offset_lag <= MAX_FINAL_COPY_RECORDS
-        && rest <= bytes_per_second.max(step_bytes as u64);
+        && remaining_bytes <= bytes_per_second.max(step_bytes as u64);
     let is_moved = (is_near || bytes == 0) && finish(broker, topic_partition).await?;
     Ok(if bytes == 0 && !is_moved {
         IDLE_PAUSE
@@ -181,10 +178,11 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
     };
 
     let mut shutdown = broker.shutdown_signal();
+    let assignment = (partition.topic_id(), topic_partition.partition, directory);
     tokio::select! {
         biased;
         _ = shutdown.wait_for(is_stopping) => return Ok(false),
-        assigned = assign(broker, (partition.topic_id(), topic_partition.partition, directory)) => assigned?,
+        assigned = assign(broker, assignment) => assigned?,
     }
 
     run_blocking(broker, topic_partition, move |broker, topic_partition| {
@@ -201,7 +199,6 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
             while log_dirs.copy_to_future(topic_partition, STEP_BYTES)? > 0 {}
             log_dirs.promote_future(topic_partition)
         })?;
-
         if is_moved {
             broker.replicas.register_group_commit(&partition);
         }
@@ -213,13 +210,9 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
 
 /// Copies the remaining records while appends continue.
 fn catch_up(broker: &Broker, topic_partition: &TopicPartition) -> Result<(), MoveError> {
+    let log_dirs = broker.replicas.log_dirs();
     for _ in 0..CATCH_UP_STEPS {
-        if broker
-            .replicas
-            .log_dirs()
-            .copy_to_future(topic_partition, STEP_BYTES)?
-            == 0
-        {
+        if log_dirs.copy_to_future(topic_partition, STEP_BYTES)? == 0 {
             break;
         }
     }
@@ -228,12 +221,7 @@ fn catch_up(broker: &Broker, topic_partition: &TopicPartition) -> Result<(), Mov
 
 /// Reports a replica's `(topic, partition, directory)` assignment to the controller.
 async fn assign(broker: &Broker, replica: (Uuid, i32, Uuid)) -> Result<(), String> {
-    if !broker
-        .image()
-        .features
-        .metadata_version
-        .is_some_and(|level| MetadataVersion(level).has_directories())
-    {
+    if !super::directories::has_directory_assignments(&broker.image()) {
         return Ok(());
     }
 
@@ -244,11 +232,11 @@ async fn assign(broker: &Broker, replica: (Uuid, i32, Uuid)) -> Result<(), Strin
         .flat_map(|directory| &directory.topics)
         .flat_map(|topic| &topic.partitions);
 
-    match partitions
+    let error = partitions
         .map(|partition| partition.error_code)
         .chain([response.error_code])
-        .find(|code| *code != ErrorCode::None.code())
-    {
+        .find(|code| *code != ErrorCode::None.code());
+    match error {
         Some(code) => Err(format!(
             "the controller refused the new directory: {}",
             ErrorCode::from_code(code).name()

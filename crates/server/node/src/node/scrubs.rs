@@ -11,8 +11,9 @@ use ottla_server_common::tasks::{is_stopping, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
-/// The minimum and maximum bytes per scrub step. A step reads 100 ms worth of the rate limit.
-const STEP_BYTES: (u64, u64) = (16 << 10, 4 << 20);
+/// A scrub step reads 100 ms worth of the rate limit, within these bounds.
+const MIN_STEP_BYTES: u64 = 16 << 10;
+const MAX_STEP_BYTES: u64 = 4 << 20;
 /// The minimum number of bytes that a file counts against the rate limit.
 const MIN_COST_BYTES: u64 = 16 << 10;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
@@ -39,8 +40,9 @@ pub(super) async fn run(
 
     let mut shutdown = broker.shutdown_signal();
     let mut requests = repairs.scrubs_requested.subscribe();
-    let mut answers = *requests.borrow();
-    if answers > 0 {
+    // Requests are counted. A finished scrub answers those that were made before it began.
+    let mut answered_requests = *requests.borrow();
+    if answered_requests > 0 {
         requests.mark_changed();
     }
 
@@ -53,24 +55,24 @@ pub(super) async fn run(
         return;
     };
 
-    let step_bytes = (config.bytes_per_second / 10).clamp(STEP_BYTES.0, STEP_BYTES.1);
-    let mut checkpointed = Instant::now();
-    let mut goes_on = scrub.is_running() && config.interval_ms.is_some();
+    let step_bytes = (config.bytes_per_second / 10).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES);
+    let mut checkpointed_at = Instant::now();
+    let mut is_scrubbing = scrub.is_running() && config.interval_ms.is_some();
     loop {
         let until_due_ms = config
             .interval_ms
             .map(|interval_ms| interval_ms.saturating_sub(scrub.age_ms()));
-        if is_requested || (!goes_on && until_due_ms == Some(0)) {
-            answers = *requests.borrow_and_update();
+        if is_requested || (!is_scrubbing && until_due_ms == Some(0)) {
+            answered_requests = *requests.borrow_and_update();
             scrub.begin();
-            goes_on = true;
+            is_scrubbing = true;
         }
 
-        let mut next = Instant::now()
-            + Duration::from_millis(until_due_ms.unwrap_or(u64::MAX).min(LONGEST_SLEEP_MS));
-        if goes_on {
+        let idle_ms = until_due_ms.unwrap_or(u64::MAX).min(LONGEST_SLEEP_MS);
+        let mut next_step_at = Instant::now() + Duration::from_millis(idle_ms);
+        if is_scrubbing {
             let began = Instant::now();
-            let is_checkpoint_due = checkpointed.elapsed() >= CHECKPOINT_INTERVAL;
+            let is_checkpoint_due = checkpointed_at.elapsed() >= CHECKPOINT_INTERVAL;
             let stepped = spawn_blocking(move || {
                 let bytes = scrub.step(step_bytes);
                 if is_checkpoint_due || !scrub.is_running() {
@@ -83,23 +85,20 @@ pub(super) async fn run(
             };
 
             scrub = stepped;
-            checkpointed = if is_checkpoint_due {
-                began
-            } else {
-                checkpointed
-            };
+            if is_checkpoint_due {
+                checkpointed_at = began;
+            }
             repairs.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
-            next = began
-                + Duration::from_secs_f64(
-                    bytes.max(MIN_COST_BYTES) as f64 / config.bytes_per_second as f64,
-                );
-            goes_on = scrub.is_running();
+            let seconds = bytes.max(MIN_COST_BYTES) as f64 / config.bytes_per_second as f64;
+            next_step_at = began + Duration::from_secs_f64(seconds);
 
-            if !goes_on {
+            is_scrubbing = scrub.is_running();
+            if !is_scrubbing {
                 if dir == 0 {
+                    // This verifies the metadata snapshot, and has a corrupt one replaced.
                     broker.node.controller.is_snapshot_damaged(None).await;
                 }
-                repairs.note_scrubbed(dir, answers);
+                repairs.note_scrubbed(dir, answered_requests);
                 log_completion(&path, scrub.age_ms(), &config);
             }
         }
@@ -108,11 +107,11 @@ pub(super) async fn run(
             biased;
             _ = shutdown.wait_for(is_stopping) => break,
             _ = requests.changed() => true,
-            () = sleep_until(next) => false,
+            () = sleep_until(next_step_at) => false,
         };
     }
 
-    if goes_on {
+    if is_scrubbing {
         let _ = spawn_blocking(move || scrub.checkpoint()).await;
     }
 }

@@ -61,6 +61,7 @@ pub(super) fn format_from_properties(config: &BrokerConfig) -> anyhow::Result<()
         }
         return Ok(());
     }
+
     directory_names::check(config.originals())?;
     if !config.roles_are_given() {
         bail!("{CLUSTER_ID} is for the nodes of a cluster; set process.roles, or remove it");

@@ -4,7 +4,7 @@
 //! `--secure`, and one per service when that is ready. Everything else goes to standard error. A
 //! startup failure prints a one-line reason and exits with code 1.
 
-pub(super) mod advice;
+mod advice;
 pub(crate) mod check;
 mod command_line;
 mod environment;
@@ -39,7 +39,7 @@ use self::services::{Host, RunningServices};
 use super::load_bar::{LoadBar, StderrLogWriter};
 use super::missing_disk;
 use super::self_format;
-use super::server::Server;
+use super::server::{Server, StartOutcome};
 pub(crate) use super::startup_topics::ReadTopics;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_control_plane::schema_validation::registry;
@@ -93,19 +93,16 @@ pub(crate) fn main_with(
         }
     };
 
-    let logging = loggers::start(
-        if options.json_log {
-            LogFormat::Json
-        } else {
-            LogFormat::Text
-        },
-        || StderrLogWriter,
-    );
-
-    match logging
+    let log_format = if options.json_log {
+        LogFormat::Json
+    } else {
+        LogFormat::Text
+    };
+    let result = loggers::start(log_format, || StderrLogWriter)
         .map_err(anyhow::Error::msg)
-        .and_then(|()| run(options, colocated_services, open_validator, read_topics))
-    {
+        .and_then(|()| run(options, colocated_services, open_validator, read_topics));
+
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(std::io::stderr(), "ottla serve: {}", one_line(&error));
@@ -161,7 +158,8 @@ fn run(
     self_format::format_from_properties(&config)?;
 
     let start = remote_start(&options, &config);
-    if start.check()? && config.is_broker() {
+    let is_new_store = start.check()?;
+    if is_new_store && config.is_broker() {
         // With a properties file, an empty node may be joining an existing cluster.
         let is_alone = [
             "controller.quorum.voters",
@@ -169,11 +167,9 @@ fn run(
         ]
         .iter()
         .all(|key| !file.properties.contains_key(*key));
+        let is_new_cluster = is_alone && matches!(MetaProperties::read(start.dir), Ok(None));
         start
-            .check_store_access(
-                &config.log_dirs,
-                is_alone && matches!(MetaProperties::read(start.dir), Ok(None)),
-            )
+            .check_store_access(&config.log_dirs, is_new_cluster)
             .context("--remote")?;
     }
 
@@ -198,7 +194,8 @@ fn remote_start<'a>(options: &'a Options, config: &'a BrokerConfig) -> remote::R
     }
 }
 
-fn parse_config(properties: &BTreeMap<String, String>) -> anyhow::Result<BrokerConfig> {
+/// Parses a node's properties. An error includes advice, if there is any.
+pub(super) fn parse_config(properties: &BTreeMap<String, String>) -> anyhow::Result<BrokerConfig> {
     BrokerConfig::from_properties(properties).map_err(|error| {
         match advice::config_error_hint(&error, properties) {
             Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
@@ -228,6 +225,7 @@ fn check_properties(
     stays_secure::check_node(options, config)
 }
 
+/// Applies a line that the parent process of `--nodes` has sent on standard input.
 fn handle_parent_line(line: &[u8]) {
     service_states::parse_state_line(line);
     own_registry::parse_settings_line(line);
@@ -248,12 +246,6 @@ async fn serve(
         StopSignals::new(options.until_stdin_ends)
     }?;
     let config = Arc::new(config);
-    let dirs = config
-        .log_dirs
-        .iter()
-        .map(|dir| dir.display().to_string())
-        .collect::<Vec<_>>()
-        .join(",");
     let progress = Arc::new(LoadProgress::default());
     let bar = (!options.json_log).then(|| LoadBar::on_terminal(&progress));
 
@@ -263,7 +255,7 @@ async fn serve(
             missing_disk::record_locations(config);
         }
         remote_start(options, config)
-            .note()
+            .update_marker()
             .map_err(|error| one_line(&error))?;
         stays_secure::check_and_mark_node(options, config, image, certificates.as_deref())
             .map_err(|error| one_line(&error))
@@ -279,11 +271,10 @@ async fn serve(
         stop.received(),
     )
     .await;
-    let Ok(server) = started.map_err(advice::with_advice)? else {
+    let StartOutcome::Ready(server) = started.map_err(advice::with_advice)? else {
         info!("stopped before the node was ready");
         return Ok(());
     };
-
     drop(bar);
 
     // Start the services first, because scripts treat the node's ready line as "all ready".
@@ -314,30 +305,37 @@ async fn serve(
     }
 
     let is_admin_password_changed = server.outdated_logins.iter().any(|user| user == ADMIN);
-    {
-        let mut out = std::io::stdout().lock();
-        if has_parent && is_admin_password_changed {
-            let _ = writeln!(out, "{}", nodes::ADMIN_PASSWORD_CHANGED);
-        }
-        // Ignore write errors, so that a closed standard output does not stop the node.
-        let _ = writeln!(
-            out,
-            "ottla ready on {} (cluster {}, node {}, data in {dirs})",
-            server.address(),
-            server.cluster_id(),
-            server.node_id()
-        );
-        let _ = out.flush();
-    }
-
+    print_ready_line(&server, &config, has_parent && is_admin_password_changed);
     if let Some(secured) = secured {
         secured.print_how_to_connect(server.address(), is_admin_password_changed);
     }
-
     colocated_services.print_ready();
+    log_kafka_ready_lines(server.node_id());
 
-    // Container tooling waits for one of these log lines from Apache Kafka.
-    let id = server.node_id();
+    run_until_stopped(*server, colocated_services, &mut stop).await
+}
+
+fn print_ready_line(server: &Server, config: &BrokerConfig, reports_changed_password: bool) {
+    let dirs = config.log_dirs.iter().map(|dir| dir.display().to_string());
+    let dirs = dirs.collect::<Vec<_>>().join(",");
+
+    // Ignore write errors, so that a closed standard output does not stop the node.
+    let mut out = std::io::stdout().lock();
+    if reports_changed_password {
+        let _ = writeln!(out, "{}", nodes::ADMIN_PASSWORD_CHANGED);
+    }
+    let _ = writeln!(
+        out,
+        "ottla ready on {} (cluster {}, node {}, data in {dirs})",
+        server.address(),
+        server.cluster_id(),
+        server.node_id()
+    );
+    let _ = out.flush();
+}
+
+/// Container tooling waits for one of these log lines from Apache Kafka.
+fn log_kafka_ready_lines(id: i32) {
     info!(
         "[BrokerLifecycleManager id={id}] The broker has been unfenced. Transitioning from \
          RECOVERY to RUNNING."
@@ -345,7 +343,15 @@ async fn serve(
     info!("ottla version: {}", env!("CARGO_PKG_VERSION"));
     info!("[KafkaRaftServer nodeId={id}] Kafka Server started (kafka.server.KafkaRaftServer)");
     info!("[KafkaServer id={id}] started (kafka.server.KafkaServer)");
+}
 
+/// Waits for a signal or a fatal error, and then stops the services and the node.
+async fn run_until_stopped(
+    server: Server,
+    colocated_services: RunningServices,
+    stop: &mut StopSignals,
+) -> anyhow::Result<()> {
+    let id = server.node_id();
     let failure = tokio::select! {
         reason = server.failed() => Some(reason),
         () = stop.received() => None,

@@ -10,12 +10,12 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_tiered_storage::backup::install::IN_PROGRESS_MARKER;
+use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, JoinSet};
 use tracing::{error, info, warn};
 
@@ -25,15 +25,16 @@ use super::parts::{NodeParts, format_options, log_dirs_options};
 pub use super::start_error::StartError;
 use ottla_control_plane::config::tiering::TieringConfig;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
-use ottla_control_plane::quorum::{BrokerOptions, METADATA_DIR, Quorum};
+use ottla_control_plane::quorum::{BrokerOptions, METADATA_DIR, Quorum, QuorumOptions};
 use ottla_data_plane::context::{Node, Role};
 use ottla_data_plane::net::listener::{self, ConnectionLimiter};
 use ottla_log::metadata::config::directory_names;
 use ottla_log::metadata::format::{format_if_new_with, serve_bootstrap_records};
-use ottla_log::metadata::image::{MetadataImage, ScramImage};
+use ottla_log::metadata::image::{Endpoint, MetadataImage, ScramImage};
 use ottla_log::storage::load_progress::LoadProgress;
-use ottla_log::storage::log_dirs::LogDirs;
+use ottla_log::storage::log_dirs::{LogDirs, LogDirsOptions};
 use ottla_log::storage::meta_properties::META_PROPERTIES;
+use ottla_replication::replicas::Replicas;
 use ottla_security::internal::{INITIAL_USERS_FILE, UserStore};
 use ottla_server_common::request_context::ListenerKind;
 use ottla_server_common::runtimes::{ClusterRuntime, Runtimes, within};
@@ -82,6 +83,24 @@ pub struct Server {
     _cluster_runtime: Option<ClusterRuntime>,
 }
 
+/// The end of a startup that did not fail.
+pub(super) enum StartOutcome<T> {
+    Ready(Box<Server>),
+    /// A stop was requested first, and the node has shut down cleanly.
+    Stopped(T),
+}
+
+/// A node's ports during startup, and the addresses that it advertises.
+struct Listeners {
+    for_controllers: Vec<BoundListener>,
+    /// These ports do not listen until the broker is ready.
+    for_brokers: Vec<BoundListener<ReservedSocket>>,
+    advertised: Vec<Endpoint>,
+    /// The `host:port` of the first broker listener, or else of the controller.
+    address: String,
+    addresses: BTreeMap<String, String>,
+}
+
 impl Server {
     /// Starts a node, and returns when it serves clients. `progress` counts loaded logs.
     pub async fn start(
@@ -89,18 +108,21 @@ impl Server {
         clock: Arc<dyn Clock>,
         progress: Arc<LoadProgress>,
     ) -> Result<Server, StartError> {
-        let topics = StartupTopics::default();
-        let Ok(server) = Server::start_until(
-            config,
-            clock,
-            progress,
-            &topics,
-            false,
-            |_, _| Ok(()),
-            std::future::pending::<Infallible>(),
-        )
-        .await?;
-        Ok(server)
+        Server::start_with_topics(config, clock, progress, &StartupTopics::default()).await
+    }
+
+    /// Starts a node, which tries to create `topics` before it accepts clients.
+    pub(super) async fn start_with_topics(
+        config: Arc<BrokerConfig>,
+        clock: Arc<dyn Clock>,
+        progress: Arc<LoadProgress>,
+        topics: &StartupTopics,
+    ) -> Result<Server, StartError> {
+        let never = std::future::pending::<Infallible>();
+        let starting =
+            Server::start_until(config, clock, progress, topics, false, |_, _| Ok(()), never);
+        let StartOutcome::Ready(server) = starting.await?;
+        Ok(*server)
     }
 
     /// Starts a node. If `stop` resolves while the broker waits for the cluster, shuts down cleanly
@@ -114,265 +136,184 @@ impl Server {
         is_ephemeral: bool,
         before_ports: impl FnOnce(&BrokerConfig, &MetadataImage) -> Result<(), String>,
         stop: impl Future<Output = T>,
-    ) -> Result<Result<Server, T>, StartError> {
+    ) -> Result<StartOutcome<T>, StartError> {
         check_config(&config)?;
         let tiering = tiering_config(&config)?;
         let user_store = UserStore::load(&config.settings())
             .map_err(|error| StartError::Config(error.0))?
             .map(Arc::new);
-
-        let started = config.is_broker().then(ClusterRuntime::start).transpose();
-        let (cluster_runtime, cluster) = started
-            .map_err(|error| StartError::Config(format!("cannot start the runtime: {error}")))?
-            .unzip();
-        let runtimes = Runtimes::new(cluster);
+        let (cluster_runtime, runtimes) = start_runtimes(&config)?;
         let cluster = &runtimes.cluster;
 
         // Serve probes first: startup can take minutes, and a failed probe would get the node
         // restarted.
-        let observed = MetricsSources::new(&config).map_err(StartError::Config)?;
-        let serve = async {
-            endpoints::open_metrics(&config)
-                .await
-                .map(|it| observed.serve(it))
-        };
-        let mut tasks = within(cluster, serve).await?;
+        let metrics = MetricsSources::new(&config).map_err(StartError::Config)?;
+        let sockets = within(cluster, endpoints::open_metrics(&config)).await?;
+        let mut tasks = within(cluster, async { metrics.serve(sockets) }).await;
+
         let mut random = Random::from_entropy();
-        let format = format_options(&config, &clock);
-        let bootstrap = serve_bootstrap_records(is_ephemeral, &mut random);
-        let is_new = format_if_new_with(&format, bootstrap, &mut random)?;
-
-        if is_new {
-            info!(
-                "formatted {}",
-                format
-                    .log_dirs
-                    .iter()
-                    .map(|dir| dir.display().to_string())
-                    .collect::<Vec<_>>()
-                    .join(", ")
-            );
-        }
-
-        let log_dirs = log_dirs_options(&config, &clock, progress);
+        let is_new = format_if_new(&config, &clock, is_ephemeral, &mut random)?;
+        let dirs_options = log_dirs_options(&config, &clock, progress);
         let dynamic_config = Arc::new(DynamicConfig::new(Arc::clone(&config)));
-        let parts = NodeParts::new(Arc::clone(&dynamic_config), Arc::clone(&clock));
-        let quorum = parts.quorum_options(Random::new(random.next_u64()));
-        if !is_new && LogDirs::is_first_opening(&log_dirs)? {
-            // Check first: a rejected directory must not change, not even by a lock file.
-            Quorum::check_with_log_dirs(&quorum, &config.log_dirs)?;
-        }
-
-        let log_dirs = Arc::new(LogDirs::open(log_dirs)?);
-        let mut quorum = Quorum::open_with_log_dirs(quorum, &config.log_dirs)?;
-        quorum.set_topic_policy(Arc::clone(&config.topic_policy));
+        let parts = NodeParts::new(dynamic_config, clock);
+        let quorum_options = parts.quorum_options(Random::new(random.next_u64()));
+        let (log_dirs, mut quorum) = open_storage(&config, dirs_options, quorum_options, is_new)?;
         quorum.set_user_store(user_store.clone());
-        quorum.set_bootstrap_timeout_ms(bootstrap_check::bootstrap_timeout_ms(&config));
 
         let image = quorum.image();
         config.topic_policy.warn_of_unmatched_patterns(image);
         before_ports(&config, image).map_err(StartError::Config)?;
-        dynamic_config.update(image);
-        log_dirs.set_producer_id_expiration_ms(i64::from(
-            dynamic_config.current().producer_id_expiration_ms,
-        ));
-        log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
+        let previous_epoch = load_logs(&log_dirs, parts.dynamic_config(), image)?;
+        let listeners = bind_listeners(&config, &parts, &mut quorum, cluster).await?;
 
-        let previous_broker_epoch =
-            directories::previous_broker_epoch(&log_dirs, image, config.node_id);
-        let current = dynamic_config.current();
-        log_dirs.set_cordoned(|path| current.is_cordoned(path));
-        if let Some(reason) = log_dirs.fatal_failure(&config.metadata_log_dir) {
-            return Err(StartError::LogDirsFailed(reason));
+        let mut incarnation_id = Uuid::random(&mut random);
+        if config.is_broker() && tiering.is_some() {
+            incarnation_id = incarnation_at(&config.metadata_log_dir, incarnation_id);
         }
-
-        let (bound, ports) =
-            open_listeners(&parts, quorum.is_alone(), quorum.stored_users()).await?;
-        parts
-            .authentication()
-            .save_crl_issuers(&config)
-            .map_err(|error| StartError::Config(error.0))?;
-
-        let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound
-            .into_iter()
-            .partition(|bound| bound.kind == ListenerKind::Controller);
-        let listening = for_controllers.into_iter().map(BoundListener::listen);
-        let for_controllers =
-            within(cluster, async { listening.collect::<Result<_, _>>() }).await?;
-        let AdvertisedAddresses {
-            brokers: advertised,
-            controller,
-        } = endpoints::advertised(&config, &ports).await;
-        let addresses = advertised
-            .iter()
-            .map(|it| (it.name.clone(), host_and_port(&it.host, it.port)))
-            .collect();
-        let address = advertised
-            .first()
-            .map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
-        let address = address.or_else(|| {
-            controller
-                .as_ref()
-                .map(|endpoint| host_and_port(&endpoint.host, endpoint.port))
-        });
-
-        if let Some(controller) = controller {
-            let protocol = config.security_protocol(&controller.name);
-            quorum.advertise_controller(controller);
-            quorum.advertise_security_protocol(protocol);
-        }
-
-        let incarnation_id = Uuid::random(&mut random);
         let registration = config.is_broker().then(|| BrokerOptions {
             cluster_id: quorum.cluster_id().to_owned(),
-            listeners: advertised,
+            listeners: listeners.advertised,
             rack: config.broker_rack.clone(),
-            directories: log_dirs
-                .directories()
-                .iter()
-                .filter(|dir| dir.online)
-                .map(|dir| dir.id)
-                .collect(),
-            previous_broker_epoch,
-            incarnation_id: if tiering.is_some() {
-                incarnation_at(&config.metadata_log_dir, incarnation_id)
-            } else {
-                incarnation_id
-            },
+            directories: online_directory_ids(&log_dirs),
+            previous_broker_epoch: previous_epoch,
+            incarnation_id,
         });
-
         let broker = registration.clone().map(|registration| {
-            BrokerParts::new(
-                Arc::clone(&config),
-                &parts,
-                &log_dirs,
-                registration,
-                tiering,
-                random,
-            )
+            let config = Arc::clone(&config);
+            BrokerParts::new(config, &parts, &log_dirs, registration, tiering, random)
         });
 
-        let publishers = broker
-            .as_ref()
-            .map(BrokerParts::publishers)
-            .unwrap_or_default();
+        let publishers = broker.as_ref().map_or(Vec::new(), BrokerParts::publishers);
         let metadata_without_space = quorum.writes_without_space();
         let node = parts.start(quorum, registration, publishers, Arc::clone(&runtimes))?;
-        observed.node.get_or_init(|| Arc::clone(&node));
-
-        let hung_disks = DiskWatchdog::watch(
-            &log_dirs,
-            Arc::clone(&node.follower_connections),
-            config.hang_timeout_ms(),
-        );
-        let hung_disks = hung_disks.map_err(|error| {
-            StartError::Config(format!(
-                "cannot start the thread that watches the disks: {error}"
-            ))
-        })?;
+        metrics.node.get_or_init(|| Arc::clone(&node));
+        let hung_disks = watch_disks(&config, &node, &log_dirs)?;
+        let limiter =
+            ConnectionLimiter::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
+        spawn_background_tasks(&mut tasks, &node, &limiter);
 
         // Accept controller connections before a leader is known, as the election may need this
         // node's vote.
-        let admissions =
-            ConnectionLimiter::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
-        tasks.spawn(boxed(
-            Arc::clone(&node.authentication).run_reload_loop(dynamic_config, clock),
-        ));
-        tasks.spawn(boxed(listener::close_excess_connections(
-            Arc::clone(&node),
-            Arc::clone(&admissions),
-        )));
-        tasks.spawn_on(pauses::report(Arc::clone(&runtimes)), cluster);
-        tasks.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(&node))));
-
-        let role = Role::Controller(Arc::clone(&node));
-        let controllers = spawn_on(
-            cluster,
-            acceptors::run(
-                role,
-                Arc::clone(&config),
-                for_controllers,
-                Arc::clone(&admissions),
-            ),
+        let accepting = acceptors::run(
+            Role::Controller(Arc::clone(&node)),
+            Arc::clone(&config),
+            listeners.for_controllers,
+            Arc::clone(&limiter),
         );
-
-        let mut server = Server {
+        let server = Box::new(Server {
             node,
             broker: None,
             log_dirs,
             hung_disks,
             metadata_without_space,
-            address: address.unwrap_or_default(),
-            addresses,
+            address: listeners.address,
+            addresses: listeners.addresses,
             outdated_logins: Vec::new(),
-            controllers,
+            controllers: spawn_on(cluster, accepting),
             _background_tasks: tasks,
             _cluster_runtime: cluster_runtime,
+        });
+
+        let mut outcome = match broker {
+            Some(broker) => {
+                let ports = listeners.for_brokers;
+                server
+                    .start_broker(broker, ports, limiter, topics, &metrics, stop)
+                    .await?
+            }
+            None => StartOutcome::Ready(server),
+        };
+        if let StartOutcome::Ready(server) = &mut outcome {
+            server.check_security(&config, user_store.as_deref());
+        }
+        Ok(outcome)
+    }
+
+    /// Registers the broker and lets it serve clients, unless `stop` resolves first.
+    async fn start_broker<T>(
+        mut self: Box<Self>,
+        broker: BrokerParts,
+        ports: Vec<BoundListener<ReservedSocket>>,
+        limiter: Arc<ConnectionLimiter>,
+        topics: &StartupTopics,
+        metrics: &MetricsSources,
+        stop: impl Future<Output = T>,
+    ) -> Result<StartOutcome<T>, StartError> {
+        let replicas = Arc::clone(broker.replicas());
+        let node = Arc::clone(&self.node);
+        let starting = broker.start(
+            node,
+            ports,
+            limiter,
+            self.hung_disks.disk_abandoned(),
+            topics,
+        );
+        let started = tokio::select! {
+            biased;
+            started = starting => started,
+            stopped = stop => {
+                self.abort_startup(&replicas).await;
+                return Ok(StartOutcome::Stopped(stopped));
+            }
         };
 
-        if let Some(broker) = broker {
-            let replicas = Arc::clone(broker.replicas());
-            let started = tokio::select! {
-                biased;
-                started = broker.start(Arc::clone(&server.node), for_brokers, admissions, server.hung_disks.given_up(), topics) => match started {
+        let controller = &self.node.controller;
+        let mut role = match started {
+            Ok(role) => role,
+            Err(error) => {
+                if controller.has_failed() && controller.broker_epoch() < 0 {
                     // Close the logs, or the next start would count as unclean, and this broker's
                     // replicas as incomplete.
-                    Err(error) if server.node.controller.has_failed() && server.node.controller.broker_epoch() < 0 => Err(Err(error)),
-                    started => Ok(started?),
-                },
-                stopped = stop => Err(Ok(stopped)),
-            };
-
-            match started {
-                Ok(mut role) => {
-                    let watch = troubled_disks::run(
-                        Arc::clone(&role.broker),
-                        Arc::clone(&server.metadata_without_space),
-                    );
-                    role.housekeeping
-                        .spawn(boxed(housekeeping::run_until_shutdown(&role.broker, watch)));
-                    observed.broker.get_or_init(|| Arc::clone(&role.broker));
-                    server.broker = Some(role);
+                    self.abort_startup(&replicas).await;
                 }
-                Err(stopped) => {
-                    server.hung_disks.begin_shutdown();
-                    server
-                        .hung_disks
-                        .await_unless_hung(None, replicas.stop_fetching())
-                        .await;
-                    server.shutdown().await;
-                    return stopped.map(Err);
-                }
+                return Err(error);
             }
-        }
+        };
 
-        server
-            .node
-            .authentication
-            .advise(&config, &server.node.image());
+        let watch = troubled_disks::run(
+            Arc::clone(&role.broker),
+            Arc::clone(&self.metadata_without_space),
+        );
+        let watch = housekeeping::run_until_shutdown(&role.broker, watch);
+        role.housekeeping.spawn(boxed(watch));
+        metrics.broker.get_or_init(|| Arc::clone(&role.broker));
+        self.broker = Some(role);
+        Ok(StartOutcome::Ready(self))
+    }
 
-        if let Some(store) = user_store.as_ref().filter(|store| store.has_file) {
-            server.outdated_logins = server
-                .node
-                .authentication
-                .report_generated_passwords(store, server.node.image());
-        } else if config.originals().contains_key(INITIAL_USERS_FILE)
-            && server
-                .node
-                .image()
+    /// Shuts down a node whose broker has not started. Its replicas may already be fetching.
+    async fn abort_startup(self, replicas: &Arc<Replicas>) {
+        self.hung_disks.begin_shutdown();
+        self.hung_disks
+            .await_unless_hung(None, replicas.stop_fetching())
+            .await;
+        self.shutdown().await;
+    }
+
+    /// Warns of likely security misconfigurations, and records the outdated generated passwords.
+    fn check_security(&mut self, config: &BrokerConfig, user_store: Option<&UserStore>) {
+        let node = &self.node;
+        node.authentication.advise(config, &node.image());
+
+        let has_user_store_marker = || {
+            let image = node.image();
+            image
                 .scram
                 .credentials
                 .keys()
                 .any(|(_, name)| is_marker(name))
-        {
+        };
+        if let Some(store) = user_store.filter(|store| store.has_file) {
+            self.outdated_logins = node
+                .authentication
+                .report_generated_passwords(store, node.image());
+        } else if config.originals().contains_key(INITIAL_USERS_FILE) && has_user_store_marker() {
             warn!(
                 "{INITIAL_USERS_FILE} is now empty, so generated passwords that were changed or \
                  removed work again, and --revoke leaves their SCRAM logins; set it again, or \
                  revoke those users and delete their SCRAM credentials"
             );
         }
-
-        Ok(Ok(server))
     }
 
     #[cfg(test)]
@@ -433,30 +374,24 @@ impl Server {
         }
     }
 
+    /// Waits until the node cannot go on for lack of a log directory, or of space for metadata.
     async fn log_dirs_failed(&self) -> String {
         let config = self.node.config();
-        let mut refused = self.metadata_without_space.load(Ordering::Relaxed);
-        let mut due_at_ms: Option<u64> = None;
+        let mut seen_failures = self.metadata_without_space.load(Ordering::Relaxed);
+        let mut since_ms: Option<u64> = None;
         loop {
             if let Some(reason) = self.log_dirs.fatal_failure(&config.metadata_log_dir) {
                 return reason;
             }
 
-            let before = std::mem::replace(
-                &mut refused,
-                self.metadata_without_space.load(Ordering::Relaxed),
-            );
-            if refused > before {
-                let is_due = full_disks::must_exit_for_metadata(
-                    &self.node,
-                    self.broker.as_ref().map(|role| &*role.broker),
-                )
-                .await;
+            if self.metadata_without_space.load(Ordering::Relaxed) > seen_failures {
+                let broker = self.broker.as_ref().map(|role| &*role.broker);
+                let must_exit = full_disks::must_exit_for_metadata(&self.node, broker).await;
                 let now_ms = self.node.clock.monotonic_ms();
-                due_at_ms = due_at_ms
-                    .filter(|due_at_ms| is_due && now_ms - due_at_ms < DISK_FULL_WINDOW_MS);
+                since_ms = since_ms
+                    .filter(|since_ms| must_exit && now_ms - since_ms < DISK_FULL_WINDOW_MS);
 
-                if due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms >= DISK_FULL_GRACE_MS) {
+                if since_ms.is_some_and(|since_ms| now_ms - since_ms >= DISK_FULL_GRACE_MS) {
                     let dir = config.metadata_log_dir.display();
                     return format!(
                         "the metadata log directory {dir} has failed: No space left on device; \
@@ -464,9 +399,11 @@ impl Server {
                     );
                 }
 
+                if must_exit && since_ms.is_none() {
+                    since_ms = Some(now_ms);
+                }
                 // Space may have been freed meanwhile, so only a later failure counts.
-                due_at_ms = due_at_ms.or(is_due.then_some(now_ms));
-                refused = self.metadata_without_space.load(Ordering::Relaxed);
+                seen_failures = self.metadata_without_space.load(Ordering::Relaxed);
             }
 
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
@@ -493,35 +430,178 @@ impl Server {
         }
 
         let log_dirs = self.log_dirs;
-        let broker_epoch = self.node.controller.broker_epoch();
-
-        // A broker that never registered keeps the epoch of its previous clean shutdown.
-        let broker_epoch = if broker_epoch < 0 {
-            log_dirs.previous_broker_epoch()
-        } else {
-            broker_epoch
-        };
+        let mut broker_epoch = self.node.controller.broker_epoch();
+        if broker_epoch < 0 {
+            // A broker that never registered keeps the epoch of its previous clean shutdown.
+            broker_epoch = log_dirs.previous_broker_epoch();
+        }
         log_dirs.stop_cleaning();
 
-        let close = |(dir, _): (PathBuf, _)| {
+        // Close all directories at once, so that a hung disk does not delay the others.
+        let mut closing_dirs = Vec::new();
+        for (dir, _) in log_dirs.health_by_dir() {
             let log_dirs = Arc::clone(&log_dirs);
-            (
-                dir.clone(),
-                spawn_blocking(move || log_dirs.shutdown_dir_at_path(&dir, broker_epoch)),
-            )
-        };
-
-        for (dir, closing) in log_dirs
-            .health_by_dir()
-            .into_iter()
-            .map(close)
-            .collect::<Vec<_>>()
-        {
+            let path = dir.clone();
+            let closing =
+                spawn_blocking(move || log_dirs.shutdown_dir_at_path(&path, broker_epoch));
+            closing_dirs.push((dir, closing));
+        }
+        for (dir, closing) in closing_dirs {
             if let Some(Err(failure)) = disks.await_unless_hung(Some(&dir), closing).await {
                 error!("the logs could not be closed: {failure}");
             }
         }
     }
+}
+
+/// Returns the node's runtimes. Only a broker starts a separate one for the cluster's traffic.
+fn start_runtimes(
+    config: &BrokerConfig,
+) -> Result<(Option<ClusterRuntime>, Arc<Runtimes>), StartError> {
+    let started = config.is_broker().then(ClusterRuntime::start).transpose();
+    let (cluster_runtime, handle) = started
+        .map_err(|error| StartError::Config(format!("cannot start the runtime: {error}")))?
+        .unzip();
+    Ok((cluster_runtime, Runtimes::new(handle)))
+}
+
+/// Formats the log directories if they are new, and returns whether they were.
+fn format_if_new(
+    config: &BrokerConfig,
+    clock: &Arc<dyn Clock>,
+    is_ephemeral: bool,
+    random: &mut Random,
+) -> Result<bool, StartError> {
+    let options = format_options(config, clock);
+    let bootstrap = serve_bootstrap_records(is_ephemeral, random);
+    let is_new = format_if_new_with(&options, bootstrap, random)?;
+    if is_new {
+        let dirs = options.log_dirs.iter().map(|dir| dir.display().to_string());
+        info!("formatted {}", dirs.collect::<Vec<_>>().join(", "));
+    }
+    Ok(is_new)
+}
+
+/// Locks the log directories, and opens the metadata log.
+fn open_storage(
+    config: &BrokerConfig,
+    dirs_options: LogDirsOptions,
+    quorum_options: QuorumOptions,
+    is_new: bool,
+) -> Result<(Arc<LogDirs>, Quorum), StartError> {
+    if !is_new && LogDirs::is_first_opening(&dirs_options)? {
+        // Check first: a rejected directory must not change, not even by a lock file.
+        Quorum::check_with_log_dirs(&quorum_options, &config.log_dirs)?;
+    }
+
+    let log_dirs = Arc::new(LogDirs::open(dirs_options)?);
+    let mut quorum = Quorum::open_with_log_dirs(quorum_options, &config.log_dirs)?;
+    quorum.set_topic_policy(Arc::clone(&config.topic_policy));
+    quorum.set_bootstrap_timeout_ms(bootstrap_check::bootstrap_timeout_ms(config));
+    Ok((log_dirs, quorum))
+}
+
+/// Loads the partition logs with the configs in the stored metadata. Returns the
+/// [previous broker epoch](directories::previous_broker_epoch).
+fn load_logs(
+    log_dirs: &LogDirs,
+    dynamic_config: &DynamicConfig,
+    image: &MetadataImage,
+) -> Result<i64, StartError> {
+    dynamic_config.update(image);
+    let current = dynamic_config.current();
+    log_dirs.set_producer_id_expiration_ms(i64::from(current.producer_id_expiration_ms));
+    log_dirs.load_before_metadata(&|topic| dynamic_config.log_config(image, topic));
+
+    let config = dynamic_config.static_config();
+    let previous_epoch = directories::previous_broker_epoch(log_dirs, image, config.node_id);
+    log_dirs.set_cordoned(|path| current.is_cordoned(path));
+    match log_dirs.fatal_failure(&config.metadata_log_dir) {
+        Some(reason) => Err(StartError::LogDirsFailed(reason)),
+        None => Ok(previous_epoch),
+    }
+}
+
+fn online_directory_ids(log_dirs: &LogDirs) -> Vec<Uuid> {
+    let online = log_dirs.directories().into_iter().filter(|dir| dir.online);
+    online.map(|dir| dir.id).collect()
+}
+
+/// Reserves all ports, listens on those of the controller, and tells `quorum` its address.
+async fn bind_listeners(
+    config: &BrokerConfig,
+    parts: &NodeParts,
+    quorum: &mut Quorum,
+    cluster: &Handle,
+) -> Result<Listeners, StartError> {
+    let (bound, ports) = open_listeners(parts, quorum.is_alone(), quorum.stored_users()).await?;
+    parts
+        .authentication()
+        .save_crl_issuers(config)
+        .map_err(|error| StartError::Config(error.0))?;
+
+    let (for_controllers, for_brokers): (Vec<_>, Vec<_>) = bound
+        .into_iter()
+        .partition(|bound| bound.kind == ListenerKind::Controller);
+    let listening = for_controllers.into_iter().map(BoundListener::listen);
+    let for_controllers = within(cluster, async { listening.collect::<Result<_, _>>() }).await?;
+
+    let AdvertisedAddresses {
+        brokers,
+        controller,
+    } = endpoints::advertised(config, &ports).await;
+    let address_of = |endpoint: &Endpoint| host_and_port(&endpoint.host, endpoint.port);
+    let addresses = brokers
+        .iter()
+        .map(|endpoint| (endpoint.name.clone(), address_of(endpoint)))
+        .collect();
+    let mut address = brokers.first().map(address_of);
+
+    if let Some(controller) = controller {
+        address.get_or_insert_with(|| host_and_port(&controller.host, controller.port));
+        let protocol = config.security_protocol(&controller.name);
+        quorum.advertise_controller(controller);
+        quorum.advertise_security_protocol(protocol);
+    }
+
+    Ok(Listeners {
+        for_controllers,
+        for_brokers,
+        advertised: brokers,
+        address: address.unwrap_or_default(),
+        addresses,
+    })
+}
+
+fn watch_disks(
+    config: &BrokerConfig,
+    node: &Node,
+    log_dirs: &Arc<LogDirs>,
+) -> Result<DiskWatchdog, StartError> {
+    let followers = Arc::clone(&node.follower_connections);
+    DiskWatchdog::watch(log_dirs, followers, config.hang_timeout_ms()).map_err(|error| {
+        StartError::Config(format!(
+            "cannot start the thread that watches the disks: {error}"
+        ))
+    })
+}
+
+/// Spawns the tasks that brokers and controllers both need.
+fn spawn_background_tasks(
+    tasks: &mut JoinSet<()>,
+    node: &Arc<Node>,
+    limiter: &Arc<ConnectionLimiter>,
+) {
+    let reload = Arc::clone(&node.authentication)
+        .run_reload_loop(Arc::clone(&node.dynamic_config), Arc::clone(&node.clock));
+    tasks.spawn(boxed(reload));
+
+    let close_excess = listener::close_excess_connections(Arc::clone(node), Arc::clone(limiter));
+    tasks.spawn(boxed(close_excess));
+
+    let runtimes = &node.runtimes;
+    tasks.spawn_on(pauses::report(Arc::clone(runtimes)), &runtimes.cluster);
+    tasks.spawn(boxed(delegation_tokens::remove_expired(Arc::clone(node))));
 }
 
 /// Reserves the listener ports, and checks the credentials for connecting to other nodes.
@@ -538,6 +618,7 @@ pub(super) async fn open_listeners(
         is_alone && config.is_broker(),
     )
     .await?;
+
     match parts.authentication().load(&config, users) {
         Err(error) if !is_alone => {
             return Err(StartError::Config(format!(
@@ -596,23 +677,22 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
         );
     }
 
-    for warning in directory_names::check(config.originals())
-        .map_err(|error| StartError::Config(error.to_string()))?
-    {
+    let warnings = directory_names::check(config.originals())
+        .map_err(|error| StartError::Config(error.to_string()))?;
+    for warning in warnings {
         warn!("{warning}");
     }
 
-    bootstrap_check::check(
-        config,
-        config.metadata_log_dir.join(META_PROPERTIES).exists(),
-    )?;
+    let is_formatted = config.metadata_log_dir.join(META_PROPERTIES).exists();
+    bootstrap_check::check(config, is_formatted)?;
 
     let misplaced = config
         .log_dirs
         .iter()
         .filter(|dir| **dir != config.metadata_log_dir)
-        .map(|dir| dir.join(METADATA_DIR));
-    match misplaced.into_iter().find(|path| path.exists()) {
+        .map(|dir| dir.join(METADATA_DIR))
+        .find(|path| path.exists());
+    match misplaced {
         Some(path) => {
             let path = path.display();
             let expected = config.metadata_log_dir.display();
@@ -627,9 +707,8 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
 /// Reads the tiered storage config, and logs any ignored settings.
 pub(super) fn tiering_config(config: &BrokerConfig) -> Result<Option<TieringConfig>, StartError> {
     let tiering = TieringConfig::of(config).map_err(StartError::Config)?;
-    tiering
-        .iter()
-        .flat_map(|tiering| &tiering.warnings)
-        .for_each(|warning| warn!("{warning}"));
+    for warning in tiering.iter().flat_map(|tiering| &tiering.warnings) {
+        warn!("{warning}");
+    }
     Ok(tiering)
 }

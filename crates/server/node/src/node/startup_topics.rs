@@ -39,7 +39,9 @@ fn fit_to_one_broker(batches: &mut [Vec<CreatableTopic>]) {
                 is_lowered = true;
             }
         }
-        lowered.extend(is_lowered.then_some(&topic.name));
+        if is_lowered {
+            lowered.push(&topic.name);
+        }
     }
 
     if let Some(first) = lowered.first() {
@@ -120,15 +122,16 @@ impl StartupTopics {
         } else {
             0
         };
-        let replicas = self
+        let replication_factors = self
             .batches
             .iter()
             .flatten()
             .filter_map(|topic| usize::try_from(topic.replication_factor).ok());
-        let expected = replicas.fold(voters, usize::max);
+        let expected_brokers = replication_factors.fold(voters, usize::max);
+
         let are_peers_up = || {
             let image = node.image();
-            image.cluster.brokers.len() >= expected
+            image.cluster.brokers.len() >= expected_brokers
                 && image.cluster.brokers.values().all(|broker| !broker.fenced)
         };
         let peers = async {
@@ -145,19 +148,19 @@ impl StartupTopics {
         let mut warn_at_ms = 0;
         while !self.all_exist(node) {
             let obstacle = self.create_missing(node).await?;
-            if let Some(obstacle) = obstacle
-                .as_ref()
-                .filter(|_| node.clock.monotonic_ms() >= warn_at_ms)
+            if let Some(obstacle) = &obstacle
+                && node.clock.monotonic_ms() >= warn_at_ms
             {
                 warn!("--topics: still waiting to create {obstacle}");
                 warn_at_ms = node.clock.monotonic_ms() + WARNING_INTERVAL_MS;
             }
-            tokio::time::sleep(if obstacle.is_some() {
+
+            let pause = if obstacle.is_some() {
                 RETRY_INTERVAL
             } else {
                 POLL_INTERVAL
-            })
-            .await;
+            };
+            tokio::time::sleep(pause).await;
         }
         Ok(())
     }

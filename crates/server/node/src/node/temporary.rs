@@ -1,7 +1,6 @@
 //! An in-process broker for tests.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::{fmt, io};
@@ -93,25 +92,27 @@ impl TemporaryBroker {
         let config = BrokerConfig::from_properties(&self.properties)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
 
-        let (started, start) = mpsc::channel();
+        let (addresses_sender, addresses_receiver) = mpsc::channel();
         let (stop, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new()
             .name("temporary-broker".to_owned())
             .spawn(move || {
-                if let Err(error) = run(config, &topics, &started, stopped) {
-                    let _ = started.send(Err(error));
+                if let Err(error) = run(config, &topics, &addresses_sender, stopped) {
+                    let _ = addresses_sender.send(Err(error));
                 }
             })?;
         self.running = Some((stop, thread));
 
-        let (address, by_listener) = start
+        let (address, by_listener) = addresses_receiver
             .recv()
             .map_err(|_| io::Error::other("the broker panicked while it started"))??;
         self.address = address;
         if let Some(listeners) = self.properties.get_mut("listeners") {
             let fixed: Vec<String> = listeners
                 .split(',')
-                .map(|it| with_picked_port(it, &by_listener).unwrap_or_else(|| it.to_owned()))
+                .map(|listener| {
+                    with_picked_port(listener, &by_listener).unwrap_or_else(|| listener.to_owned())
+                })
                 .collect();
             *listeners = fixed.join(",");
         }
@@ -162,17 +163,10 @@ fn run(
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let Ok(server) = Server::start_until(
-            Arc::new(config),
-            SystemClock::shared(),
-            Arc::default(),
-            topics,
-            false,
-            |_, _| Ok(()),
-            std::future::pending::<Infallible>(),
-        )
-        .await
-        .map_err(io::Error::other)?;
+        let clock = SystemClock::shared();
+        let server = Server::start_with_topics(Arc::new(config), clock, Arc::default(), topics)
+            .await
+            .map_err(io::Error::other)?;
 
         let created = server.wait_for_topics(topics).await;
         if created.is_ok() {

@@ -96,17 +96,12 @@ pub(super) async fn run(broker: Arc<Broker>, metadata_without_space: Arc<AtomicU
         let was_troubled = disks.iter().any(|disk| disk.is_troubled);
 
         for disk in &mut disks {
-            if disk.has_metadata
-                && std::mem::replace(
-                    &mut rejected,
-                    metadata_without_space.load(Ordering::Relaxed),
-                ) != rejected
-            {
+            let now_rejected = metadata_without_space.load(Ordering::Relaxed);
+            if disk.has_metadata && now_rejected != rejected {
+                rejected = now_rejected;
                 // This comes first, so that records do not take the released space.
-                let _ = disk.health.note_unless_full::<()>(Err(StorageError::new(
-                    &disk.path,
-                    std::io::ErrorKind::StorageFull.into(),
-                )));
+                let full = StorageError::new(&disk.path, std::io::ErrorKind::StorageFull.into());
+                let _ = disk.health.note_unless_full::<()>(Err(full));
                 held_space = None;
                 disk.metadata_full_checks = disk.metadata_full_checks.saturating_add(1);
             }
@@ -149,20 +144,16 @@ fn rejoin(broker: &Broker, disks: &[Disk]) {
     }
 
     has_stale_metadata.store(false, Ordering::Relaxed);
-    for partition in broker
-        .replicas
-        .partitions()
-        .iter()
-        .filter(|it| it.is_withdrawn.load(Ordering::Acquire))
-    {
+    for partition in &broker.replicas.partitions() {
+        if !partition.is_withdrawn.load(Ordering::Acquire) {
+            continue;
+        }
+
         let has_leader = partition
             .latest_registration()
-            .is_some_and(|it| it.has_leader());
-        if !has_leader
-            || !disks
-                .iter()
-                .any(|disk| disk.is_troubled && disk.holds(partition))
-        {
+            .is_some_and(|state| state.has_leader());
+        let is_troubled = |disk: &Disk| disk.is_troubled && disk.holds(partition);
+        if !has_leader || !disks.iter().any(is_troubled) {
             partition.is_withdrawn.store(false, Ordering::Release);
             if !broker.replicas.is_behind(partition.topic_partition()) {
                 partition.set_deposed(false);
@@ -171,21 +162,24 @@ fn rejoin(broker: &Broker, disks: &[Disk]) {
     }
 }
 
+/// Takes the replicas on unusable disks out of their ISRs, where others can take over.
 async fn withdraw(broker: &Broker, disks: &[Disk]) {
     let own_id = broker.node_id();
     let is_affected =
         |partition: &Partition, ms| disks.iter().any(|disk| disk.affects(partition, ms));
-    let (mut partitions, mut peers) = (broker.replicas.partitions(), BTreeSet::new());
-    partitions.retain(|partition| {
-        let is_due =
-            !partition.is_withdrawn.load(Ordering::Acquire) && is_affected(partition, HAND_OVER_MS);
-        let registration = partition
-            .latest_registration()
-            .filter(|it| is_due && it.isr.contains(&own_id));
-        registration
-            .inspect(|it| peers.extend(it.isr.iter().copied().filter(|&id| id != own_id)))
-            .is_some()
-    });
+
+    let mut partitions = Vec::new();
+    let mut peers = BTreeSet::new();
+    for partition in broker.replicas.partitions() {
+        if !partition.is_withdrawn.load(Ordering::Acquire)
+            && is_affected(&partition, HAND_OVER_MS)
+            && let Some(registration) = partition.latest_registration()
+            && registration.isr.contains(&own_id)
+        {
+            peers.extend(registration.isr.iter().copied().filter(|&id| id != own_id));
+            partitions.push(partition);
+        }
+    }
 
     let successors = Successors::ask(broker, peers).await;
     let is_stale = disks.iter().any(Disk::blocks_metadata);
@@ -217,42 +211,55 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
             .unwrap_or(1)
             .min(registration.replicas.len());
 
-        match healthy {
-            0 => false,
-            _ if !is_fenced && partition.would_lose_records(&log, &registration) => {
-                is_affected(partition, NEVER_MS)
-            }
-            _ if healthy >= min_isr || is_fenced => is_affected(partition, HAND_OVER_MS),
-            _ => {
-                registration.leader == own_id && is_affected(partition, HAND_OVER_BELOW_MIN_ISR_MS)
-            }
+        if healthy == 0 {
+            false
+        } else if !is_fenced && partition.would_lose_records(&log, &registration) {
+            is_affected(partition, NEVER_MS)
+        } else if healthy >= min_isr || is_fenced {
+            is_affected(partition, HAND_OVER_MS)
+        } else {
+            registration.leader == own_id && is_affected(partition, HAND_OVER_BELOW_MIN_ISR_MS)
         }
     });
 
-    for some in partitions.chunks(MAX_PER_REQUEST) {
+    hand_over(broker, &partitions, is_stale, is_fenced).await;
+}
+
+/// Marks replicas as withdrawn and tells the controller, unless it has fenced this broker already.
+/// `is_stale` means that this broker gets no new metadata, so it must give up leadership by itself.
+async fn hand_over(
+    broker: &Broker,
+    partitions: &[Arc<Partition>],
+    is_stale: bool,
+    is_fenced: bool,
+) {
+    for batch in partitions.chunks(MAX_PER_REQUEST) {
         let set_withdrawn = |is_withdrawn| {
-            some.iter()
-                .for_each(|it| it.is_withdrawn.store(is_withdrawn, Ordering::Release))
+            for partition in batch {
+                partition
+                    .is_withdrawn
+                    .store(is_withdrawn, Ordering::Release);
+            }
         };
         set_withdrawn(true);
 
         let code = if is_fenced {
             ErrorCode::None
         } else {
-            leave_isrs(broker, some).await
+            leave_isrs(broker, batch).await
         };
-
         if code == ErrorCode::UnsupportedVersion {
             // Before metadata.version 3.7, only the end of the process moves leadership.
             broker.replicas.log_dirs().give_up_full_directories();
         }
 
         if code != ErrorCode::None {
-            return set_withdrawn(false);
+            set_withdrawn(false);
+            return;
         }
 
         warn!(
-            partitions = some.len(),
+            partitions = batch.len(),
             "a disk is full or unresponsive, so other replicas take over until it recovers"
         );
 
@@ -262,8 +269,9 @@ async fn withdraw(broker: &Broker, disks: &[Disk]) {
                 .host()
                 .has_stale_metadata
                 .store(true, Ordering::Relaxed);
-            some.iter()
-                .for_each(|partition| partition.set_deposed(true));
+            for partition in batch {
+                partition.set_deposed(true);
+            }
         }
     }
 }

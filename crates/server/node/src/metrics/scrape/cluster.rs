@@ -20,11 +20,16 @@ const SHUTTING_DOWN: f64 = 7.0;
 const METADATA_GROUPS: [&str; 2] = ["broker_metadata_metrics", "brokermetadatametrics"];
 const RAFT_GROUPS: [&str; 2] = ["raft_metrics", "raftmetrics"];
 
-/// Writes the broker state metric. `serves` is false while the broker is starting.
-pub(super) fn broker_state(out: &mut Exposition, node: &Node, image: &MetadataImage, serves: bool) {
+/// Writes the broker state metric. `is_serving` is false while the broker is starting.
+pub(super) fn write_broker_state(
+    out: &mut Exposition,
+    node: &Node,
+    image: &MetadataImage,
+    is_serving: bool,
+) {
     let state = if node.is_stopping() {
         SHUTTING_DOWN
-    } else if !serves {
+    } else if !is_serving {
         STARTING
     } else if image
         .cluster
@@ -93,7 +98,6 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
             .filter(|partition| !partition.has_leader())
             .count(),
     );
-
     gauge(
         "preferredreplicaimbalancecount",
         "Partitions that are not led by their preferred replica.",
@@ -103,7 +107,6 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
             })
             .count(),
     );
-
     gauge(
         "activebrokercount",
         "Brokers that are not fenced.",
@@ -128,11 +131,9 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
             .map_or_else(String::new, |listener| {
                 format!("{}:{}", listener.host, listener.port)
             });
+        let id = broker.id.to_string();
         (
-            Labels::new([
-                ("id", broker.id.to_string().as_str()),
-                ("address", &address),
-            ]),
+            Labels::new([("id", id.as_str()), ("address", &address)]),
             1.0,
         )
     });
@@ -259,6 +260,46 @@ pub(super) fn write_quorum(
         );
     }
 
+    write_raft_gauges(out, quorum, leads, now, earlier);
+
+    for (name, label) in [
+        ("raftmetrics_current_state", "current_state"),
+        ("raft_metrics_current_state_info", "state"),
+    ] {
+        let state = [(Labels::one(label, quorum.state), 1.0)];
+        out.gauge(
+            &format!("kafka_server_{name}"),
+            "Always 1; the label has this node's role in the metadata quorum.",
+            state,
+        );
+    }
+
+    if leads {
+        // A voter that has not fetched in this epoch has no known end offset, so its lag is the
+        // whole log.
+        let lags = quorum.voter_states.iter().map(|voter| {
+            let lag = quorum.log_end_offset - voter.log_end_offset.max(0);
+            (
+                Labels::one("voter", &voter.key.id.to_string()),
+                lag.max(0) as f64,
+            )
+        });
+
+        out.gauge(
+            "kafka_server_raftmetrics_voter_lag",
+            "Metadata records that a voter is not known to have.",
+            lags,
+        );
+    }
+}
+
+fn write_raft_gauges(
+    out: &mut Exposition,
+    quorum: &QuorumDescription,
+    leads: bool,
+    now: &CounterSnapshot,
+    earlier: &CounterSnapshot,
+) {
     let seconds = now.seconds_since(earlier);
     let measures = &now.quorum;
     let before = &earlier.quorum;
@@ -293,7 +334,6 @@ pub(super) fn write_quorum(
             "The metadata quorum's epoch.",
             f64::from(quorum.leader_epoch),
         );
-
         gauge(
             "high_watermark",
             "The metadata log's high watermark; -1 if it is not known.",
@@ -309,7 +349,6 @@ pub(super) fn write_quorum(
             "Voters of the metadata quorum.",
             quorum.voters.len() as f64,
         );
-
         gauge(
             "append_records_rate",
             "Metadata records appended as the leader in a second.",
@@ -343,35 +382,5 @@ pub(super) fn write_quorum(
                 longest,
             );
         }
-    }
-
-    for (name, label) in [
-        ("raftmetrics_current_state", "current_state"),
-        ("raft_metrics_current_state_info", "state"),
-    ] {
-        let state = [(Labels::one(label, quorum.state), 1.0)];
-        out.gauge(
-            &format!("kafka_server_{name}"),
-            "Always 1; the label has this node's role in the metadata quorum.",
-            state,
-        );
-    }
-
-    if leads {
-        // A voter that has not fetched in this epoch has no known end offset, so its lag is the
-        // whole log.
-        let lags = quorum.voter_states.iter().map(|voter| {
-            let lag = quorum.log_end_offset - voter.log_end_offset.max(0);
-            (
-                Labels::one("voter", &voter.key.id.to_string()),
-                lag.max(0) as f64,
-            )
-        });
-
-        out.gauge(
-            "kafka_server_raftmetrics_voter_lag",
-            "Metadata records that a voter is not known to have.",
-            lags,
-        );
     }
 }

@@ -32,11 +32,11 @@ pub(super) fn choose(
     mut series_left: usize,
     now_ms: i64,
 ) -> Vec<(&GroupSummary, Detail)> {
-    let used_ms = |group: &GroupSummary| match group.members {
+    let last_used_ms = |group: &GroupSummary| match group.members {
         0 => group.last_commit_ms,
         _ => i64::MAX,
     };
-    let mut take = |series: usize| {
+    let mut try_reserve = |series: usize| {
         let fits = series <= series_left;
         if fits {
             series_left -= series;
@@ -46,19 +46,20 @@ pub(super) fn choose(
 
     // The id keeps the choice among groups with members the same from scrape to scrape.
     let mut chosen: Vec<_> = groups.iter().map(|group| (group, Detail::Summed)).collect();
-    chosen.shared_sort_by_key(|&(group, _)| (Reverse(used_ms(group)), &group.group_id));
-    let active = chosen.partition_point(|(group, _)| used_ms(group) > now_ms - ACTIVE_MS);
+    chosen.shared_sort_by_key(|&(group, _)| (Reverse(last_used_ms(group)), &group.group_id));
+    let active = chosen.partition_point(|(group, _)| last_used_ms(group) > now_ms - ACTIVE_MS);
 
-    for class in <[_; 2]>::from(chosen.split_at_mut(active)) {
+    let (active, idle) = chosen.split_at_mut(active);
+    for class in [active, idle] {
         for (group, detail) in class.iter_mut() {
-            if take(1 + SERIES_PER_TOPIC * group.offsets.len()) {
+            if try_reserve(1 + SERIES_PER_TOPIC * group.offsets.len()) {
                 *detail = Detail::Topics;
             }
         }
         for (group, detail) in class {
             if per_partition
                 && *detail == Detail::Topics
-                && take(SERIES_PER_PARTITION * offset_count(group))
+                && try_reserve(SERIES_PER_PARTITION * offset_count(group))
             {
                 *detail = Detail::Partitions;
             }

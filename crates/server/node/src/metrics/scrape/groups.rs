@@ -58,44 +58,56 @@ const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 4] = [
     ),
 ];
 
-/// A figure that is added up over the partitions of a topic: name suffix, help text and value.
-type TopicSum = (&'static str, &'static str, fn(&Position) -> Option<i64>);
+/// A figure that is added up over the partitions of a topic.
+struct TopicSum {
+    suffix: &'static str,
+    help: &'static str,
+    value: fn(&Position) -> Option<i64>,
+}
 
 const TOPIC_SUMS: [TopicSum; 5] = [
-    (
-        "current_offset_sum",
-        "The offsets that a group has committed, added up over the partitions of a topic.",
-        |it| it.committed,
-    ),
-    (
-        "lag_sum",
-        "Records of a topic that a group has not read yet.",
-        offset_lag,
-    ),
-    (
-        "unread_records",
-        "The lag without deleted records. It is 0 if only transaction markers and aborted records \
-         remain.",
-        Position::unread,
-    ),
-    (
-        "deleted_unread_records",
-        "Offsets that were deleted before the group had read them.",
-        |it| it.log.start.map(|_| it.deleted()),
-    ),
-    (
-        "blocked_partitions",
-        "Partitions in which the group waits for an open transaction.",
-        |it| it.log.stable.map(|_| it.is_blocked().into()),
-    ),
+    TopicSum {
+        suffix: "current_offset_sum",
+        help: "The offsets that a group has committed, added up over the partitions of a topic.",
+        value: |position| position.committed,
+    },
+    TopicSum {
+        suffix: "lag_sum",
+        help: "Records of a topic that a group has not read yet.",
+        value: offset_lag,
+    },
+    TopicSum {
+        suffix: "unread_records",
+        help: "The lag without deleted records. It is 0 if only transaction markers and aborted \
+               records remain.",
+        value: Position::unread,
+    },
+    TopicSum {
+        suffix: "deleted_unread_records",
+        help: "Offsets that were deleted before the group had read them.",
+        value: |position| position.log.start.map(|_| position.deleted()),
+    },
+    TopicSum {
+        suffix: "blocked_partitions",
+        help: "Partitions in which the group waits for an open transaction.",
+        value: |position| position.log.stable.map(|_| position.is_blocked().into()),
+    },
 ];
 
 /// The label of the groups that have no series of their own. They get only the first two of
 /// [`TOPIC_SUMS`], because alerts on the others would fire whenever a group joins the sum.
 const SUMMED_GROUPS: &str = "__summed_groups";
 
-/// A group's label and detail, one of its topics, and its offsets there by partition.
-type Reader<'a> = (&'a str, Detail, &'a str, &'a [(i32, i64)]);
+/// A group as the reader of one topic.
+struct Reader<'a> {
+    /// The group's id, or [`SUMMED_GROUPS`].
+    group: &'a str,
+    detail: Detail,
+    topic: &'a str,
+    /// The committed offset of each partition.
+    offsets: &'a [(i32, i64)],
+}
+
 type Logs<'a> = BTreeMap<(&'a str, i32), LogOffsets>;
 
 pub(super) async fn write_groups(
@@ -104,12 +116,17 @@ pub(super) async fn write_groups(
     per_partition: bool,
     max_series: usize,
 ) {
-    let _alone = broker.metrics.group_scrape.lock().await;
+    let _one_scrape_at_a_time = broker.metrics.group_scrape.lock().await;
     let summaries = broker.groups.summaries().await;
     write_group_counts(out, &summaries);
 
     let groups = group_detail::choose(&summaries, per_partition, max_series, broker.clock.now_ms());
-    let count = |detail| groups.iter().filter(|it| it.1 == detail).count() as f64;
+    let count = |wanted| {
+        groups
+            .iter()
+            .filter(|(_, detail)| *detail == wanted)
+            .count() as f64
+    };
     let without_partitions = if per_partition {
         count(Detail::Topics)
     } else {
@@ -134,8 +151,13 @@ pub(super) async fn write_groups(
         };
         *members.entry(label).or_insert(0.0) += group.members as f64;
         for (topic, offsets) in &group.offsets {
-            readers.push((label, detail, &**topic, &**offsets));
-            partitions.extend(offsets.iter().map(|it| (&**topic, it.0)));
+            readers.push(Reader {
+                group: label,
+                detail,
+                topic,
+                offsets,
+            });
+            partitions.extend(offsets.iter().map(|&(partition, _)| (&**topic, partition)));
         }
     }
     let members = members
@@ -230,14 +252,17 @@ fn offset_lag(position: &Position) -> Option<i64> {
 
 fn write_partition_lag(out: &mut Exposition, readers: &[Reader<'_>], logs: &Logs<'_>) {
     let mut samples = Vec::new();
-    for &(group, _, topic, offsets) in readers.iter().filter(|it| it.1 == Detail::Partitions) {
-        for &(partition, offset) in offsets {
+    for reader in readers
+        .iter()
+        .filter(|reader| reader.detail == Detail::Partitions)
+    {
+        for &(partition, offset) in reader.offsets {
             let labels = Labels::new([
-                ("consumergroup", group),
-                ("topic", topic),
+                ("consumergroup", reader.group),
+                ("topic", reader.topic),
                 ("partition", &partition.to_string()),
             ]);
-            let lag = offset_lag(&position(logs, topic, (partition, offset)));
+            let lag = offset_lag(&position(logs, reader.topic, (partition, offset)));
             samples.push((labels, offset, lag));
         }
     }
@@ -267,13 +292,17 @@ async fn look_up_next_records(
 ) {
     let mut wanted = Vec::new();
     let mut seen = BTreeSet::new();
-    for &(_, _, topic, offsets) in readers.iter().filter(|it| it.1 != Detail::Summed) {
+    for reader in readers
+        .iter()
+        .filter(|reader| reader.detail != Detail::Summed)
+    {
+        let topic = reader.topic;
         let mut behind = Vec::new();
-        for &offset in offsets {
-            let position = position(logs, topic, offset);
-            if position.offset_lag() > Some(0) && seen.len() < limit && seen.insert((topic, offset))
-            {
-                behind.push((TopicPartition::new(topic, offset.0), position));
+        for &(partition, offset) in reader.offsets {
+            let position = position(logs, topic, (partition, offset));
+            let is_behind = position.offset_lag() > Some(0);
+            if is_behind && seen.len() < limit && seen.insert((topic, partition, offset)) {
+                behind.push((TopicPartition::new(topic, partition), position));
             }
         }
         wanted.push(behind);
@@ -288,12 +317,19 @@ async fn write_topic_lag(
     logs: &Logs<'_>,
 ) {
     let cache = broker.metrics.next_records.lock().await;
+    // All summed groups share one row for each topic.
     let mut rows = BTreeMap::new();
-    for &(group, detail, topic, offsets) in readers {
+    for &Reader {
+        group,
+        detail,
+        topic,
+        offsets,
+    } in readers
+    {
         let mut positions = Vec::new();
-        for &offset in offsets {
-            let mut position = position(logs, topic, offset);
-            let key = (TopicPartition::new(topic, offset.0), position.committed);
+        for &(partition, offset) in offsets {
+            let mut position = position(logs, topic, (partition, offset));
+            let key = (TopicPartition::new(topic, partition), position.committed);
             position.set_log(position.log, cache.positions.get(&key));
             positions.push(position);
         }
@@ -302,9 +338,11 @@ async fn write_topic_lag(
         let (_, sums, age_ms) =
             rows.entry((group, topic))
                 .or_insert((labels, [Some(0.0); 5], None));
-        for (sum, (_, _, figure)) in sums.iter_mut().zip(TOPIC_SUMS) {
+        for (sum, figure) in sums.iter_mut().zip(TOPIC_SUMS) {
             // Omit the total if any part is unknown, because it would understate the lag.
-            let parts = positions.iter().map(|it| Some(figure(it)? as f64));
+            let parts = positions
+                .iter()
+                .map(|position| Some((figure.value)(position)? as f64));
             *sum = parts.chain([*sum]).sum();
         }
         match detail {
@@ -313,11 +351,11 @@ async fn write_topic_lag(
         }
     }
 
-    for (at, (name, help, _)) in TOPIC_SUMS.into_iter().enumerate() {
+    for (index, TopicSum { suffix, help, .. }) in TOPIC_SUMS.into_iter().enumerate() {
         let sums = rows
             .values()
-            .filter_map(|(labels, sums, _)| Some((labels, sums[at]?)));
-        out.gauge(&format!("kafka_consumergroup_{name}"), help, sums);
+            .filter_map(|(labels, sums, _)| Some((labels, sums[index]?)));
+        out.gauge(&format!("kafka_consumergroup_{suffix}"), help, sums);
     }
     out.gauge(
         "kafka_consumergroup_lag_seconds",
@@ -327,7 +365,7 @@ async fn write_topic_lag(
     );
 }
 
-pub(super) fn share_coordinator(out: &mut Exposition, broker: &Broker, per_partition: bool) {
+pub(super) fn write_share_coordinator(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     out.count(
         "kafka_server_share_coordinator_metrics_write",
         "Writes of share group state.",

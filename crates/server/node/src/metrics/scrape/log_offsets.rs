@@ -20,11 +20,19 @@ use tokio::time::{Instant, timeout_at};
 /// The timeout for a scrape's concurrent ListOffsets requests to partition leaders.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const CONSUMER: i32 = -1;
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+/// Selects the field that stores a lookup's result.
+type Field = fn(&mut LogOffsets) -> &mut Option<i64>;
+
 /// The ListOffsets parameters for the high watermark, last stable offset and log start offset.
-const LOOKUPS: [(i64, IsolationLevel); 3] = [
-    (-1, IsolationLevel::ReadUncommitted),
-    (-1, IsolationLevel::ReadCommitted),
-    (-2, IsolationLevel::ReadUncommitted),
+const LOOKUPS: [(i64, IsolationLevel, Field); 3] = [
+    (LATEST, IsolationLevel::ReadUncommitted, |log| &mut log.end),
+    (LATEST, IsolationLevel::ReadCommitted, |log| &mut log.stable),
+    (EARLIEST, IsolationLevel::ReadUncommitted, |log| {
+        &mut log.start
+    }),
 ];
 
 /// Fetches partitions' log offsets, omitting unavailable ones. Falls back to a local in-sync
@@ -43,23 +51,20 @@ pub(super) async fn fetch_log_offsets<'a>(
 
         let partition = broker.replicas.partition(topic, partition).ok()?;
         let log = partition.log().ok()?;
-        Some(
-            [
-                log.high_watermark(),
-                log.last_stable_offset(),
-                log.log_start_offset(),
-            ]
-            .map(Some),
-        )
+        Some(LogOffsets {
+            end: Some(log.high_watermark()),
+            stable: Some(log.last_stable_offset()),
+            start: Some(log.log_start_offset()),
+        })
     };
 
     let offsets = |&(topic, partition): &(&'a str, i32)| {
         let listed = listed
             .get(topic)
             .and_then(|partitions| partitions.get(&partition).copied())
-            .filter(|[end, ..]| end.is_some());
-        let [end, stable, start] = listed.or_else(|| local(topic, partition))?;
-        Some(((topic, partition), LogOffsets { start, stable, end }))
+            .filter(|offsets| offsets.end.is_some());
+        let offsets = listed.or_else(|| local(topic, partition))?;
+        Some(((topic, partition), offsets))
     };
     wanted.iter().filter_map(offsets).collect_map()
 }
@@ -68,7 +73,7 @@ pub(super) async fn fetch_log_offsets<'a>(
 async fn ask_other_leaders(
     broker: &Broker,
     wanted: &BTreeSet<(&str, i32)>,
-) -> BTreeMap<String, BTreeMap<i32, [Option<i64>; 3]>> {
+) -> BTreeMap<String, BTreeMap<i32, LogOffsets>> {
     let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
     for &(topic, partition_index) in wanted {
         if let Some(LeaderLocation::Other(leader)) =
@@ -108,36 +113,34 @@ async fn ask_other_leaders(
 
         calls.spawn(async move {
             let mut responses = Vec::new();
-            for (timestamp, isolation) in LOOKUPS {
+            for (timestamp, isolation, field) in LOOKUPS {
                 request.isolation_level = isolation as i8;
-                request
-                    .topics
-                    .iter_mut()
-                    .flat_map(|topic| &mut topic.partitions)
-                    .for_each(|partition| partition.timestamp = timestamp);
+                for topic in &mut request.topics {
+                    for partition in &mut topic.partitions {
+                        partition.timestamp = timestamp;
+                    }
+                }
                 let Ok(Ok(response)) = timeout_at(deadline, brokers.call(leader, &request)).await
                 else {
                     break;
                 };
-                responses.push(response);
+                responses.push((field, response));
             }
 
             responses
         });
     }
 
-    let mut offsets: BTreeMap<String, BTreeMap<i32, [Option<i64>; 3]>> = BTreeMap::new();
+    let mut offsets: BTreeMap<String, BTreeMap<i32, LogOffsets>> = BTreeMap::new();
     while let Some(responses) = calls.join_next().await {
-        for (lookup, response) in responses.unwrap_or_default().into_iter().enumerate() {
+        for (field, response) in responses.unwrap_or_default() {
             for topic in response.topics {
                 let partitions = offsets.entry(topic.name).or_default();
-                for listed in topic
-                    .partitions
-                    .iter()
-                    .filter(|partition| partition.error_code == ErrorCode::None.code())
-                {
-                    partitions.entry(listed.partition_index).or_default()[lookup] =
-                        Some(listed.offset);
+                for listed in &topic.partitions {
+                    if listed.error_code == ErrorCode::None.code() {
+                        let log = partitions.entry(listed.partition_index).or_default();
+                        *field(log) = Some(listed.offset);
+                    }
                 }
             }
         }

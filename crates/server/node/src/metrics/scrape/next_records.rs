@@ -49,13 +49,10 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
     for positions in readers {
         positions.shared_sort_by_key(|(_, position)| std::cmp::Reverse(position.unread()));
         for (rank, (partition, position)) in positions.iter_mut().enumerate() {
-            position.set_log(
-                position.log,
-                cache
-                    .positions
-                    .get(&(partition.clone(), position.committed)),
-            );
-            if rank == 0 { &mut largest } else { &mut others }.push((&*partition, position));
+            let key = (partition.clone(), position.committed);
+            position.set_log(position.log, cache.positions.get(&key));
+            let list = if rank == 0 { &mut largest } else { &mut others };
+            list.push((&*partition, position));
         }
     }
 
@@ -109,7 +106,7 @@ impl Fetcher for LeaderFetcher<'_> {
                 topic.topic_id = image
                     .topics
                     .topic(&topic.topic)
-                    .map(|it| it.id)
+                    .map(|known| known.id)
                     .unwrap_or_default();
                 names.insert(topic.topic_id, topic.topic.clone());
             }
@@ -160,10 +157,9 @@ fn read_local(
         .partition(topic, fetch.partition)
         .ok()
         .filter(|partition| !partition.is_stalled())?;
-    let (log, max_bytes) = (
-        partition.log().ok()?,
-        usize::try_from(fetch.partition_max_bytes).ok()?,
-    );
+    let log = partition.log().ok()?;
+    let max_bytes = usize::try_from(fetch.partition_max_bytes).ok()?;
+
     let isolation = match isolation {
         IsolationLevel::ReadCommitted => FetchIsolation::TransactionCommitted,
         IsolationLevel::ReadUncommitted => FetchIsolation::HighWatermark,
@@ -177,9 +173,9 @@ fn read_local(
         .ok()?
         .aborted_transactions
         .unwrap_or_default();
-    let aborted = aborted.iter().map(|it| AbortedTransaction {
-        producer_id: it.producer_id,
-        first_offset: it.first_offset,
+    let aborted = aborted.iter().map(|transaction| AbortedTransaction {
+        producer_id: transaction.producer_id,
+        first_offset: transaction.first_offset,
         ..Default::default()
     });
     Some(PartitionData {

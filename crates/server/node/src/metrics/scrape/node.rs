@@ -12,7 +12,7 @@ use ottla_service::exposition::{Exposition, Labels};
 /// The socket server metric group, as named by Confluent and by Strimzi.
 pub(super) const SOCKET_SERVER_GROUPS: [&str; 2] = ["socketservermetrics", "socket_server_metrics"];
 
-pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
+pub(super) fn write_telemetry(out: &mut Exposition, broker: &Broker) {
     let telemetry = &broker.telemetry;
     out.value(
         "kafka_server_client_metrics_instance_count",
@@ -65,7 +65,7 @@ pub(super) fn write_corruption_count(out: &mut Exposition) {
     );
 }
 
-pub(super) fn connections(out: &mut Exposition, node: &Node) {
+pub(super) fn write_connections(out: &mut Exposition, node: &Node) {
     let connections = node.metrics.connections();
     let labels: Vec<Labels> = connections
         .iter()
@@ -125,7 +125,7 @@ pub(super) fn write_memory_pool(out: &mut Exposition, node: &Node) {
     }
 }
 
-pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
+pub(super) fn write_fetch_sessions(out: &mut Exposition, broker: &Broker) {
     let (sessions, partitions) = broker.fetch_sessions.size();
     out.value(
         "kafka_server_fetchsessioncache_numincrementalfetchsessions",
@@ -150,6 +150,7 @@ pub(super) fn write_idle_ratio(
     now: &CounterSnapshot,
     earlier: &CounterSnapshot,
 ) {
+    // The runtime of `Workers` has a spare worker, which is usually parked.
     let spare = usize::from(ottla_log::internal::Workers::current().is_some());
     let threads = (tokio::runtime::Handle::current().metrics().num_workers() - spare) as f64;
     let busy = now.busy.saturating_sub(earlier.busy).as_secs_f64()
@@ -188,32 +189,37 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
         .split_whitespace()
         .map(|field| field.parse().unwrap_or(0))
         .collect();
-    let ticks = rustix::param::clock_ticks_per_second() as f64;
-    let page = rustix::param::page_size() as f64;
+    let ticks_per_second = rustix::param::clock_ticks_per_second() as f64;
+    let page_bytes = rustix::param::page_size() as f64;
 
     // Fields are numbered as in proc(5). The first two, pid and name, are not in `fields`.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or(0) as f64;
+    let cpu_ticks = field(14) + field(15);
+    let start_ticks = field(22);
+    let virtual_bytes = field(23);
+    let resident_pages = field(24);
+
     out.count(
         "process_cpu_seconds",
         "Processor time used.",
-        (field(14) + field(15)) / ticks,
+        cpu_ticks / ticks_per_second,
     );
     out.value(
         "process_virtual_memory_bytes",
         "Address space in use.",
-        field(23),
+        virtual_bytes,
     );
     out.value(
         "process_resident_memory_bytes",
         "Memory in use.",
-        field(24) * page,
+        resident_pages * page_bytes,
     );
 
     if let Some(booted) = number_after("/proc/stat", "btime ") {
         out.value(
             "process_start_time_seconds",
             "When the process started, in seconds since 1970.",
-            booted + field(22) / ticks,
+            booted + start_ticks / ticks_per_second,
         );
     }
 
@@ -233,6 +239,10 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
         );
     }
 
+    write_disk_io(out);
+}
+
+fn write_disk_io(out: &mut Exposition) {
     let io = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
     for (name, help) in [
         ("read_bytes", "Bytes that the process had read from disks."),
@@ -255,12 +265,13 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
         ("syscr", "System calls that read."),
         ("syscw", "System calls that wrote."),
     ] {
-        if let Some(count) = io.lines().find_map(|line| {
+        let count = io.lines().find_map(|line| {
             line.strip_prefix(name)?
                 .strip_prefix(": ")?
                 .parse::<f64>()
                 .ok()
-        }) {
+        });
+        if let Some(count) = count {
             out.value(
                 &format!("kafka_server_kafkaserver_linux_disk_{name}"),
                 help,

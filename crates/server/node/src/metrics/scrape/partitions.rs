@@ -52,8 +52,8 @@ impl Replica {
         let producers = &self.active_producers;
         let oldest = producers
             .iter()
-            .filter(|it| it.current_txn_start_offset >= 0)
-            .min_by_key(|it| it.current_txn_start_offset);
+            .filter(|producer| producer.current_txn_start_offset >= 0)
+            .min_by_key(|producer| producer.current_txn_start_offset);
         oldest.is_some_and(|oldest| {
             now_ms - oldest.last_timestamp > max_timeout_ms + LATE_TRANSACTION_BUFFER_MS
         })
@@ -106,7 +106,7 @@ fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
     partitions.iter().map(replica).collect()
 }
 
-pub(super) fn partitions(
+pub(super) fn write_partitions(
     out: &mut Exposition,
     broker: &Broker,
     image: &MetadataImage,
@@ -143,28 +143,20 @@ fn leaderless<'a>(
             .partition(topic, index)
             .is_ok_and(|partition| partition.is_leader())
     };
-    let mut found = Vec::new();
 
-    if image
-        .cluster
-        .brokers
-        .values()
-        .filter(|other| !other.fenced)
-        .map(|other| other.id)
-        .min()
-        == Some(broker.node_id())
-    {
-        for topic in image.topics.iter() {
-            let partitions = topic.partitions.iter().filter(|&(&index, registration)| {
-                !registration.has_leader() && !is_led(&topic.name, index)
-            });
-            found.extend(
-                partitions
-                    .map(|(&index, registration)| (labels(&topic.name, index), &**registration)),
-            );
-        }
+    let unfenced = image.cluster.brokers.values().filter(|other| !other.fenced);
+    if unfenced.map(|other| other.id).min() != Some(broker.node_id()) {
+        return Vec::new();
     }
 
+    let mut found = Vec::new();
+    for topic in image.topics.iter() {
+        for (&index, registration) in &topic.partitions {
+            if !registration.has_leader() && !is_led(&topic.name, index) {
+                found.push((labels(&topic.name, index), &**registration));
+            }
+        }
+    }
     found
 }
 
@@ -268,7 +260,6 @@ fn write_log_metrics(out: &mut Exposition, replicas: &[Replica]) {
         "Segments of a partition's log.",
         |log| log.segment_count() as f64,
     );
-
     gauge(
         "kafka_cluster_partition_laststableoffsetlag",
         "Records above the last stable offset.",
@@ -304,7 +295,6 @@ fn write_partition_states(out: &mut Exposition, led: &[&Replica]) {
         "1 for a partition with fewer in-sync replicas than min.insync.replicas asks for.",
         |replica| bool_to_gauge(replica.is_under_min_isr()),
     );
-
     gauge(
         "atminisr",
         "1 for a partition with just as many in-sync replicas as min.insync.replicas asks for.",
@@ -352,29 +342,28 @@ fn write_kafka_exporter_metrics(
         );
     };
 
-    gauge("replicas", "Replicas of a partition.", |it| {
-        it.replicas.len() as f64
+    gauge("replicas", "Replicas of a partition.", |partition| {
+        partition.replicas.len() as f64
     });
     gauge(
         "in_sync_replica",
         "Replicas of a partition that are in sync.",
-        |it| it.isr.len() as f64,
+        |partition| partition.isr.len() as f64,
     );
     gauge(
         "under_replicated_partition",
         "1 for a partition with fewer in-sync replicas than replicas.",
-        |it| bool_to_gauge(is_under_replicated(it)),
+        |partition| bool_to_gauge(is_under_replicated(partition)),
     );
     gauge(
         "leader",
         "The broker that leads a partition; -1 without a leader.",
-        |it| f64::from(it.leader),
+        |partition| f64::from(partition.leader),
     );
-
     gauge(
         "leader_is_preferred",
         "1 for a partition that its first replica leads.",
-        |it| bool_to_gauge(it.leader == it.preferred_replica()),
+        |partition| bool_to_gauge(partition.leader == partition.preferred_replica()),
     );
 }
 
@@ -479,7 +468,6 @@ pub(super) fn write_cleaner(out: &mut Exposition, broker: &Broker) {
         "Seconds that the last compaction took.",
         metrics.clean_time_ms as f64 / 1000.0,
     );
-
     gauge(
         "logcleaner_max_buffer_utilization_percent",
         "How full the offset map of the last compaction was.",
@@ -495,7 +483,6 @@ pub(super) fn write_cleaner(out: &mut Exposition, broker: &Broker) {
         "How much of the dirtiest log is not compacted.",
         metrics.max_dirty_percent,
     );
-
     gauge(
         "logcleanermanager_time_since_last_run_ms",
         "Milliseconds since the cleaner last looked for a log to compact; -1 before.",

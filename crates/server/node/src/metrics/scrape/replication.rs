@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ottla_data_plane::context::Broker;
 use ottla_service::exposition::{Exposition, Labels};
 
-pub(super) fn replication(out: &mut Exposition, broker: &Broker) {
+pub(super) fn write_replication(out: &mut Exposition, broker: &Broker) {
     let counters = &broker.replicas.host().counters;
     let (shrinks, expands) = broker.metrics.elections.isr_changes();
     let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -57,12 +57,13 @@ pub(super) fn replication(out: &mut Exposition, broker: &Broker) {
         .iter()
         .filter(|partition| partition.leader_to_follow().is_some())
     {
-        max_lag = max_lag.max(
-            partition
-                .log()
-                .map_or(0, |log| partition.copy_state.lag(log.log_end_offset())),
-        );
-        failed += i64::from(partition.copy_state.has_failed());
+        let lag = partition
+            .log()
+            .map_or(0, |log| partition.copy_state.lag(log.log_end_offset()));
+        max_lag = max_lag.max(lag);
+        if partition.copy_state.has_failed() {
+            failed += 1;
+        }
     }
 
     for (name, help, value) in [

@@ -9,7 +9,11 @@ use ottla_service::exposition::{Distribution, Exposition, Labels};
 use ottla_wire::common::histogram::Observations;
 use ottla_wire::protocol::api_key::Api;
 
-pub(super) fn requests(out: &mut Exposition, now: &CounterSnapshot, earlier: &CounterSnapshot) {
+pub(super) fn write_requests(
+    out: &mut Exposition,
+    now: &CounterSnapshot,
+    earlier: &CounterSnapshot,
+) {
     let labels = |api: &ApiSnapshot| Labels::one("request", api.name);
     let by_version = now.requests.iter().flat_map(|api| {
         let labels = move |version: usize| {
@@ -67,7 +71,6 @@ pub(super) fn requests(out: &mut Exposition, now: &CounterSnapshot, earlier: &Co
         "Milliseconds that the handler itself took.",
         &durations(|api| &api.local),
     );
-
     out.durations(
         "kafka_network_requestmetrics_remotetimems",
         "Milliseconds that a request waited for other replicas or for data.",
@@ -104,7 +107,7 @@ pub(super) fn write_waiting_requests(out: &mut Exposition, broker: &Broker) {
     }
 }
 
-pub(super) fn topics(out: &mut Exposition, broker: &Broker, image: &MetadataImage) {
+pub(super) fn write_topics(out: &mut Exposition, broker: &Broker, image: &MetadataImage) {
     let (all, by_topic) = broker
         .metrics
         .topics
@@ -113,17 +116,17 @@ pub(super) fn topics(out: &mut Exposition, broker: &Broker, image: &MetadataImag
         .iter()
         .map(|(topic, _)| Labels::one("topic", topic))
         .collect();
-    let none = Labels::none();
+    let no_labels = Labels::none();
 
-    for (at, (metric, help)) in topics::METRICS.iter().enumerate() {
+    for (index, (metric, help)) in topics::METRICS.iter().enumerate() {
         let name = format!("kafka_server_brokertopicmetrics_{metric}");
-        let each = labels
+        let per_topic = labels
             .iter()
-            .zip(by_topic.iter().map(|(_, counts)| counts[at] as f64));
+            .zip(by_topic.iter().map(|(_, counts)| counts[index] as f64));
         out.counter(
             &name,
             &format!("{help} Without a topic: of all topics."),
-            std::iter::once((&none, all[at] as f64)).chain(each),
+            std::iter::once((&no_labels, all[index] as f64)).chain(per_topic),
         );
     }
 }

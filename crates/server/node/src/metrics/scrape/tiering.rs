@@ -15,7 +15,7 @@ use crate::tier_report;
 const TOPIC_METRIC_PREFIX: &str = "kafka_server_brokertopicmetrics_";
 const MANAGER_METRIC_PREFIX: &str = "kafka_log_remote_remotelogmanager_";
 
-pub(super) fn tiering(
+pub(super) fn write_tiering(
     out: &mut Exposition,
     broker: &Broker,
     image: &MetadataImage,
@@ -35,18 +35,22 @@ pub(super) fn tiering(
     let reports: Vec<PartitionReport> = status
         .partitions
         .iter()
-        .map(|it| tier_report::partition_report(broker, it))
+        .map(|partition| tier_report::partition_report(broker, partition))
         .collect();
     write_upload_counters(out, &status);
     write_sizes(out, &status);
     write_fetch_counters(out, reads, &status, image);
     if per_partition {
-        retention(out, broker, &status, &reports);
+        write_retention(out, broker, &status, &reports);
     }
 
     let count =
         |counts: fn(&&PartitionReport) -> bool| reports.iter().filter(counts).count() as f64;
-    let stalled_ms = reports.iter().map(|it| it.stalled_ms).max().unwrap_or(0);
+    let stalled_ms = reports
+        .iter()
+        .map(|report| report.stalled_ms)
+        .max()
+        .unwrap_or(0);
     let cache = tiering.storage().stats();
     for (name, help, value) in [
         (
@@ -57,12 +61,12 @@ pub(super) fn tiering(
         (
             "failing_partitions",
             "Partitions whose uploads or deletions fail.",
-            count(|it| it.problem.is_some()),
+            count(|report| report.problem.is_some()),
         ),
         (
             "unreadable_partitions",
             "Partitions of which a recent remote read has failed.",
-            count(|it| it.unreadable.is_some()),
+            count(|report| report.unreadable.is_some()),
         ),
         (
             "upload_stalled_seconds",
@@ -99,6 +103,10 @@ pub(super) fn tiering(
         cache.misses as f64,
     );
 
+    write_backup(out, broker);
+}
+
+fn write_backup(out: &mut Exposition, broker: &Broker) {
     if let Some(backup) = broker.backup_status() {
         out.value(
             "ottla_backup_age_seconds",
@@ -121,7 +129,7 @@ fn write_upload_counters(out: &mut Exposition, status: &Status) {
             status
                 .topics
                 .iter()
-                .map(|(topic, it)| (Labels::one("topic", topic), count(it) as f64)),
+                .map(|(topic, counters)| (Labels::one("topic", topic), count(counters) as f64)),
         );
     };
 
@@ -129,51 +137,49 @@ fn write_upload_counters(out: &mut Exposition, status: &Status) {
         TOPIC_METRIC_PREFIX,
         "remotecopyrequests",
         "Uploads of segments.",
-        |it| it.copy_requests,
+        |counters| counters.copy_requests,
     );
     counter(
         TOPIC_METRIC_PREFIX,
         "remotecopybytes",
         "Bytes of uploaded segments.",
-        |it| it.copy_bytes,
+        |counters| counters.copy_bytes,
     );
     counter(
         TOPIC_METRIC_PREFIX,
         "remotecopyerrors",
         "Uploads that failed.",
-        |it| it.copy_errors,
+        |counters| counters.copy_errors,
     );
-
     counter(
         TOPIC_METRIC_PREFIX,
         "remotedeleterequests",
         "Deletions of remote segments.",
-        |it| it.delete_requests,
+        |counters| counters.delete_requests,
     );
     counter(
         TOPIC_METRIC_PREFIX,
         "remotedeleteerrors",
         "Deletions of remote segments that failed.",
-        |it| it.delete_errors,
+        |counters| counters.delete_errors,
     );
     counter(
         TOPIC_METRIC_PREFIX,
         "buildremotelogauxstaterequests",
         "Rebuilds of a replica from the bucket.",
-        |it| it.rebuild_requests,
+        |counters| counters.rebuild_requests,
     );
-
     counter(
         TOPIC_METRIC_PREFIX,
         "buildremotelogauxstateerrors",
         "Rebuilds that failed.",
-        |it| it.rebuild_errors,
+        |counters| counters.rebuild_errors,
     );
     counter(
         "ottla_remote_",
         "copy_throttle_ms",
         "The time that uploads have waited for the quota.",
-        |it| it.copy_throttle_ms,
+        |counters| counters.copy_throttle_ms,
     );
 }
 
@@ -181,12 +187,12 @@ fn write_upload_counters(out: &mut Exposition, status: &Status) {
 fn write_sizes(out: &mut Exposition, status: &Status) {
     let mut gauge = |name: &str, help: &str, value: fn(&PartitionStatus) -> u64| {
         let mut sums = BTreeMap::<&str, u64>::new();
-        for it in status
+        for partition in status
             .partitions
             .iter()
-            .filter(|it| it.is_leader && it.is_ready)
+            .filter(|partition| partition.is_leader && partition.is_ready)
         {
-            *sums.entry(&it.topic_partition.topic).or_default() += value(it);
+            *sums.entry(&partition.topic_partition.topic).or_default() += value(partition);
         }
 
         out.gauge(
@@ -197,32 +203,33 @@ fn write_sizes(out: &mut Exposition, status: &Status) {
         );
     };
 
-    gauge("remotelogsizebytes", "Bytes in the bucket.", |it| {
-        it.remote_bytes
+    gauge("remotelogsizebytes", "Bytes in the bucket.", |partition| {
+        partition.remote_bytes
     });
-    gauge("remotelogmetadatacount", "Segments in the bucket.", |it| {
-        it.remote_segments
-    });
+    gauge(
+        "remotelogmetadatacount",
+        "Segments in the bucket.",
+        |partition| partition.remote_segments,
+    );
     gauge(
         "remotecopylagbytes",
         "Bytes of closed segments that are not uploaded.",
-        |it| it.copy_lag_bytes,
+        |partition| partition.copy_lag_bytes,
     );
     gauge(
         "remotecopylagsegments",
         "Closed segments that are not uploaded.",
-        |it| it.copy_lag_segments,
+        |partition| partition.copy_lag_segments,
     );
-
     gauge(
         "remotedeletelagbytes",
         "Bytes of expired segments that the bucket still has.",
-        |it| it.delete_lag_bytes,
+        |partition| partition.delete_lag_bytes,
     );
     gauge(
         "remotedeletelagsegments",
         "Expired segments that the bucket still has.",
-        |it| it.delete_lag_segments,
+        |partition| partition.delete_lag_segments,
     );
 }
 
@@ -235,8 +242,10 @@ fn write_fetch_counters(
     let mut topics = reads.account.topics(image);
 
     // Emit a zero for each series, or PromQL's `increase` misses the first error.
-    for it in &status.partitions {
-        topics.entry(it.topic_partition.topic.clone()).or_default();
+    for partition in &status.partitions {
+        topics
+            .entry(partition.topic_partition.topic.clone())
+            .or_default();
     }
 
     let mut counter =
@@ -246,7 +255,7 @@ fn write_fetch_counters(
                 help,
                 topics
                     .iter()
-                    .map(|(topic, it)| (Labels::one("topic", topic), count(it))),
+                    .map(|(topic, counts)| (Labels::one("topic", topic), count(counts))),
             );
         };
 
@@ -254,26 +263,25 @@ fn write_fetch_counters(
         TOPIC_METRIC_PREFIX,
         "remotefetchrequests",
         "Remote reads.",
-        |it| it.requests as f64,
+        |counts| counts.requests as f64,
     );
     counter(
         TOPIC_METRIC_PREFIX,
         "remotefetchbytes",
         "Bytes of remote reads.",
-        |it| it.bytes as f64,
+        |counts| counts.bytes as f64,
     );
     counter(
         TOPIC_METRIC_PREFIX,
         "remotefetcherrors",
         "Remote reads that failed.",
-        |it| it.errors as f64,
+        |counts| counts.errors as f64,
     );
-
     counter(
         "ottla_remote_",
         "fetch_seconds",
         "The time that successful remote reads have taken.",
-        |it| it.time.as_secs_f64(),
+        |counts| counts.time.as_secs_f64(),
     );
 
     let name = "kafka_log_remote_remotestoragethreadpool_remotelogreadertaskqueuesize";
@@ -284,7 +292,12 @@ fn write_fetch_counters(
     );
 }
 
-fn retention(out: &mut Exposition, broker: &Broker, status: &Status, reports: &[PartitionReport]) {
+fn write_retention(
+    out: &mut Exposition,
+    broker: &Broker,
+    status: &Status,
+    reports: &[PartitionReport],
+) {
     let percent = |bytes: u64, limit: i64| {
         if limit > 0 {
             (bytes as f64 * 100.0 / limit as f64).floor()
@@ -294,8 +307,8 @@ fn retention(out: &mut Exposition, broker: &Broker, status: &Status, reports: &[
     };
 
     let mut rows = Vec::new();
-    for (it, report) in status.partitions.iter().zip(reports) {
-        let name = &it.topic_partition;
+    for (partition, report) in status.partitions.iter().zip(reports) {
+        let name = &partition.topic_partition;
         if let Some(sizes) = report.sizes
             && let Ok(log) = broker
                 .replicas
@@ -315,8 +328,8 @@ fn retention(out: &mut Exposition, broker: &Broker, status: &Status, reports: &[
         }
     }
 
-    let whole = rows.iter().map(|row| (&row.0, row.1));
-    let local = rows.iter().map(|row| (&row.0, row.2));
+    let whole = rows.iter().map(|(labels, whole, _)| (labels, *whole));
+    let local = rows.iter().map(|(labels, _, local)| (labels, *local));
     out.gauge(
         &format!("{MANAGER_METRIC_PREFIX}retentionsizeinpercent"),
         "The size of both tiers against retention.bytes.",

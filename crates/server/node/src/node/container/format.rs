@@ -21,8 +21,11 @@ use crate::node::{bootstrap_check, memory_file, missing_disk, self_format};
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// The default role properties of a standalone node, which `kafka-storage` needs spelled out.
-const ROLES_OF_SOLE_NODE: &str = "process.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n\
-    listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
+const ROLES_OF_SOLE_NODE: &str = "\
+    process.roles=broker,controller\n\
+    controller.listener.names=CONTROLLER\n\
+    listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\n\
+    controller.quorum.bootstrap.servers=localhost:9093\n";
 
 /// Returns the config or environment variable that refers to other nodes, if any.
 pub(super) fn find_multi_node_setting(
@@ -41,6 +44,7 @@ pub(super) fn find_multi_node_setting(
     {
         return Ok(Some(format!("{INITIAL_CONTROLLERS_ENV} names {other}")));
     }
+
     // The first controller of a cluster begins without brokers.
     let found = if config.is_broker() {
         bootstrap_check::find_multi_node_setting(config).map(|(found, _)| found)
@@ -64,12 +68,8 @@ pub(super) fn format_if_new(
     }
 
     // Treat an unreadable directory as already formatted. Node startup will report the error.
-    if config
-        .log_dirs
-        .iter()
-        .chain([&config.metadata_log_dir])
-        .any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true))
-    {
+    let mut dirs = config.log_dirs.iter().chain([&config.metadata_log_dir]);
+    if dirs.any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {
         return Ok(());
     }
 
@@ -88,23 +88,15 @@ pub(super) fn format_if_new(
         );
     }
 
-    let ids: Result<Vec<Option<String>>, String> =
-        CLUSTER_ID.iter().map(|name| variables.get(name)).collect();
-    let cluster_id = ids
-        .map_err(Error::msg)?
-        .into_iter()
-        .flatten()
-        .next()
-        .unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
-    let mut storage = self_format::storage_command(program, &cluster_id);
+    let mut storage = self_format::storage_command(program, &cluster_id(variables)?);
     storage.args(quorum_option(config, variables, others)?);
 
     // Pass passwords in files, because command lines are visible to all local users.
-    let mut files = Vec::new();
-    let mut keep = |text: &str| -> anyhow::Result<String> {
+    let mut open_files = Vec::new();
+    let mut write_file = |text: &str| -> anyhow::Result<String> {
         let (kept, path) =
             memory_file::create(text.as_bytes()).context("cannot create a temporary file")?;
-        files.push(kept);
+        open_files.push(kept);
         Ok(path.display().to_string())
     };
 
@@ -116,10 +108,10 @@ pub(super) fn format_if_new(
         .flat_map(|accounts| scram_users(config, accounts))
     {
         let password = resolved_password(config, name, password)?;
-        storage.arg("--add-scram").arg(format!(
-            "{mechanism}=[name={name},password-file={}]",
-            keep(&password)?
-        ));
+        let path = write_file(&password)?;
+        storage
+            .arg("--add-scram")
+            .arg(format!("{mechanism}=[name={name},password-file={path}]"));
     }
 
     if config.roles_are_given() {
@@ -131,12 +123,19 @@ pub(super) fn format_if_new(
         let own: Vec<String> = own
             .map(|(name, value)| format!("{name}={}\n", value.trim().replace('\\', r"\\")))
             .collect();
-        storage
-            .arg("--config")
-            .arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
+        let path = write_file(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?;
+        storage.arg("--config").arg(path);
     }
 
     self_format::run(storage, config, config.is_controller() && others.is_some())
+}
+
+/// Returns the value of the first cluster id variable that is set, or else the default.
+fn cluster_id(variables: ContainerEnv<'_>) -> anyhow::Result<String> {
+    let ids: Result<Vec<Option<String>>, String> =
+        CLUSTER_ID.iter().map(|name| variables.get(name)).collect();
+    let id = ids.map_err(Error::msg)?.into_iter().flatten().next();
+    Ok(id.unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned()))
 }
 
 /// Resolves a config reference in a password, which would otherwise itself become the password.
@@ -173,7 +172,9 @@ fn quorum_option(
         );
     }
 
-    if let Some(found) = others.filter(|_| voters == [config.node_id]) {
+    if let Some(found) = others
+        && voters == [config.node_id]
+    {
         bail!(
             "{found}, but this node is the only one in controller.quorum.voters and would \
              bootstrap a cluster of its own; set KAFKA_PROCESS_ROLES and the listeners, and either \
@@ -211,30 +212,23 @@ fn scram_users<'a>(
 ) -> Vec<(&'static str, &'a Account)> {
     let mut users = Vec::new();
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
-        let is_in = |setting: &str| {
+        let has_mechanism = |setting: &str| {
             config
                 .originals()
                 .iter()
                 .any(|(name, value)| name.ends_with(setting) && value.contains(mechanism))
         };
-        let clients = accounts
-            .clients
-            .iter()
-            .filter(|_| is_in("sasl.enabled.mechanisms"));
-        let inter_broker = accounts
-            .inter_broker
-            .iter()
-            .filter(|_| is_in("sasl.mechanism.inter.broker.protocol"));
-        let controller = accounts
-            .controller
-            .iter()
-            .filter(|_| is_in("sasl.mechanism.controller.protocol"));
-        users.extend(
-            clients
-                .chain(inter_broker)
-                .chain(controller)
-                .map(|account| (mechanism, account)),
-        );
+        let mut add = |account| users.push((mechanism, account));
+
+        if has_mechanism("sasl.enabled.mechanisms") {
+            accounts.clients.iter().for_each(&mut add);
+        }
+        if has_mechanism("sasl.mechanism.inter.broker.protocol") {
+            accounts.inter_broker.iter().for_each(&mut add);
+        }
+        if has_mechanism("sasl.mechanism.controller.protocol") {
+            accounts.controller.iter().for_each(&mut add);
+        }
     }
 
     users

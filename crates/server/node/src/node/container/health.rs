@@ -69,13 +69,13 @@ pub(super) fn check_service(address: &str) -> anyhow::Result<()> {
         let mut stream = connect(host, port.parse()?)?;
         stream.write_all(b"GET /serving HTTP/1.0\r\n\r\n")?;
 
-        let mut start = [0; "HTTP/1.0 200".len()];
-        stream.read_exact(&mut start)?;
+        let mut status_line = [0; "HTTP/1.0 200".len()];
+        stream.read_exact(&mut status_line)?;
         // Read the rest, so that closing the socket does not cause a TCP reset.
         let _ = io::copy(&mut stream.take(MAX_RESPONSE_BYTES), &mut io::sink());
 
-        let start = String::from_utf8_lossy(&start);
-        ensure!(start.ends_with(" 200"), "it answers {start:?}");
+        let status_line = String::from_utf8_lossy(&status_line);
+        ensure!(status_line.ends_with(" 200"), "it answers {status_line:?}");
         Ok(())
     };
     ask().with_context(|| format!("the service at {address} is not serving"))
@@ -97,11 +97,9 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
     let controller = config.controller_listeners().next();
     let is_plain = |endpoint: &&Endpoint| endpoint.security_protocol == SecurityProtocol::Plaintext;
 
-    let Some(clients) = config
-        .broker_listeners()
-        .find(is_plain)
-        .or_else(|| config.broker_listeners().next())
-    else {
+    // Prefer a PLAINTEXT listener, on which the probe can send a request.
+    let plain = config.broker_listeners().find(is_plain);
+    let Some(clients) = plain.or_else(|| config.broker_listeners().next()) else {
         return controller.map_or(Ok(()), |controller| {
             probe_listener(controller).with_context(|| failure(controller))
         });
@@ -115,18 +113,19 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
     let began = Instant::now();
 
     loop {
-        match (
-            probe_listener(clients),
-            controller.filter(|_| !is_sole_voter),
-        ) {
-            (Err(error), Some(controller)) if error.kind() == ErrorKind::ConnectionRefused => {
-                if began.elapsed() >= QUORUM_TIMEOUT {
-                    return probe_listener(controller).with_context(|| failure(controller));
-                }
-                std::thread::sleep(POLL_INTERVAL);
-            }
-            (answer, _) => return answer.with_context(|| failure(clients)),
+        let answer = probe_listener(clients);
+        let is_closed = answer
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
+        let Some(controller) = controller.filter(|_| is_closed && !is_sole_voter) else {
+            return answer.with_context(|| failure(clients));
+        };
+
+        // The broker's port opens only once there is a quorum, which needs the other containers.
+        if began.elapsed() >= QUORUM_TIMEOUT {
+            return probe_listener(controller).with_context(|| failure(controller));
         }
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -141,11 +140,8 @@ fn probe_listener(endpoint: &Endpoint) -> io::Result<()> {
     // Read the whole response, so that closing the socket does not cause a TCP reset.
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
-    io::copy(
-        &mut stream.take(u32::from_be_bytes(length).into()),
-        &mut io::sink(),
-    )
-    .map(drop)
+    let mut response = stream.take(u32::from_be_bytes(length).into());
+    io::copy(&mut response, &mut io::sink()).map(drop)
 }
 
 /// Connects to a port that this container has bound on `host`.

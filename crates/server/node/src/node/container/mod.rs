@@ -15,7 +15,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{self, ExitCode};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use clap::{Arg, ArgMatches, Command};
 use ottla_control_plane::config::{BrokerConfig, SINGLE_NODE_REPLICA_CONFIGS};
 use ottla_control_plane::loggers::AUTHORIZER;
@@ -30,7 +30,7 @@ use ottla_wire::internal::process::executable_path;
 
 use self::image::Image;
 use super::memory_file;
-use super::serve::advice;
+use super::serve::parse_config;
 
 /// Returns the subcommand definition. Hidden, because only the container image's scripts use it.
 pub fn command() -> Command {
@@ -93,7 +93,9 @@ fn run_action(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         "launch" => launch(&file, &image.addresses_files(&file))?,
         "health" if words.is_empty() => check_container(&image)?,
         "health" => check_node(&image, &file)?,
-        _ => return Ok(ExitCode::from(u8::from(!role::is_only_service(&words)))),
+        // The remaining action, `only-service`, answers with the exit code.
+        _ if role::is_only_service(&words) => {}
+        _ => return Ok(ExitCode::FAILURE),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -108,31 +110,34 @@ fn ottla() -> anyhow::Result<process::Command> {
 
 /// Replaces this process with the node or service that the environment describes.
 fn run(image: &Image<'_>, scripts: &str, assignments: &[&str]) -> anyhow::Result<()> {
-    let mut next = ottla()?;
+    let mut command = ottla()?;
     if !assignments.is_empty() {
         // Config providers read this process's environment, so it starts again with a new one.
-        next.args(["container", "run", "--scripts", scripts, "--root"])
+        command
+            .args(["container", "run", "--scripts", scripts, "--root"])
             .arg(image.0);
         for assignment in assignments {
             match assignment.split_once('=') {
-                Some((name, value)) if !name.is_empty() => _ = next.env(name, value),
+                Some((name, value)) if !name.is_empty() => _ = command.env(name, value),
                 // Like the shell's `export` in Apache's image, accept a name without a value.
                 None if assignment.chars().all(|c| c.is_alphanumeric() || c == '_') => {}
                 _ => bail!("'{assignment}' is not a variable; write NAME=VALUE"),
             }
         }
     } else if let Some(service) = role::sole_service(image.has_mounted_properties()) {
-        next.args(service.command.split(' '))
+        command
+            .args(service.command.split(' '))
             .arg("--from-environment");
     } else if image.has_edited_scripts(scripts) {
-        next = process::Command::new("bash");
-        next.args(["-c", r#""$0"/configure && exec "$0"/launch"#])
+        command = process::Command::new("bash");
+        command
+            .args(["-c", r#""$0"/configure && exec "$0"/launch"#])
             .arg(image.path(scripts));
     } else {
         return run_node(image);
     }
 
-    Err(next.exec()).context("cannot start the container's program")
+    Err(command.exec()).context("cannot start the container's program")
 }
 
 fn run_node(image: &Image<'_>) -> anyhow::Result<()> {
@@ -193,13 +198,7 @@ fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
     let variables = ContainerEnv(&environment);
     let filter = log_filter(variables).map_err(anyhow::Error::msg)?;
     let written = read(file)?;
-    let config =
-        BrokerConfig::from_properties(&written).map_err(
-            |error| match advice::config_error_hint(&error, &written) {
-                Some(advice) => anyhow!("{}; {advice}", error.to_string().trim_end_matches('.')),
-                None => error.into(),
-            },
-        )?;
+    let config = parse_config(&written)?;
 
     let mut node = ottla()?;
     let others = format::find_multi_node_setting(&config, variables)?;
@@ -225,9 +224,8 @@ fn launch(file: &Path, addresses_files: &[PathBuf; 2]) -> anyhow::Result<()> {
     }
 
     if config.is_broker() {
-        for (name, value) in small_cluster_defaults(&config, variables, others.is_none())
-            .map_err(anyhow::Error::msg)?
-        {
+        let defaults = small_cluster_defaults(&config, variables, others.is_none());
+        for (name, value) in defaults.map_err(anyhow::Error::msg)? {
             if !config.originals().contains_key(name) {
                 node.arg("--override").arg(format!("{name}={value}"));
             }
@@ -258,7 +256,6 @@ fn small_cluster_defaults(
         Some(voters).filter(|&voters| voters > 1 && config.is_controller())
     };
     let brokers = counted.max(requested_broker_count(config.originals()));
-
     if brokers.is_none() && voters < 3 {
         print_notice(
             "groups and transactions need three brokers; with fewer, set \
@@ -269,19 +266,20 @@ fn small_cluster_defaults(
     let Some(brokers) = brokers.filter(|brokers| (1..3).contains(brokers)) else {
         return Ok(Vec::new());
     };
-    let replicas = SINGLE_NODE_REPLICA_CONFIGS.into_iter().map(|name| {
-        (
-            name,
-            if name.ends_with(".min.isr") {
-                1
-            } else {
-                brokers
-            },
-        )
-    });
-    Ok(replicas
-        .chain((is_alone && brokers == 1).then_some(("group.initial.rebalance.delay.ms", 0)))
-        .collect())
+
+    let mut defaults = Vec::new();
+    for name in SINGLE_NODE_REPLICA_CONFIGS {
+        let value = if name.ends_with(".min.isr") {
+            1
+        } else {
+            brokers
+        };
+        defaults.push((name, value));
+    }
+    if is_alone && brokers == 1 {
+        defaults.push(("group.initial.rebalance.delay.ms", 0));
+    }
+    Ok(defaults)
 }
 
 /// Returns the log filter from `KAFKA_LOG`, or else from the log4j environment variables.
@@ -312,21 +310,15 @@ fn log_filter(variables: ContainerEnv<'_>) -> Result<String, String> {
         .split(',')
         .map(str::trim)
         .filter(|logger| !logger.is_empty());
-    let (ours, of_java): (Vec<&str>, Vec<&str>) = loggers.partition(exists);
+    let (ours, java_only): (Vec<&str>, Vec<&str>) = loggers.partition(exists);
 
-    if !of_java.is_empty() {
+    if !java_only.is_empty() {
         print_notice(&format!(
             "KAFKA_LOG4J_LOGGERS: these loggers of Java do not exist here: {}",
-            of_java.join(", ")
+            java_only.join(", ")
         ));
     }
 
-    checked(
-        "KAFKA_LOG4J_LOGGERS",
-        &format!(
-            "{},{}",
-            if root.is_empty() { "info" } else { &root },
-            ours.join(",")
-        ),
-    )
+    let root = if root.is_empty() { "info" } else { &root };
+    checked("KAFKA_LOG4J_LOGGERS", &format!("{root},{}", ours.join(",")))
 }

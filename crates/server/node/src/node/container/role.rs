@@ -68,15 +68,15 @@ pub(super) fn sole_service(has_node_file: bool) -> Option<Service> {
 /// Returns the `HOST:PORT` of each service in `OTTLA_WITH` that the health check waits for.
 pub(super) fn colocated_addresses() -> Vec<String> {
     let with = std::env::var("OTTLA_WITH").unwrap_or_default();
-    let place_of = |name: &str| {
+    let address_of = |name: &str| {
         with.rsplit(',')
             .map(|word| word.split_once('=').unwrap_or((word, "")))
-            .find_map(|(named, place)| (named == name).then_some(place))
+            .find_map(|(listed, place)| (listed == name).then_some(place))
     };
 
     // Under `all`, Connect is optional.
-    let registry = place_of(REGISTRY.command).or(place_of("all"));
-    [(REGISTRY, registry), (CONNECT, place_of(CONNECT.command))]
+    let registry = address_of(REGISTRY.command).or(address_of("all"));
+    [(REGISTRY, registry), (CONNECT, address_of(CONNECT.command))]
         .into_iter()
         .filter_map(|(service, place)| Some(service.address(place?)))
         .collect()
@@ -90,8 +90,8 @@ impl Service {
             .get("port")
             .filter(|_| self.command == REGISTRY.command);
 
-        (!properties.contains_key("ksql.queries.file"))
-            .then(|| self.address(port.map_or("", String::as_str)))
+        let is_headless = properties.contains_key("ksql.queries.file");
+        (!is_headless).then(|| self.address(port.map_or("", String::as_str)))
     }
 
     /// Returns the address of the first listener, or else `place`: `HOST:PORT`, `PORT` or empty.

@@ -37,8 +37,8 @@ pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
     check(&directories(config), advice)
 }
 
-/// Fails if `dirs` appear to be on a missing disk. `on_purpose` explains how to start empty anyway.
-pub(super) fn check(dirs: &[PathBuf], on_purpose: &str) -> anyhow::Result<()> {
+/// Fails if `dirs` appear to be on a missing disk. `advice` explains how to start empty anyway.
+pub(super) fn check(dirs: &[PathBuf], advice: &str) -> anyhow::Result<()> {
     // Normal startup already fails if only some are formatted, or one is unreadable.
     if dirs
         .iter()
@@ -46,13 +46,15 @@ pub(super) fn check(dirs: &[PathBuf], on_purpose: &str) -> anyhow::Result<()> {
     {
         return Ok(());
     }
-    let (mounts, notes) = (Mounts::read(), LocationNotes::in_user_state_dir(dirs));
+
+    let mounts = Mounts::read();
+    let notes = LocationNotes::in_user_state_dir(dirs);
     for dir in dirs {
         let noted = || notes.as_ref()?.read(dir)?.evidence(dir, &mounts);
         if let Some(evidence) = unmounted(dir, &mounts).or_else(noted) {
             bail!(
                 "{} is not formatted, and {evidence}; mount its disk or put the data back, or \
-                 {on_purpose}",
+                 {advice}",
                 dir.display()
             );
         }
@@ -77,7 +79,8 @@ fn unmounted(path: &Path, mounts: &Mounts) -> Option<String> {
 /// a script before each start, so signs of a missing disk only cause a warning.
 pub(super) fn record_locations(config: &BrokerConfig) {
     let dirs = directories(config);
-    let (mounts, notes) = (Mounts::read(), LocationNotes::in_user_state_dir(&dirs));
+    let mounts = Mounts::read();
+    let notes = LocationNotes::in_user_state_dir(&dirs);
     for dir in &dirs {
         // Keep the recorded location of a failed directory.
         let Ok(Some(MetaProperties { cluster_id, .. })) = MetaProperties::read(dir) else {

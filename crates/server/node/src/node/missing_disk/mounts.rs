@@ -50,6 +50,7 @@ impl Mounts {
             _ => None,
         });
         let present = lines(mountinfo).filter_map(|fields| {
+            // The type follows a `-`, which ends a variable number of optional fields.
             let kind = fields.iter().skip_while(|field| **field != b"-").nth(1)?;
             Some(Mount {
                 root: unescape(fields.get(3)?),
@@ -82,13 +83,13 @@ impl Mounts {
         absent.peek()?;
 
         let path = resolve(path);
-        let holder = self
-            .holder(&path)
+        let containing_mount = self
+            .containing_mount(&path)
             .map_or(Path::new("/"), |mount| &mount.point);
 
         // An unmounted ancestor does not matter if a deeper mount holds the path.
         let is_missing = |point: &Path| {
-            path.starts_with(point) && !is_mounted(point) && point.starts_with(holder)
+            path.starts_with(point) && !is_mounted(point) && point.starts_with(containing_mount)
         };
         absent
             .find(|point| is_missing(&resolve(point)))
@@ -96,9 +97,9 @@ impl Mounts {
     }
 
     /// Returns the file system location of `dir`, which need not exist yet.
-    pub(super) fn place(&self, dir: &Path) -> Option<DiskLocation> {
+    pub(super) fn location(&self, dir: &Path) -> Option<DiskLocation> {
         let dir = resolve(dir);
-        let mount = self.holder(&dir)?;
+        let mount = self.containing_mount(&dir)?;
         let mut file_system = mount.kind.clone();
         if STABLE_ID_FILE_SYSTEMS.contains(&mount.kind.as_str()) {
             // Use the mount point's id, because btrfs gives each subvolume a different one.
@@ -119,7 +120,7 @@ impl Mounts {
     }
 
     /// Returns the deepest mount that contains a resolved path. On a tie, the latest mount wins.
-    fn holder(&self, path: &Path) -> Option<&Mount> {
+    fn containing_mount(&self, path: &Path) -> Option<&Mount> {
         self.present
             .iter()
             .filter(|mount| path.starts_with(&mount.point))
@@ -167,9 +168,8 @@ pub(super) fn resolve(path: &Path) -> PathBuf {
                 resolved.pop();
             } else if component != Component::CurDir {
                 resolved.push(component);
-                if let Some(target) = std::fs::read_link(&resolved)
-                    .ok()
-                    .filter(|_| *links < MAX_LINKS)
+                if let Ok(target) = std::fs::read_link(&resolved)
+                    && *links < MAX_LINKS
                 {
                     *links += 1;
                     resolved.pop();
@@ -179,12 +179,9 @@ pub(super) fn resolve(path: &Path) -> PathBuf {
         }
     }
 
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let mut resolved = PathBuf::new();
-    follow(
-        &mut resolved,
-        &std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
-        &mut 0,
-    );
+    follow(&mut resolved, &path, &mut 0);
     resolved
 }
 

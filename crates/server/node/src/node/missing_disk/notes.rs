@@ -22,7 +22,7 @@ pub(super) struct LocationNotes(PathBuf);
 
 pub(super) struct LocationNote {
     pub(super) cluster_id: String,
-    place: DiskLocation,
+    location: DiskLocation,
     link: PathBuf,
 }
 
@@ -54,7 +54,7 @@ impl LocationNotes {
 
         // Kafka rejects unknown subdirectories in a log directory, and tests must not leave note
         // files in the user's home directory.
-        let is_fit = |folder: &PathBuf| {
+        let is_suitable = |folder: &PathBuf| {
             !dirs.iter().any(|dir| folder.starts_with(dir))
                 && (is_temporary(folder) || !dirs.iter().all(is_temporary))
         };
@@ -62,7 +62,7 @@ impl LocationNotes {
             .into_iter()
             .flatten()
             .map(|folder| resolve(&folder))
-            .find(is_fit)
+            .find(is_suitable)
             .map(LocationNotes)
     }
 
@@ -73,13 +73,9 @@ impl LocationNotes {
             .unwrap_or_else(|_| dir.to_owned())
             .components()
             .collect();
-        (
-            self.0.join(format!(
-                "{:08x}",
-                crc32c::crc32c(dir.as_os_str().as_bytes())
-            )),
-            dir.to_string_lossy().escape_debug().to_string(),
-        )
+        let hash = crc32c::crc32c(dir.as_os_str().as_bytes());
+        let first_line = dir.to_string_lossy().escape_debug().to_string();
+        (self.0.join(format!("{hash:08x}")), first_line)
     }
 
     pub(super) fn read(&self, dir: &Path) -> Option<LocationNote> {
@@ -88,13 +84,13 @@ impl LocationNotes {
         let [noted, cluster_id, file_system, inside] = text.lines().collect::<Vec<_>>()[..] else {
             return None;
         };
-        let place = DiskLocation {
+        let location = DiskLocation {
             file_system: file_system.to_owned(),
             inside: inside.to_owned(),
         };
         (noted == name).then(|| LocationNote {
             cluster_id: cluster_id.to_owned(),
-            place,
+            location,
             link: file.with_extension(LINK_EXTENSION),
         })
     }
@@ -112,7 +108,7 @@ impl LocationNotes {
         let DiskLocation {
             file_system,
             inside,
-        } = mounts.place(dir).unwrap_or_default();
+        } = mounts.location(dir).unwrap_or_default();
         let text = format!("{name}\n{cluster_id}\n{file_system}\n{inside}\n");
         let mut has_changed = !std::fs::read(&file).is_ok_and(|found| found == text.as_bytes());
 
@@ -137,11 +133,11 @@ impl LocationNotes {
             .unwrap_or_default()
             .into_iter()
             .filter(|path| path.extension().is_some_and(|end| end == LINK_EXTENSION));
-        for link in
-            links.filter(|link| is_last_link(link) == Some(true) || is_same_file(link, meta))
-        {
-            let _ = std::fs::remove_file(link.with_extension(""))
-                .and_then(|()| std::fs::remove_file(&link));
+        for link in links {
+            if is_last_link(&link) == Some(true) || is_same_file(&link, meta) {
+                let _ = std::fs::remove_file(link.with_extension(""))
+                    .and_then(|()| std::fs::remove_file(&link));
+            }
         }
     }
 }
@@ -156,14 +152,15 @@ impl LocationNote {
             );
             return (!is_deleted).then_some(found);
         }
-        let then = &self.place;
-        let now = mounts.place(dir)?;
-        (*then != DiskLocation::default() && *then != now).then(|| {
-            let was = &then.file_system;
-            let is = &now.file_system;
+
+        let recorded = &self.location;
+        let current = mounts.location(dir)?;
+        (*recorded != DiskLocation::default() && *recorded != current).then(|| {
+            let was = &recorded.file_system;
+            let is = &current.file_system;
             format!(
                 "its data lay on another file system ({} on {was}, and now {} on {is})",
-                then.inside, now.inside
+                recorded.inside, current.inside
             )
         })
     }
@@ -223,7 +220,7 @@ mod tests {
             let variable = |name: &str| {
                 variables
                     .iter()
-                    .find(|(it, _)| *it == name)
+                    .find(|(key, _)| *key == name)
                     .map(|(_, value)| PathBuf::from(value))
             };
             LocationNotes::choose(&[dir.into()], variable).map(|notes| notes.0)

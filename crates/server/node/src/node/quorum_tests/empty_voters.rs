@@ -243,7 +243,9 @@ async fn assert_histories_stay_apart(
         assert!(cluster.log_and_snapshots(survivor) == before);
     }
     cluster.write_users("new", new + 1).await;
-    assert!(cluster.running().all(|(index, node)| !node.controller.has_failed() && cluster.epoch(index) < HIGH_EPOCH));
+    for (index, node) in cluster.running() {
+        assert!(!node.controller.has_failed() && cluster.epoch(index) < HIGH_EPOCH);
+    }
 
     // Follow the error's advice.
     cluster.lose_two_disks().await;

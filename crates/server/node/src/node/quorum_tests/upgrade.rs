@@ -119,7 +119,7 @@ async fn an_uncommitted_upgrade_of_a_dead_leader_is_discarded() {
         std::fs::read_dir(cluster.path(leader).join("__cluster_metadata-0")).expect("listed");
     let segments = files
         .map(|file| file.expect("a file").path())
-        .filter(|path| path.extension().is_some_and(|it| it == "log"));
+        .filter(|path| path.extension().is_some_and(|extension| extension == "log"));
     let segment = segments.max().expect("a segment");
     let content = bytes::Bytes::from(std::fs::read(&segment).expect("read"));
     let last = read_batches(&content)

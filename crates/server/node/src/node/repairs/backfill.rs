@@ -43,17 +43,19 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     // `broker.image()` is updated after the replicas. It could still show the topic as tiered, and
     // the drain would then end before anything is copied.
     let image = broker.replicas.host().image();
-    match broker.replicas.drain(name) {
-        _ if is_tiered(&image, &name.topic) => Ok(()),
-        drain if !partition.is_leader() => {
-            backfill_follower(broker, partition, &log, drain.is_some())
+    let drain = broker.replicas.drain(name);
+    if is_tiered(&image, &name.topic) {
+        return Ok(());
+    }
+    if !partition.is_leader() {
+        return backfill_follower(broker, partition, &log, drain.is_some());
+    }
+
+    match drain {
+        Some(drain) if log.relies_on_store() => {
+            let has_led = drain.led_in_epoch == Some(partition.leader_epoch());
+            backfill_leader(broker, partition, &log, has_led)
         }
-        Some(drain) if log.relies_on_store() => backfill_leader(
-            broker,
-            partition,
-            &log,
-            drain.led_in_epoch == Some(partition.leader_epoch()),
-        ),
         _ => Ok(()),
     }
 }
@@ -74,18 +76,26 @@ fn backfill_leader(
     let mut start = tiering
         .local_retention_start(partition, log)
         .map_err(with_advice)?;
-    let peer = match peer_with_oldest_records(Peer::all(broker, partition), own_start) {
-        found if has_led || start <= log.log_start_offset() => found.unwrap_or_default(),
+
+    let oldest = peer_with_oldest_records(Peer::all(broker, partition), own_start);
+    let peer = if has_led || start <= log.log_start_offset() {
+        oldest.unwrap_or_default()
+    } else {
         // An earlier leader may have kept more than local retention does now.
-        found => found?
-            .inspect(|(_, its_start)| start = start.min(*its_start).max(log.log_start_offset())),
+        let peer = oldest?;
+        if let Some((_, peer_start)) = peer {
+            start = start.min(peer_start).max(log.log_start_offset());
+        }
+        peer
     };
     if start >= own_start {
         return Ok(());
     }
 
     // Prefer another disk, which costs no requests and works without the store.
-    if let Some((peer, _)) = peer.filter(|(_, its_start)| *its_start <= start) {
+    if let Some((peer, peer_start)) = peer
+        && peer_start <= start
+    {
         match copy_from(broker, partition, log, &peer, start, true) {
             Err(RepairError::NoSource(_)) => {}
             copied => return copied.map(|()| log_completion(partition)),
@@ -105,13 +115,8 @@ fn backfill_leader(
 
     let (total, free) = fs::space(&log.dir())?;
     let reserved = (total / 20).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES);
-    let needed = spans
-        .iter()
-        .map(|span| span.segment.size_bytes)
-        .sum::<u64>()
-        + log.size_bytes()
-        + reserved;
-
+    let download_bytes: u64 = spans.iter().map(|span| span.segment.size_bytes).sum();
+    let needed = download_bytes + log.size_bytes() + reserved;
     if needed > free {
         return Err(with_advice(format!(
             "their download needs {needed} bytes of disk space, but only {free} are free"
@@ -129,6 +134,8 @@ fn backfill_leader(
         .map_err(|error| with_advice(error.to_string()))
 }
 
+/// Copies the older records that the leader has. `drains` means that the partition is still
+/// draining after tiering was disabled.
 fn backfill_follower(
     broker: &Broker,
     partition: &Arc<Partition>,
@@ -139,7 +146,7 @@ fn backfill_follower(
     let followed = partition.leader_to_follow();
     let source = Peer::all(broker, partition)
         .into_iter()
-        .find(|it| followed.is_some_and(|(id, _)| id == it.id));
+        .find(|peer| followed.is_some_and(|(id, _)| id == peer.id));
     let source = source.ok_or_else(|| repair_error("the partition has no leader"))?;
     let local_start = || match source.offsets().map_err(RepairError::NoSource)? {
         offsets if offsets.relies_on_store => Err(repair_error("its leader is still tiered")),
@@ -167,12 +174,13 @@ fn backfill_follower(
     if !drains {
         // The records may have been deleted: the local log ignored any DeleteRecords below its own
         // start.
-        let has_none = source.read(own_start - 1).is_err() && source.is_out_of_range();
-        log.maybe_increment_log_start_offset(if has_none {
+        let is_deleted = source.read(own_start - 1).is_err() && source.is_out_of_range();
+        let new_start = if is_deleted {
             own_start
         } else {
             source.log_start_offset.get()
-        })?;
+        };
+        log.maybe_increment_log_start_offset(new_start)?;
     }
 
     log_completion(partition);
@@ -214,9 +222,12 @@ fn copy_from(
         return Err(repair_error("this replica is no longer a follower"));
     }
 
-    partition.replace_log(|| match is_outdated() {
-        true => Err(repair_error("the topic has changed")),
-        false => caught_up.and_then(|()| rebuild.finish().map(Some)),
+    partition.replace_log(|| {
+        if is_outdated() {
+            return Err(repair_error("the topic has changed"));
+        }
+        caught_up?;
+        rebuild.finish().map(Some)
     })?;
     broker.replicas.register_group_commit(partition);
     Ok(())
@@ -269,9 +280,10 @@ fn has_expired(log: &Log, batches: &[u8], now_ms: i64) -> bool {
         .map_while(Result::ok)
         .next()
         .map_or(-1, |batch| batch.header().max_timestamp);
-    let is_old =
-        timestamp >= 0 && (0..now_ms.saturating_sub(timestamp)).contains(&config.retention_ms);
-    config.cleanup_policy.delete
-        && (is_old
-            || u64::try_from(config.retention_bytes).is_ok_and(|limit| log.size_bytes() >= limit))
+    let age_ms = now_ms.saturating_sub(timestamp);
+    // A negative limit means that there is none.
+    let is_old = timestamp >= 0 && config.retention_ms >= 0 && age_ms > config.retention_ms;
+    let is_full =
+        || u64::try_from(config.retention_bytes).is_ok_and(|limit| log.size_bytes() >= limit);
+    config.cleanup_policy.delete && (is_old || is_full())
 }

@@ -42,19 +42,20 @@ pub(in crate::node) async fn run(broker: Arc<Broker>) {
             let broker = Arc::clone(&broker);
             let unfinished = spawn_blocking(move || {
                 checks.retain_mut(|check| {
-                    Instant::now() < check.not_before || !check.advance(&broker)
+                    let is_done = Instant::now() >= check.not_before && check.advance(&broker);
+                    !is_done
                 });
                 checks
             });
             checks = unfinished.await.unwrap_or_default();
         }
 
-        tokio::time::sleep(if checks.is_empty() {
+        let pause = if checks.is_empty() {
             IDLE_INTERVAL
         } else {
             CHECK_INTERVAL
-        })
-        .await;
+        };
+        tokio::time::sleep(pause).await;
     }
 }
 
@@ -78,9 +79,10 @@ pub(super) fn abandon_repair(broker: &Broker, name: &TopicPartition, has_no_sour
     };
 
     // Otherwise the repair is tried again, and its failure stays reported.
-    let gives_up = match partition.is_leader() {
-        true => has_no_source && log.damage().iter().all(Damage::is_hole),
-        false => !log.lacks_space_to_refetch(),
+    let gives_up = if partition.is_leader() {
+        has_no_source && log.damage().iter().all(Damage::is_hole)
+    } else {
+        !log.lacks_space_to_refetch()
     };
     if gives_up {
         partition.end_hole_repair();
@@ -114,9 +116,8 @@ impl GapCheck {
         }
 
         let mut peers = Peer::all(broker, &partition);
-        if let Some((leader, _)) = partition
-            .leader_to_follow()
-            .filter(|_| partition.awaits_hole_repair())
+        if let Some((leader, _)) = partition.leader_to_follow()
+            && partition.awaits_hole_repair()
         {
             let is_compared = log.is_tiered()
                 || peers

@@ -48,14 +48,14 @@ pub(in crate::node) async fn run(broker: Arc<Broker>) {
 
 /// Makes one attempt. After a failure the follower fetches again, and so asks for the next.
 async fn attempt_copy(broker: Arc<Broker>, partition: Arc<Partition>, permits: Arc<Semaphore>) {
-    let turn = run_unless_stalled(is_any_stalled, permits.acquire()).await;
+    let permit = run_unless_stalled(is_any_stalled, permits.acquire()).await;
     let copying = {
         let broker = Arc::clone(&broker);
         let partition = Arc::clone(&partition);
         spawn_blocking(move || copy(&broker, &partition).map_err(|error| error.to_string()))
     };
     let outcome = copying.await.unwrap_or_else(|panic| Err(panic.to_string()));
-    drop(turn);
+    drop(permit);
 
     match outcome {
         Ok(true) => return,

@@ -28,9 +28,12 @@ impl std::fmt::Display for RemoteSource<'_> {
 impl Source for RemoteSource<'_> {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
         let local_start = self.log.local_log_start_offset();
-        let spans = &self.spans[self
+        let first = self
             .spans
-            .partition_point(|span| span.end_offset < offset || offset >= local_start)..];
+            .partition_point(|span| span.end_offset < offset || offset >= local_start);
+        let spans = &self.spans[first..];
+
+        // Small segments would each cost a round trip.
         if spans
             .first()
             .is_some_and(|span| span.segment.size_bytes < READ_BYTES as u64)
@@ -50,9 +53,9 @@ impl Source for RemoteSource<'_> {
             );
 
             let read = unless_stopping(self.broker, read).ok_or("is not read during a shutdown")?;
+            let read = read.map_err(|error| format!("fails: {error}"))?;
             if let Some(batches) = read
-                .map_err(|error| format!("fails: {error}"))?
-                .filter(|it| !it.records.is_empty())
+                && !batches.records.is_empty()
             {
                 return Ok(batches.records);
             }

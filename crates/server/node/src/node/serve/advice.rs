@@ -18,7 +18,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::node::server::StartError;
 
-pub(crate) fn config_error_hint(
+pub(super) fn config_error_hint(
     error: &ConfigError,
     properties: &BTreeMap<String, String>,
 ) -> Option<String> {
@@ -102,7 +102,8 @@ pub(super) fn with_advice(error: StartError) -> anyhow::Error {
             return anyhow::anyhow!(
                 "no active controller could be reached within \
                  initial.broker.registration.timeout.ms; start most of the controllers, or all if \
-                 one has an empty disk, and check that their directories have the same cluster.id in {META_PROPERTIES}"
+                 one has an empty disk, and check that their directories have the same cluster.id \
+                 in {META_PROPERTIES}"
             );
         }
         StartError::Quorum(QuorumError::RegistrationRefused {

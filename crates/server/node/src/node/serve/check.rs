@@ -100,16 +100,7 @@ impl Check {
         let clock: Arc<dyn Clock> = SystemClock::shared();
         let formats_itself = self_format::is_due(&config);
         let is_valid = self
-            .step(SETTINGS, || {
-                let checked = if formats_itself {
-                    Ok(())
-                } else {
-                    check_config(&config)
-                };
-                checked
-                    .and_then(|()| tiering_config(&config).map(drop))
-                    .map_err(advice::with_advice)
-            })
+            .step(SETTINGS, || check_settings(&config, formats_itself))
             .is_some();
 
         let is_running = config
@@ -128,10 +119,9 @@ impl Check {
         let mut startable = config.clone();
         if is_running {
             // The running node holds its ports, so test binding the hosts on free ports.
-            startable
-                .listeners
-                .iter_mut()
-                .for_each(|endpoint| endpoint.port = 0);
+            for endpoint in &mut startable.listeners {
+                endpoint.port = 0;
+            }
         }
 
         let runtime = || {
@@ -144,7 +134,7 @@ impl Check {
             return;
         };
 
-        let _inside = runtime.enter();
+        let _entered = runtime.enter();
         let configs = Arc::new(DynamicConfig::new(Arc::new(startable)));
         let Some(parts) = self.step(LISTENERS, || {
             Ok(NodeParts::new(Arc::clone(&configs), Arc::clone(&clock)))
@@ -161,14 +151,8 @@ impl Check {
         };
 
         self.step(LISTENERS, || {
-            runtime
-                .block_on(check_listeners(
-                    &config,
-                    &parts,
-                    stored.as_ref(),
-                    is_running,
-                ))
-                .map_err(advice::with_advice)
+            let checking = check_listeners(&config, &parts, stored.as_ref(), is_running);
+            runtime.block_on(checking).map_err(advice::with_advice)
         });
 
         if let Some(stored) = &stored {
@@ -194,12 +178,13 @@ impl Check {
             if file.properties.contains_key(SERVICES) {
                 let prefixes = ["schema-registry.", "connect.", "sql.", "ui."];
                 file.properties
-                    .retain(|key, _| !prefixes.iter().any(|it| key.starts_with(it)));
+                    .retain(|key, _| !prefixes.iter().any(|prefix| key.starts_with(prefix)));
             }
 
             Ok((options, file))
         })?;
 
+        // Drop each rejected setting and parse again, to report all of them in one run.
         loop {
             if let Some(config) = self.step(SETTINGS, || parse_config(&file.properties)) {
                 self.step(SETTINGS, || check_properties(&options, &file, &config));
@@ -220,9 +205,13 @@ impl Check {
         for warning in capture_warnings(&mut || result = Some(work())) {
             self.add(area, false, warning);
         }
-        result?
-            .map_err(|error| self.add(area, true, one_line(&error)))
-            .ok()
+        match result? {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.add(area, true, one_line(&error));
+                None
+            }
+        }
     }
 
     fn add(&mut self, area: CheckCategory, is_problem: bool, text: String) {
@@ -245,6 +234,15 @@ impl Check {
     }
 }
 
+fn check_settings(config: &BrokerConfig, formats_itself: bool) -> anyhow::Result<()> {
+    // Startup runs this check after it has formatted the directories.
+    if !formats_itself {
+        check_config(config).map_err(advice::with_advice)?;
+    }
+    tiering_config(config).map_err(advice::with_advice)?;
+    Ok(())
+}
+
 /// Returns the config that the error `message` rejects, if checking can continue without it.
 fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let (name, _) = message.split_once('=')?;
@@ -254,22 +252,23 @@ fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Opti
 
 /// Fails if the broker would start with its replicas of tiered topics offline.
 fn check_tiered_topics(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
-    match image
+    let tiered = image
         .topics
         .iter()
-        .find(|topic| is_tiered(image, &topic.name))
+        .find(|topic| is_tiered(image, &topic.name));
+    if let Some(topic) = tiered
+        && config.is_broker()
+        && !config.is_remote_storage_enabled()
     {
-        Some(topic) if config.is_broker() && !config.is_remote_storage_enabled() => {
-            let refusal = Refusal::TieredTopic {
-                topic: topic.name.clone(),
-            };
-            bail!(
-                "{refusal}, so its replicas would be offline; set \
-                 remote.log.storage.system.enable=true and the cluster's store"
-            )
-        }
-        _ => Ok(()),
+        let refusal = Refusal::TieredTopic {
+            topic: topic.name.clone(),
+        };
+        bail!(
+            "{refusal}, so its replicas would be offline; set \
+             remote.log.storage.system.enable=true and the cluster's store"
+        );
     }
+    Ok(())
 }
 
 fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::Result<()> {
@@ -325,10 +324,15 @@ fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow
             .topics
             .iter()
             .flat_map(|topic| topic.partitions.values());
-        let is_there = |assigned: Uuid| assigned == *id || assigned == image::directory::UNASSIGNED;
+        let may_be_there =
+            |assigned: Uuid| assigned == *id || assigned == image::directory::UNASSIGNED;
 
         if !present.contains(&Some(*id))
-            && partitions.any(|partition| partition.directory(config.node_id).is_some_and(is_there))
+            && partitions.any(|partition| {
+                partition
+                    .directory(config.node_id)
+                    .is_some_and(may_be_there)
+            })
         {
             bail!(
                 "log.dirs lacks the node's directory with directory.id={id}, so a start would \
@@ -419,24 +423,24 @@ async fn check_listeners(
 
     let is_alone = stored.map_or_else(
         || config.is_controller() && bootstrap_check::other_controllers(config).is_none(),
-        |it| it.is_alone,
+        |stored| stored.is_alone,
     );
-    let (_reserved, ports) = open_listeners(
-        parts,
-        is_alone,
-        stored.map(|it| it.users.clone()).unwrap_or_default(),
-    )
-    .await?;
+    let users = stored
+        .map(|stored| stored.users.clone())
+        .unwrap_or_default();
+    let (_reserved, ports) = open_listeners(parts, is_alone, users).await?;
     let Some(stored) = stored else { return Ok(()) };
     parts.authentication().advise(config, &stored.image);
 
     let current = parts.dynamic_config().current();
-    for endpoint in current.listeners.iter().filter(|endpoint| {
-        config
+    for endpoint in &current.listeners {
+        if config
             .listeners
             .iter()
-            .all(|it| it.listener != endpoint.listener)
-    }) {
+            .any(|in_file| in_file.listener == endpoint.listener)
+        {
+            continue;
+        }
         if let Err(error) = parts
             .authentication()
             .secure_listener(endpoint, &current)
@@ -456,11 +460,8 @@ async fn check_listeners(
             .iter()
             .all(|endpoint| endpoint.port != 0)
     {
-        warn_of_lost_addresses(
-            config.node_id,
-            &stored.image,
-            &endpoints::advertised(&current, &ports).await.brokers,
-        );
+        let advertised = endpoints::advertised(&current, &ports).await;
+        warn_of_lost_addresses(config.node_id, &stored.image, &advertised.brokers);
     }
 
     Ok(())
@@ -469,12 +470,10 @@ async fn check_listeners(
 /// Warns about registered addresses that would no longer be advertised. This usually means a wrong
 /// properties file or a forgotten `--override`.
 fn warn_of_lost_addresses(node_id: i32, image: &MetadataImage, advertised: &[image::Endpoint]) {
-    for known in image
-        .cluster
-        .broker(node_id)
-        .into_iter()
-        .flat_map(|broker| &broker.listeners)
-    {
+    let Some(broker) = image.cluster.broker(node_id) else {
+        return;
+    };
+    for known in &broker.listeners {
         if !advertised.contains(known) {
             let name = &known.name;
             let address = host_and_port(&known.host, known.port);

@@ -227,28 +227,25 @@ impl Options {
         known: &[ColocatedService],
     ) -> Result<Options, EarlyExit> {
         let words = std::iter::once(OsString::from("ottla serve")).chain(args);
-        match services::add_option(command(), known)
-            .bin_name("ottla serve")
-            .try_get_matches_from(words)
-        {
-            Ok(matches) => {
-                let mut options = Options::from_matches(&matches);
-                let with: Vec<String> = matches
-                    .try_get_many::<String>("with")
-                    .ok()
-                    .flatten()
-                    .into_iter()
-                    .flatten()
-                    .cloned()
-                    .collect();
-                let listen = options.listen.as_deref().unwrap_or(DEFAULT_LISTEN);
-                options.services = services::choose(known, &with, listen, &mut options.overrides)
-                    .map_err(EarlyExit::Mistake)?;
-                Ok(options)
+        let command = services::add_option(command(), known).bin_name("ottla serve");
+        let matches = command.try_get_matches_from(words).map_err(|error| {
+            if error.use_stderr() {
+                EarlyExit::Mistake(format_usage_error(&error))
+            } else {
+                EarlyExit::Help(error)
             }
-            Err(error) if error.use_stderr() => Err(EarlyExit::Mistake(format_usage_error(&error))),
-            Err(error) => Err(EarlyExit::Help(error)),
-        }
+        })?;
+        let mut options = Options::from_matches(&matches);
+
+        // The option is not defined if there are no known services.
+        let with: Vec<String> = match matches.try_get_many("with") {
+            Ok(Some(words)) => words.cloned().collect(),
+            Ok(None) | Err(_) => Vec::new(),
+        };
+        let listen = options.listen.as_deref().unwrap_or(DEFAULT_LISTEN);
+        options.services = services::choose(known, &with, listen, &mut options.overrides)
+            .map_err(EarlyExit::Mistake)?;
+        Ok(options)
     }
 
     fn from_matches(matches: &ArgMatches) -> Options {
@@ -379,92 +376,98 @@ impl Options {
             Some(path) => read_properties(path)?,
             None => PropertiesFile::default(),
         };
-        let all = &mut file.properties;
+        let properties = &mut file.properties;
 
         if self.config.is_none() {
             // Kafka delays a group's first rebalance by 3 s so that more consumers can join. A new
             // user's only consumer would miss the records produced during that delay.
-            all.insert(
+            properties.insert(
                 "group.initial.rebalance.delay.ms".to_owned(),
                 "0".to_owned(),
             );
         }
 
-        let says_where = ["log.dirs", "log.dir"]
-            .iter()
-            .any(|key| all.contains_key(*key) || self.overrides.iter().any(|it| it.0 == *key));
         if let Some(dir) = ephemeral_dir.or(self.data.as_deref()) {
-            all.retain(|key, _| {
+            properties.retain(|key, _| {
                 !matches!(key.as_str(), "log.dir" | "log.dirs" | "metadata.log.dir")
             });
-            all.insert("log.dirs".to_owned(), dir.display().to_string());
-        } else if !says_where {
-            all.insert(
+            properties.insert("log.dirs".to_owned(), dir.display().to_string());
+        } else if !self.is_set(properties, "log.dirs") && !self.is_set(properties, "log.dir") {
+            properties.insert(
                 "log.dirs".to_owned(),
                 default_data_dir()?.display().to_string(),
             );
         }
 
         match &self.listen {
-            Some(listen) => {
-                // The file's advertised addresses belong to the replaced listeners.
-                all.remove("advertised.listeners");
-
-                let listeners =
-                    replace_client_listeners(all, self.listener_name(), &listen_address(listen)?);
-                let drops_some = all
-                    .get("listeners")
-                    .is_some_and(|old| old.split(',').count() > listeners.split(',').count());
-                if drops_some
-                    && all
-                        .keys()
-                        .any(|key| key.contains("ssl.") || key.contains("sasl."))
-                {
-                    file.warnings.push(format!(
-                        "--listen leaves only {listeners}, which may be less secured than the \
-                         file's other listeners; --override listeners=… keeps them"
-                    ));
-                }
-                all.insert("listeners".to_owned(), listeners);
-            }
-            None => {
-                let is_set = |key: &str| {
-                    all.contains_key(key) || self.overrides.iter().any(|(name, _)| name == key)
-                };
-                let address = if is_set("listeners") {
-                    DEFAULT_LISTEN.to_owned()
-                } else {
-                    self.default_address(all)
-                };
-
-                if is_set("process.roles") && !is_set("listeners") && address == DEFAULT_LISTEN {
-                    file.warnings.push(format!(
-                        "listeners is not set, so the node listens on {DEFAULT_LISTEN}, where \
-                         Apache Kafka listens on all addresses; set listeners=PLAINTEXT://:9092 \
-                         for that"
-                    ));
-                }
-                all.entry("listeners".to_owned())
-                    .or_insert_with(|| format!("{}://{address}", self.listener_name()));
-            }
+            Some(listen) => self.apply_listen(listen, &mut file)?,
+            None => self.add_default_listener(&mut file),
         }
-
         if let Some(url) = &self.remote {
-            remote::add_properties(url, all);
+            remote::add_properties(url, &mut file.properties);
         }
 
-        all.extend(self.overrides.iter().cloned());
-        let secrets = self
-            .overrides
-            .iter()
-            .filter(|(key, value)| is_secret(key) && !value.contains("${"));
-        file.warnings.extend(secrets.map(|(key, _)| {
-            format!(
-                "ps shows the value of --override {key} to all users of this machine; put it into \
-                 a file, or use ${{file:…}} or ${{env:…}}"
-            )
-        }));
+        file.properties.extend(self.overrides.iter().cloned());
+        for (key, value) in &self.overrides {
+            if is_secret(key) && !value.contains("${") {
+                file.warnings.push(format!(
+                    "ps shows the value of --override {key} to all users of this machine; put it \
+                     into a file, or use ${{file:…}} or ${{env:…}}"
+                ));
+            }
+        }
         Ok(file)
+    }
+
+    /// Returns whether the file or `--override` sets `key`.
+    fn is_set(&self, file: &BTreeMap<String, String>, key: &str) -> bool {
+        file.contains_key(key) || self.overrides.iter().any(|(name, _)| name == key)
+    }
+
+    /// Replaces the file's client listeners with the address of `--listen`.
+    fn apply_listen(&self, listen: &str, file: &mut PropertiesFile) -> anyhow::Result<()> {
+        let properties = &mut file.properties;
+        // The file's advertised addresses belong to the replaced listeners.
+        properties.remove("advertised.listeners");
+
+        let listeners =
+            replace_client_listeners(properties, self.listener_name(), &listen_address(listen)?);
+        let drops_some = properties
+            .get("listeners")
+            .is_some_and(|old| old.split(',').count() > listeners.split(',').count());
+        let has_security = properties
+            .keys()
+            .any(|key| key.contains("ssl.") || key.contains("sasl."));
+        if drops_some && has_security {
+            file.warnings.push(format!(
+                "--listen leaves only {listeners}, which may be less secured than the file's other \
+                 listeners; --override listeners=… keeps them"
+            ));
+        }
+
+        properties.insert("listeners".to_owned(), listeners);
+        Ok(())
+    }
+
+    /// Sets `listeners`, unless the file has it.
+    fn add_default_listener(&self, file: &mut PropertiesFile) {
+        let properties = &mut file.properties;
+        let has_listeners = self.is_set(properties, "listeners");
+        let address = if has_listeners {
+            DEFAULT_LISTEN.to_owned()
+        } else {
+            self.default_address(properties)
+        };
+
+        if self.is_set(properties, "process.roles") && !has_listeners && address == DEFAULT_LISTEN {
+            file.warnings.push(format!(
+                "listeners is not set, so the node listens on {DEFAULT_LISTEN}, where Apache Kafka \
+                 listens on all addresses; set listeners=PLAINTEXT://:9092 for that"
+            ));
+        }
+        properties
+            .entry("listeners".to_owned())
+            .or_insert_with(|| format!("{}://{address}", self.listener_name()));
     }
 
     /// Returns the listen address to use if `listeners` is unset, based on `advertised.listeners`.
@@ -477,6 +480,7 @@ impl Options {
             .rfind(|(name, _)| name == KEY)
             .map(|(_, value)| value)
             .or(file.get(KEY));
+
         let mut advertised = given
             .into_iter()
             .flat_map(|list| list.split(','))
@@ -543,6 +547,7 @@ fn replace_client_listeners(
     let (kept, replaced): (Vec<String>, Vec<String>) = list("listeners")
         .into_iter()
         .partition(|listener| controllers.contains(&name(listener)));
+
     let inter_broker = properties
         .get("inter.broker.listener.name")
         .map(|name| name.trim().to_owned());
@@ -574,10 +579,9 @@ fn read_properties(path: &Path) -> anyhow::Result<PropertiesFile> {
     let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut file =
         properties::read(&bytes).with_context(|| format!("{} is malformed", path.display()))?;
-    file.warnings
-        .extend(topic_policy::warnings_for_file(&String::from_utf8_lossy(
-            &bytes,
-        )));
+
+    let text = String::from_utf8_lossy(&bytes);
+    file.warnings.extend(topic_policy::warnings_for_file(&text));
     for warning in &mut file.warnings {
         *warning = format!("{}: {warning}", path.display());
     }
@@ -657,8 +661,9 @@ mod tests {
     #[test]
     fn overrides_beat_options_which_beat_the_file() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(file.path(), "listeners=PLAINTEXT://a:1\nadvertised.listeners=PLAINTEXT://b:2\nlog.dirs=/x\nnum.partitions=5\n")
-            .expect("written");
+        let text = "listeners=PLAINTEXT://a:1\nadvertised.listeners=PLAINTEXT://b:2\n\
+                    log.dirs=/x\nnum.partitions=5\n";
+        std::fs::write(file.path(), text).expect("written");
 
         let path = file.path().display().to_string();
         for words in [&["--config", &path][..], &[&path]] {
@@ -710,9 +715,12 @@ mod tests {
     #[test]
     fn the_listen_option_keeps_the_controller_listeners() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let text = "process.roles=broker,controller\nnode.id=1\nlisteners=INSIDE://a:1, CONTROLLER://a:2,OUTSIDE://b:3\n\
-                    controller.listener.names=CONTROLLER\ninter.broker.listener.name=INSIDE\ncontroller.quorum.voters=1@a:2\n\
-                    listener.security.protocol.map=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\n";
+        let text = "process.roles=broker,controller\nnode.id=1\n\
+                    listeners=INSIDE://a:1, CONTROLLER://a:2,OUTSIDE://b:3\n\
+                    controller.listener.names=CONTROLLER\ninter.broker.listener.name=INSIDE\n\
+                    controller.quorum.voters=1@a:2\n\
+                    listener.security.protocol.map=\
+                    INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\n";
         std::fs::write(file.path(), text).expect("written");
         let all = properties(&[
             "--config",

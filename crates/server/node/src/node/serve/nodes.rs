@@ -70,11 +70,11 @@ enum Event {
 /// Runs a cluster of `count` nodes until a shutdown signal arrives or all nodes have exited.
 pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> anyhow::Result<()> {
     let dir = options.cluster_dir(temporary)?;
-    let found = existing_nodes(&dir)?;
-    if found != 0 && found != count {
+    let existing = existing_nodes(&dir)?;
+    if existing != 0 && existing != count {
         bail!(
-            "{} holds a cluster of {found} nodes: start it with --nodes {found}, or a new one with \
-             --data DIR",
+            "{} holds a cluster of {existing} nodes: start it with --nodes {existing}, or a new \
+             one with --data DIR",
             dir.display()
         );
     }
@@ -121,10 +121,10 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         })
         .collect();
 
-    nodes.iter().try_for_each(|node| {
-        stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file())
-    })?;
-    let tiering = prepare_remote(options, &dir, &data, found == 0)?;
+    for node in &nodes {
+        stays_secure::check_cluster_node(options, &dir, &node.data(), &node.properties_file())?;
+    }
+    let tiering = prepare_remote(options, &dir, &data, existing == 0)?;
     let secured = options
         .secure
         .then(|| SecureSetup::cluster(options, &dir, &host, &data))
@@ -134,12 +134,9 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
         .map(|secured| node_security(options, &secured.directory));
     format(&nodes, options.ephemeral)?;
 
+    let certificates = secured.as_ref().map(SecureSetup::path);
     for node in &nodes {
-        stays_secure::update_marker(
-            options,
-            &node.data(),
-            secured.as_ref().map(SecureSetup::path).as_deref(),
-        )?;
+        stays_secure::update_marker(options, &node.data(), certificates.as_deref())?;
         let lines = node_properties(node, &nodes, options.listener_name(), &host)
             .into_iter()
             .map(|(key, value)| (key.to_owned(), value))
@@ -176,19 +173,20 @@ fn prepare_remote(
     };
     if start.check()? {
         // The settings of the store may refer to secrets in files or variables.
-        let mut of_store = properties.clone();
-        of_store
+        let mut store_settings = properties.clone();
+        store_settings
             .retain(|key, _| key.starts_with("rsm.config.") || key.starts_with("config.providers"));
-        let resolved = super::parse_config(&of_store)?;
-        remote::RemoteStartup {
+        let resolved = super::parse_config(&store_settings)?;
+        let resolved_start = remote::RemoteStartup {
             properties: resolved.originals(),
             ..start
-        }
-        .check_store_access(data, is_new)
-        .context("--remote")?;
+        };
+        resolved_start
+            .check_store_access(data, is_new)
+            .context("--remote")?;
     }
 
-    start.note()?;
+    start.update_marker()?;
     Ok(added)
 }
 
@@ -200,61 +198,73 @@ async fn supervise(
     secured: Option<&SecureSetup>,
 ) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(options.until_stdin_ends)?;
-    let (events, mut happened) = mpsc::unbounded_channel();
+    let (event_sender, mut events) = mpsc::unbounded_channel();
     let mut running = BTreeMap::new();
     for node in nodes {
-        running.insert(node.id, start(options, node, &events)?);
+        running.insert(node.id, start(options, node, &event_sender)?);
     }
 
     let mut addresses = BTreeMap::new();
     let mut services = RunningServices::default();
     let mut is_admin_password_changed = false;
     let result = loop {
-        tokio::select! {
-            event = happened.recv() => match event {
-                Some(Event::AdminPasswordChanged) => is_admin_password_changed = true,
-                Some(Event::Ready { id, line }) => {
-                    addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
-                    if addresses.len() == nodes.len() {
-                        let all = addresses.values().map(String::as_str).collect::<Vec<_>>().join(",");
-                        let starting = start_services(&mut services, options, &nodes[0], &all, secured);
-                        tokio::select! {
-                            biased;
-                            started = starting => if started.is_err() { break started },
-                            () = stop.received() => break Ok(()),
-                        }
-                        if let Err(error) = share_registry(options, nodes) {
-                            break Err(error);
-                        }
-                        let _ = writeln!(std::io::stdout(), "ottla ready on {all} ({} nodes, data in {})", nodes.len(), dir.display());
-                        if let Some(secured) = secured {
-                            secured.print_how_to_connect(&all, is_admin_password_changed);
-                        }
-                        services.print_ready();
-                    }
-                }
-                Some(Event::Ended { id, status }) => {
-                    running.remove(&id);
-                    // Without this node, the cluster would never be reported as ready.
-                    if !addresses.contains_key(&id) {
-                        break Err(anyhow::anyhow!("node {id} failed to start ({status})"));
-                    }
-                    let node = &nodes[usize::from(id) - 1];
-                    let file = shell_word(&node.properties_file().to_string_lossy());
-                    let again = format!("start it again with: ottla serve --config {file}");
-                    let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
-                    if running.is_empty() {
-                        bail!("all nodes have ended");
-                    }
-                }
-                None => bail!("all nodes have ended"),
-            },
+        let event = tokio::select! {
+            event = events.recv() => event.context("all nodes have ended")?,
             () = stop.received() => break Ok(()),
+        };
+
+        match event {
+            Event::AdminPasswordChanged => is_admin_password_changed = true,
+            Event::Ready { id, line } => {
+                // The line begins with `ottla ready on HOST:PORT`.
+                addresses.insert(id, line.split(' ').nth(3).unwrap_or_default().to_owned());
+                if addresses.len() != nodes.len() {
+                    continue;
+                }
+
+                let servers: Vec<&str> = addresses.values().map(String::as_str).collect();
+                let servers = servers.join(",");
+                let starting = start_services(&mut services, options, &nodes[0], &servers, secured);
+                let started = tokio::select! {
+                    biased;
+                    started = starting => started,
+                    () = stop.received() => break Ok(()),
+                };
+                if let Err(error) = started.and_then(|()| share_registry(options, nodes)) {
+                    break Err(error);
+                }
+
+                let _ = writeln!(
+                    std::io::stdout(),
+                    "ottla ready on {servers} ({} nodes, data in {})",
+                    nodes.len(),
+                    dir.display()
+                );
+                if let Some(secured) = secured {
+                    secured.print_how_to_connect(&servers, is_admin_password_changed);
+                }
+                services.print_ready();
+            }
+            Event::Ended { id, status } => {
+                running.remove(&id);
+                // Without this node, the cluster would never be reported as ready.
+                if !addresses.contains_key(&id) {
+                    break Err(anyhow::anyhow!("node {id} failed to start ({status})"));
+                }
+
+                let node = &nodes[usize::from(id) - 1];
+                let file = shell_word(&node.properties_file().to_string_lossy());
+                let again = format!("start it again with: ottla serve --config {file}");
+                let _ = writeln!(std::io::stderr(), "node {id} has ended ({status}); {again}");
+                if running.is_empty() {
+                    bail!("all nodes have ended");
+                }
+            }
         }
     };
 
     services.stop().await;
-    stop_sequentially(running, &mut happened).await;
+    stop_sequentially(running, &mut events).await;
     result
 }
 
@@ -287,24 +297,19 @@ fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()
         return Ok(());
     }
     service_states::notify_subscribers();
-    let add = |file: PathBuf| {
-        own_registry::add_to_file(&file).with_context(|| format!("cannot write {}", file.display()))
-    };
-    nodes
-        .iter()
-        .map(PlannedNode::properties_file)
-        .try_for_each(add)
+    for file in nodes.iter().map(PlannedNode::properties_file) {
+        own_registry::add_to_file(&file)
+            .with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok(())
 }
 
 /// Stops the nodes one at a time, so that each can hand over partition leadership.
-async fn stop_sequentially(
-    mut running: BTreeMap<u16, Pid>,
-    happened: &mut UnboundedReceiver<Event>,
-) {
+async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, events: &mut UnboundedReceiver<Event>) {
     while let Some((id, pid)) = running.pop_last() {
         let _ = kill_process(pid, Signal::TERM);
         let ends = async {
-            while let Some(event) = happened.recv().await {
+            while let Some(event) = events.recv().await {
                 if let Event::Ended { id: ended, .. } = event {
                     running.remove(&ended);
                     if ended == id {

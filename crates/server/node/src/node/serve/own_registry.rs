@@ -64,8 +64,8 @@ pub(super) fn parse_settings_line(line: &[u8]) {
     let text = str::from_utf8(line)
         .ok()
         .and_then(|line| line.strip_prefix(SEPARATOR));
-    if let Some(settings) =
-        text.and_then(|text| properties::parse(&text.replace(SEPARATOR, "\n")).ok())
+    if let Some(text) = text
+        && let Ok(settings) = properties::parse(&text.replace(SEPARATOR, "\n"))
     {
         registry::use_colocated_registry(&settings);
     }

@@ -66,32 +66,35 @@ impl RemoteStartup<'_> {
                 ("remote.log.storage.manager.impl.prefix", "rsm.config."),
             ];
 
-            if let Some((key, _)) = needed.iter().find(|(key, value)| {
-                self.properties
-                    .get(*key)
-                    .is_some_and(|given| given.trim() != *value)
-            }) {
-                bail!(
-                    "--remote would have no effect with this value of {key}: remove one of the two"
-                );
+            for (key, value) in needed {
+                let given = self.properties.get(key);
+                if given.is_some_and(|given| given.trim() != value) {
+                    bail!(
+                        "--remote would have no effect with this value of {key}: remove one of the \
+                         two"
+                    );
+                }
             }
         }
 
-        let mark = self.dir.join(MARKER_FILE);
-        if !mark.exists() {
+        let marker_file = self.dir.join(MARKER_FILE);
+        if !marker_file.exists() {
             return Ok(self.url.is_some());
         }
 
-        let before = std::fs::read_to_string(&mark)
-            .with_context(|| format!("cannot read {}", mark.display()))?;
-        let again = format!("start it with --remote {}", shell_word(before.trim_end()));
+        let recorded_url = std::fs::read_to_string(&marker_file)
+            .with_context(|| format!("cannot read {}", marker_file.display()))?;
+        let again = format!(
+            "start it with --remote {}",
+            shell_word(recorded_url.trim_end())
+        );
         let dir = self.dir.display();
         match self.url {
-            Some(url) if without_options(url) != without_options(before.trim_end()) => {
+            Some(url) if without_options(url) != without_options(recorded_url.trim_end()) => {
                 bail!(
                     "{dir} keeps its records in another store: {again}, or, if the new store has \
                      all objects, delete {}",
-                    mark.display()
+                    marker_file.display()
                 )
             }
             None if !self.properties.contains_key(ENABLE) => {
@@ -119,9 +122,10 @@ impl RemoteStartup<'_> {
         let url = self.url.unwrap_or_default();
         let is_directory = url.starts_with('/');
         if is_directory {
-            if let Some(data) = log_dirs.iter().find(|dir| {
+            let contains_store = |dir: &&PathBuf| {
                 std::path::absolute(dir).is_ok_and(|dir| Path::new(url).starts_with(dir))
-            }) {
+            };
+            if let Some(data) = log_dirs.iter().find(contains_store) {
                 bail!(
                     "{url} is inside the data directory {}: choose a directory outside it",
                     data.display()
@@ -162,20 +166,22 @@ impl RemoteStartup<'_> {
     }
 
     /// Writes the marker file, or removes it if tiered storage was disabled.
-    pub(super) fn note(&self) -> anyhow::Result<()> {
-        let mark = self.dir.join(MARKER_FILE);
+    pub(super) fn update_marker(&self) -> anyhow::Result<()> {
+        let marker_file = self.dir.join(MARKER_FILE);
         let is_off = self
             .properties
             .get(ENABLE)
             .is_some_and(|value| value.trim().eq_ignore_ascii_case("false"));
         let done = match self.url.map(|url| format!("{url}\n")) {
-            Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => {
-                fs::write_atomically(&mark, text.as_bytes())
+            Some(text)
+                if !std::fs::read(&marker_file).is_ok_and(|found| found == text.as_bytes()) =>
+            {
+                fs::write_atomically(&marker_file, text.as_bytes())
             }
-            None if is_off && mark.exists() => fs::remove_file(&mark),
+            None if is_off && marker_file.exists() => fs::remove_file(&marker_file),
             _ => Ok(()),
         };
-        done.with_context(|| format!("cannot change {}", mark.display()))
+        done.with_context(|| format!("cannot change {}", marker_file.display()))
     }
 }
 

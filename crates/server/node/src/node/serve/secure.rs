@@ -52,11 +52,8 @@ impl SecureSetup {
             .map(std::path::absolute)
             .collect::<Result<Vec<_>, _>>()?;
         let temporary = options.temporary_dir()?;
-        let path = match options
-            .certificates
-            .as_deref()
-            .or(temporary.as_ref().map(TempDir::path))
-        {
+        let temporary_path = temporary.as_ref().map(TempDir::path);
+        let path = match options.certificates.as_deref().or(temporary_path) {
             Some(path) => std::path::absolute(path)?,
             None => certificates_dir(data.first().context("log.dirs is not set")?),
         };
@@ -75,23 +72,18 @@ impl SecureSetup {
         }
 
         let directory = ensure_certificates(options, &path, hosts.collect(), &data)?;
-        let inter_broker = (
-            "inter.broker.listener.name".to_owned(),
-            options.listener_name().to_owned(),
-        );
-
-        for (key, value) in properties::parse(&node_security(options, &directory))?
-            .into_iter()
-            .chain([inter_broker])
-        {
+        for (key, value) in properties::parse(&node_security(options, &directory))? {
             node.entry(key).or_insert(value);
         }
+        node.entry("inter.broker.listener.name".to_owned())
+            .or_insert_with(|| options.listener_name().to_owned());
 
         // The services log in as the node, also if `super.users` is overridden.
         let principal = format!("User:{NODE_USER}");
-        if let Some(users) = node.get_mut(SUPER_USERS).filter(|users| {
-            !options.services.is_empty() && users.split(';').all(|user| user.trim() != principal)
-        }) {
+        if let Some(users) = node.get_mut(SUPER_USERS)
+            && !options.services.is_empty()
+            && users.split(';').all(|user| user.trim() != principal)
+        {
             *users = format!("{users};{principal}");
         }
 
@@ -143,7 +135,7 @@ impl SecureSetup {
 /// Returns a node's security properties. The revocation list covers only the generated CA, so other
 /// CAs in a user-supplied truststore do not need one.
 pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
-    const LIST: &str = "ssl.crl.location";
+    const REVOCATION_LIST: &str = "ssl.crl.location";
 
     let stores = [
         "ssl.truststore.location",
@@ -151,17 +143,13 @@ pub(super) fn node_security(options: &Options, directory: &Directory) -> String 
         "ssl.ca.location",
         "ssl.ca.pem",
     ];
-    let logins = escape_property(
-        &directory
-            .server_folder()
-            .join("logins.properties")
-            .to_string_lossy(),
-    );
+    let logins = directory.server_folder().join("logins.properties");
+    let logins = escape_property(&logins.to_string_lossy());
     let text = format!(
         "{}{INITIAL_USERS_FILE}={logins}\n",
         directory.node_security()
     );
-    if options.overrides(LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
+    if options.overrides(REVOCATION_LIST) || !stores.into_iter().any(|key| options.overrides(key)) {
         return text;
     }
 
@@ -175,8 +163,8 @@ fn ensure_certificates(
     hosts: Vec<&str>,
     data: &[PathBuf],
 ) -> anyhow::Result<Directory> {
-    let is_meant = options.expects_no_data() && data.iter().all(|dir| !is_marked(dir));
-    if !is_meant
+    let is_deliberately_new = options.expects_no_data() && data.iter().all(|dir| !is_marked(dir));
+    if !is_deliberately_new
         && !path.join("server").exists()
         && let Some(evidence) = missing_disk::missing_mount_evidence(path)
     {
@@ -192,12 +180,10 @@ fn ensure_certificates(
         .iter()
         .any(|host| host.is_empty() || is_wildcard(host))
     {
-        own_names.push(
-            tokio::runtime::Builder::new_current_thread()
-                .enable_time()
-                .build()?
-                .block_on(host_name::fully_qualified_name()),
-        );
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()?;
+        own_names.push(runtime.block_on(host_name::fully_qualified_name()));
     }
 
     let aliases = own_names.iter().map(String::as_str).chain(hosts).collect();
@@ -207,15 +193,12 @@ fn ensure_certificates(
         ""
     };
 
-    let directory = Directory::update_daily(
-        path,
-        &Request {
-            aliases,
-            ..Request::default()
-        },
-    )
-    .map_err(|error| anyhow!("{error}{advice}"))?;
-
+    let request = Request {
+        aliases,
+        ..Request::default()
+    };
+    let directory =
+        Directory::update_daily(path, &request).map_err(|error| anyhow!("{error}{advice}"))?;
     if directory.is_new && data.iter().any(|dir| is_marked(dir)) {
         warn!(
             "{} was empty, so it has a new authority and new passwords, and the clients' files no \

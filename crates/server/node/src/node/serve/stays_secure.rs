@@ -45,7 +45,8 @@ pub(super) fn check_and_mark_node(
     image: &MetadataImage,
     certificates: Option<&Path>,
 ) -> anyhow::Result<()> {
-    let first = std::path::absolute(config.log_dirs.first().unwrap_or(&config.metadata_log_dir))?;
+    let first_dir =
+        std::path::absolute(config.log_dirs.first().unwrap_or(&config.metadata_log_dir))?;
     if is_unsecured(options, config) && !config.has_secured_listener() {
         let mut registered = image
             .cluster
@@ -57,25 +58,24 @@ pub(super) fn check_and_mark_node(
 
         // A properties file may turn security off, unless the certificates show that `--secure`
         // enabled it.
-        match (was_secured, certificates_dir(&first).exists()) {
-            (true, true) => bail!(unsecured_error_message(&first, "")),
+        match (was_secured, certificates_dir(&first_dir).exists()) {
+            (true, true) => bail!(unsecured_error_message(&first_dir, "")),
             (true, false) if !options.has_file() => bail!(unsecured_error_message(
-                &first,
+                &first_dir,
                 " DIR or its properties file"
             )),
             (false, true) => warn!(
                 "{} exists, but without --secure this node lets everybody in",
-                certificates_dir(&first).display()
+                certificates_dir(&first_dir).display()
             ),
             _ => {}
         }
     }
 
     // Ignore errors for the other directories, which may be on a failed disk.
-    config
-        .log_dirs
-        .iter()
-        .for_each(|dir| drop(update_marker(options, dir, certificates)));
+    for dir in &config.log_dirs {
+        let _ = update_marker(options, dir, certificates);
+    }
     update_marker(options, &config.metadata_log_dir, certificates)
 }
 
@@ -89,19 +89,14 @@ pub(super) fn check_cluster_node(
     let had_tls = std::fs::read_to_string(properties)
         .is_ok_and(|text| text.contains("\nlisteners=SASL_SSL://"));
     if !options.secure && !options.insecure && data.exists() && (had_tls || is_marked(data)) {
-        let unknown = if cluster.join("certificates").exists() {
-            ""
+        let argument = if is_marked(data) {
+            secure_flag_argument(data)
+        } else if cluster.join("certificates").exists() {
+            String::new()
         } else {
-            " DIR"
+            " DIR".to_owned()
         };
-        bail!(unsecured_error_message(
-            cluster,
-            &if is_marked(data) {
-                secure_flag_argument(data)
-            } else {
-                unknown.to_owned()
-            }
-        ));
+        bail!(unsecured_error_message(cluster, &argument));
     }
     Ok(())
 }
@@ -112,15 +107,15 @@ pub(super) fn update_marker(
     dir: &Path,
     certificates: Option<&Path>,
 ) -> anyhow::Result<()> {
-    let mark = dir.join(MARKER_FILE);
+    let marker_file = dir.join(MARKER_FILE);
     let done = match certificates.map(|path| format!("{}\n", path.display())) {
-        Some(text) if !std::fs::read(&mark).is_ok_and(|found| found == text.as_bytes()) => {
-            fs::write_atomically(&mark, text.as_bytes())
+        Some(text) if !std::fs::read(&marker_file).is_ok_and(|found| found == text.as_bytes()) => {
+            fs::write_atomically(&marker_file, text.as_bytes())
         }
-        None if options.insecure && mark.exists() => fs::remove_file(&mark),
+        None if options.insecure && marker_file.exists() => fs::remove_file(&marker_file),
         _ => Ok(()),
     };
-    done.with_context(|| format!("cannot change {}", mark.display()))
+    done.with_context(|| format!("cannot change {}", marker_file.display()))
 }
 
 /// Returns whether the node would be unsecured. Equivalent custom properties count as `--secure`.

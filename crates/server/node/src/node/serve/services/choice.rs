@@ -44,14 +44,6 @@ fn names(known: &[ColocatedService]) -> String {
         .join(", ")
 }
 
-fn services_in_all(known: &[ColocatedService]) -> Vec<ColocatedService> {
-    known
-        .iter()
-        .filter(|colocated| colocated.is_in_all)
-        .copied()
-        .collect()
-}
-
 #[derive(Clone, Debug)]
 pub(in crate::node::serve) struct ChosenService {
     pub(super) colocated: ColocatedService,
@@ -72,63 +64,30 @@ pub(in crate::node::serve) fn choose(
     listen: &str,
     overrides: &mut Vec<(String, String)>,
 ) -> Result<Vec<ChosenService>, String> {
-    let (host, node_port) = listen.rsplit_once(':').unwrap_or(("localhost", ""));
-    let host = if host == "*" { "" } else { host };
-
-    let mut places: BTreeMap<&str, &str> = BTreeMap::new();
+    // The address given for each selected service. It is empty for the default.
+    let mut addresses: BTreeMap<&str, &str> = BTreeMap::new();
     for word in words {
-        match word.split_once('=').unwrap_or((word.as_str(), "")) {
-            ("all", "") => services_in_all(known)
-                .iter()
-                .for_each(|colocated| _ = places.entry(colocated.name).or_default()),
-            (name, place) if known.iter().any(|colocated| colocated.name == name) => {
-                _ = places.insert(name, place)
+        let (name, address) = word.split_once('=').unwrap_or((word, ""));
+        if name == "all" && address.is_empty() {
+            for colocated in known.iter().filter(|colocated| colocated.is_in_all) {
+                addresses.entry(colocated.name).or_default();
             }
-            _ => {
-                return Err(format!(
-                    "--with takes {} or all, not '{word}'",
-                    names(known)
-                ));
-            }
+        } else if known.iter().any(|colocated| colocated.name == name) {
+            addresses.insert(name, address);
+        } else {
+            return Err(format!(
+                "--with takes {} or all, not '{word}'",
+                names(known)
+            ));
         }
     }
 
     let mut chosen = Vec::new();
     for colocated in known {
-        let Some(&place) = places.get(colocated.name) else {
+        let Some(&address) = addresses.get(colocated.name) else {
             continue;
         };
-
-        let host = if colocated.stays_on_localhost && !host.starts_with("127.") && host != "[::1]" {
-            "localhost"
-        } else {
-            host
-        };
-
-        let listen = match place {
-            "" => format!(
-                "{host}:{}",
-                if node_port == "0" {
-                    0
-                } else {
-                    colocated.default_port
-                }
-            ),
-            port if !port.contains(':') => format!("{host}:{port}"),
-            address => address.to_owned(),
-        };
-
-        if listen.contains("://")
-            || listen
-                .rsplit(':')
-                .next()
-                .is_none_or(|port| port.parse::<u16>().is_err())
-        {
-            return Err(format!(
-                "--with {}={place}: expected PORT or HOST:PORT",
-                colocated.name
-            ));
-        }
+        let listen = listen_address(colocated, address, listen)?;
 
         let prefix = format!("{}.", colocated.name);
         let own = overrides.extract_if(.., |(key, _)| key.starts_with(&prefix));
@@ -150,6 +109,37 @@ pub(in crate::node::serve) fn choose(
     Ok(chosen)
 }
 
+/// Completes the address `given` for a service to `HOST:PORT`, based on the node's address.
+fn listen_address(
+    service: &ColocatedService,
+    given: &str,
+    node_address: &str,
+) -> Result<String, String> {
+    let (node_host, node_port) = node_address.rsplit_once(':').unwrap_or(("localhost", ""));
+    let is_loopback = node_host.starts_with("127.") || node_host == "[::1]";
+    let host = match node_host {
+        _ if service.stays_on_localhost && !is_loopback => "localhost",
+        "*" => "",
+        host => host,
+    };
+
+    let address = match given {
+        "" if node_port == "0" => format!("{host}:0"),
+        "" => format!("{host}:{}", service.default_port),
+        port if !port.contains(':') => format!("{host}:{port}"),
+        address => address.to_owned(),
+    };
+
+    let port = address.rsplit(':').next().unwrap_or_default();
+    if address.contains("://") || port.parse::<u16>().is_err() {
+        return Err(format!(
+            "--with {}={given}: expected PORT or HOST:PORT",
+            service.name
+        ));
+    }
+    Ok(address)
+}
+
 /// Adds the services of `ottla.services` to those of `--with`. If `--with` names one of them, its
 /// address applies.
 pub(in crate::node::serve) fn add_listed(
@@ -164,7 +154,10 @@ pub(in crate::node::serve) fn add_listed(
 
     for mut service in listed {
         let name = service.colocated.name;
-        if let Some(given) = chosen.extract_if(.., |it| it.colocated.name == name).next() {
+        if let Some(given) = chosen
+            .extract_if(.., |other| other.colocated.name == name)
+            .next()
+        {
             if given.is_named {
                 service = given;
             } else {
@@ -178,7 +171,7 @@ pub(in crate::node::serve) fn add_listed(
     chosen.sort_by_key(|service| {
         known
             .iter()
-            .position(|it| it.name == service.colocated.name)
+            .position(|colocated| colocated.name == service.colocated.name)
     });
     Ok(())
 }
@@ -193,6 +186,7 @@ impl ChosenService {
     /// Returns whether the user has set a key that contains one of `parts`: as a property, or in
     /// the service's environment variables or Java options.
     pub(super) fn sets(&self, parts: &[&str], in_container: bool) -> bool {
+        // The variables have the prefixes of Confluent's images, such as `KSQL_`.
         let prefix = self.colocated.name.replace('-', "_").replace("sql", "ksql") + "_";
         let variables = variables::properties(&prefix.to_uppercase());
         let options = self
@@ -208,7 +202,7 @@ impl ChosenService {
     }
 
     /// Returns the service's listen address, plus its default port if that port was already in use.
-    pub(super) fn place(&self, in_container: bool) -> (String, Option<&str>) {
+    pub(super) fn free_address(&self, in_container: bool) -> (String, Option<&str>) {
         let Some((host, port)) = self.listen.rsplit_once(':').filter(|_| !self.is_named) else {
             return (self.listen.clone(), None);
         };
@@ -231,10 +225,8 @@ impl ChosenService {
         } else {
             host
         };
-        (
-            format!("{host}:{}", if taken.is_some() { "0" } else { port }),
-            taken,
-        )
+        let port = if taken.is_some() { "0" } else { port };
+        (format!("{host}:{port}"), taken)
     }
 }
 
@@ -248,53 +240,40 @@ pub(in crate::node::serve) fn take_from_file(
     for service in chosen {
         let prefix = format!("{}.", service.colocated.name);
         let mut own = BTreeMap::new();
-        let mut idle = Vec::new();
+        let mut ignored = Vec::new();
         for (key, value) in file
             .properties
             .extract_if(.., |key, _| key.starts_with(&prefix))
         {
-            match &key[prefix.len()..] {
-                short
-                    if service.is_listed
-                        || securing::is_security_key(short)
-                        || short.starts_with("config.providers") =>
-                {
-                    drop(own.insert(short.to_owned(), value))
-                }
-                _ => idle.push(key),
+            let short = &key[prefix.len()..];
+            if service.is_listed
+                || securing::is_security_key(short)
+                || short.starts_with("config.providers")
+            {
+                own.insert(short.to_owned(), value);
+            } else {
+                ignored.push(key);
             }
         }
 
         // Reject near-miss prefixes: a misspelled security key would only warn and leave the port
         // unsecured.
-        let alike = [
+        let similar_names = [
             service.colocated.name.replace('-', "."),
             service.colocated.name.replace("sql", "ksql"),
         ];
-
-        let login = |key: &str| {
-            Some(
-                alike
-                    .iter()
-                    .find_map(|name| key.strip_prefix(name))?
-                    .strip_prefix(".authentication.")?
-                    .to_owned(),
-            )
-        };
-
-        if let Some((key, rest)) = file
-            .properties
-            .keys()
-            .find_map(|key| Some((key, login(key)?)))
-        {
-            anyhow::bail!("{key} would secure nothing; write {prefix}authentication.{rest}");
+        for key in file.properties.keys() {
+            let suffix = similar_names.iter().find_map(|name| key.strip_prefix(name));
+            if let Some(rest) = suffix.and_then(|suffix| suffix.strip_prefix(".authentication.")) {
+                anyhow::bail!("{key} would secure nothing; write {prefix}authentication.{rest}");
+            }
         }
 
-        if !idle.is_empty() {
+        if !ignored.is_empty() {
             file.warnings.push(format!(
                 "{}: no effect in the node's file; set each with --override KEY=VALUE, or list the \
                  service in {SERVICES}",
-                idle.join(", ")
+                ignored.join(", ")
             ));
         }
 
@@ -389,7 +368,7 @@ mod tests {
             let chosen = choose(&known, &words, "0.0.0.0:9092", &mut Vec::new())
                 .expect("valid")
                 .remove(0);
-            let (listen, taken) = chosen.place(in_container);
+            let (listen, taken) = chosen.free_address(in_container);
             (listen, taken.is_some())
         };
         assert_eq!(place("all", false), ("localhost:0".to_owned(), true));

@@ -63,7 +63,7 @@ fn first_host(addresses: &str) -> &str {
     let first = addresses
         .split(',')
         .next()
-        .and_then(|it| it.rsplit_once(':'));
+        .and_then(|address| address.rsplit_once(':'));
     first.map_or("localhost", |(host, _)| host)
 }
 
@@ -106,24 +106,29 @@ impl RunningServices {
         } else {
             LogFormat::Text
         };
+
         // Spawn all processes at once. Each then waits for its signal to start serving.
-        let mut turns = Vec::new();
+        let mut waiting = Vec::new();
         for service in chosen {
-            let (begin, begun) = oneshot::channel();
-            let (told, bound) = oneshot::channel();
+            let (context_sender, context_receiver) = oneshot::channel();
+            let (bound_sender, bound) = oneshot::channel();
             let (stop, stopped) = oneshot::channel();
-            let (ready, ready_line) = watch::channel(None);
+            let (line_sender, ready_line) = watch::channel(None);
             let supervisor = Supervisor::new(service.colocated.name, format);
-            let supervisor = self
-                .runtime()?
-                .spawn(supervisor.run(begun, told, ready, stopped));
+            let supervisor = self.runtime()?.spawn(supervisor.run(
+                context_receiver,
+                bound_sender,
+                line_sender,
+                stopped,
+            ));
             self.services.push(SupervisedService { stop, supervisor });
-            turns.push((service, begin, bound, ready_line));
+            waiting.push((service, context_sender, bound, ready_line));
         }
 
-        for (service, begin, bound, ready_line) in turns {
+        // Start them in order, because each learns the URLs of the earlier ones.
+        for (service, context_sender, bound, ready_line) in waiting {
             let name = service.colocated.name;
-            let (listen, taken) = service.place(shared.in_container);
+            let (listen, taken) = service.free_address(shared.in_container);
             let mut context = ServiceContext {
                 listen,
                 properties: service.properties.clone(),
@@ -132,7 +137,7 @@ impl RunningServices {
             host.configure(service, chosen, &mut context)
                 .context(name)?;
 
-            let _ = begin.send(context.clone());
+            let _ = context_sender.send(context.clone());
             let bound = bound
                 .await
                 .context("the service supervisor thread exited")?
@@ -142,6 +147,7 @@ impl RunningServices {
                 .map(|port| format!(" (a free port, because {port} is taken)"))
                 .unwrap_or_default();
             self.ready_lines.push((ready_line, note));
+
             // Only a generated certificate is known to be valid for localhost.
             let url = match &context.broker_host {
                 Some(broker)
@@ -153,9 +159,8 @@ impl RunningServices {
             };
             shared.siblings.insert(name.to_owned(), url);
             shared.sibling_topics.extend(bound.topics);
-            if let Some(url) = shared
-                .sibling(name)
-                .filter(|_| name == own_registry::SERVICE)
+            if name == own_registry::SERVICE
+                && let Some(url) = shared.sibling(name)
             {
                 own_registry::publish_settings(url, context.security.as_ref());
             }
@@ -193,7 +198,9 @@ impl RunningServices {
             .name("services".to_owned())
             .spawn(move || runtime.block_on(ended))
             .context("cannot start a thread")?;
-        Ok(self.thread.insert((handle, end)).0.clone())
+
+        self.thread = Some((handle.clone(), end));
+        Ok(handle)
     }
 
     /// Prints the lines of the services that are ready, and that of each other when it is.
@@ -206,7 +213,10 @@ impl RunningServices {
             }
 
             tokio::spawn(async move {
-                let text = line.wait_for(Option::is_some).await.map(|it| it.clone());
+                let text = line
+                    .wait_for(Option::is_some)
+                    .await
+                    .map(|text| text.clone());
                 if let Ok(Some(text)) = text {
                     let _ = writeln!(std::io::stdout(), "{text}{note}");
                 }

@@ -82,33 +82,32 @@ impl Host<'_> {
             return Ok(());
         };
         let host = first_host(self.address(inter_broker));
-        if service.is_listed
-            || !(["localhost", "[::1]"].contains(&host) || host.starts_with("127."))
-        {
+        let is_loopback = ["localhost", "[::1]"].contains(&host) || host.starts_with("127.");
+        if service.is_listed || !is_loopback {
             context.broker_host = Some(host.to_owned());
         }
 
-        let is_secured = |it: &Endpoint| it.security_protocol != SecurityProtocol::Plaintext;
+        let is_secured =
+            |listener: &Endpoint| listener.security_protocol != SecurityProtocol::Plaintext;
         let in_container = context.in_container;
-        let has_own =
-            |it: &ChosenService| it.sets(&["security.protocol", "bootstrap.servers"], in_container);
+        let has_own_connection = |service: &ChosenService| {
+            service.sets(&["security.protocol", "bootstrap.servers"], in_container)
+        };
         let is_explicit = service.is_listed || self.certificates.is_some();
         let is_console = service.colocated.name == CONSOLE;
+        let has_other_login = service
+            .properties
+            .get("login")
+            .is_some_and(|login| login != "password");
+
         let inherits = if is_explicit {
             self.listeners().any(is_secured)
-        } else if is_console
-            && (chosen.iter().any(has_own)
-                || service
-                    .properties
-                    .get("login")
-                    .is_some_and(|it| it != "password"))
-        {
+        } else if is_console && (chosen.iter().any(has_own_connection) || has_other_login) {
             false
         } else {
             // A service of `--with` uses the first listener or its own settings, if that can work.
-            is_secured(&self.config.advertised_listeners[0]) && !has_own(service)
+            is_secured(&self.config.advertised_listeners[0]) && !has_own_connection(service)
         };
-
         if inherits && let Err(error) = self.inherit(service, chosen, inter_broker, context) {
             if is_explicit || !is_console {
                 return Err(error);
@@ -126,9 +125,10 @@ impl Host<'_> {
 
     pub(super) fn has_generated_certificates(&self) -> bool {
         self.listeners()
-            .all(|it| self.generated_authority(it).is_some())
+            .all(|listener| self.generated_authority(listener).is_some())
     }
 
+    /// Sets the service's credentials, certificates and access rules from those of the node.
     fn inherit(
         &self,
         service: &ChosenService,
@@ -138,20 +138,20 @@ impl Host<'_> {
     ) -> anyhow::Result<()> {
         let users = self
             .listeners()
-            .find_map(|it| Some((it, self.password_mechanism(it)?)));
-        let of_users = users.map(|(listener, _)| listener);
+            .find_map(|listener| Some((listener, self.password_mechanism(listener)?)));
+        let users_listener = users.map(|(listener, _)| listener);
         // The generated password of `--secure` is a super user's, whatever the other listeners are.
-        let own = of_users
+        let service_listener = users_listener
             .filter(|_| self.certificates.is_some())
             .unwrap_or(inter_broker);
 
-        let mut client = self.client(own)?;
-        let login = if own.security_protocol.uses_sasl() {
-            let (mechanism, user, password) = self.login(own)?;
+        let mut client = self.client(service_listener)?;
+        let login = if service_listener.security_protocol.uses_sasl() {
+            let (mechanism, user, password) = self.login(service_listener)?;
             client = with_user_credentials(&client, &user, &password, mechanism);
             Some((user, password))
         } else {
-            let login = of_users.and_then(|listener| self.login(listener).ok());
+            let login = users_listener.and_then(|listener| self.login(listener).ok());
             login.map(|(_, user, password)| (user, password))
         };
 
@@ -166,7 +166,7 @@ impl Host<'_> {
                 self.address(listener).to_owned(),
             );
         } else if name != CONSOLE
-            && (self.config.authorizer.is_some() || self.asks_for_certificates(own))
+            && (self.config.authorizer.is_some() || self.asks_for_certificates(service_listener))
             && !sets(&["authentication.password.file", "authentication.method"])
         {
             bail!(
@@ -194,6 +194,7 @@ impl Host<'_> {
                  sql.{REGISTRY_USER}=USER:PASSWORD"
             );
         }
+
         let (user, password) = match login {
             Some(login) => login,
             None => (NODE_USER.to_owned(), local_password()?),
@@ -201,9 +202,10 @@ impl Host<'_> {
 
         let mut tls = Properties::new();
         let mut trust = Properties::new();
-        let mut candidates = of_users.into_iter().chain(self.listeners());
-        if let Some(listener) = candidates.find(|it| it.security_protocol.uses_tls()) {
-            (tls, trust) = (self.tls(listener, false)?, self.tls(listener, true)?);
+        let mut candidates = users_listener.into_iter().chain(self.listeners());
+        if let Some(listener) = candidates.find(|listener| listener.security_protocol.uses_tls()) {
+            tls = self.tls(listener, false)?;
+            trust = self.tls(listener, true)?;
             trust.retain(|key, _| !is_own_certificate(key));
             if sets(&["ssl.keystore."]) {
                 tls.retain(|key, _| !KEY_FILES.contains(&key.as_str()));
@@ -211,6 +213,22 @@ impl Host<'_> {
             context.broker_host = Some(first_host(self.address(listener)).to_owned());
         }
 
+        self.address(service_listener)
+            .clone_into(&mut context.bootstrap_servers);
+        context.security = Some(Security {
+            client,
+            logins,
+            tls,
+            trust,
+            rules: self.access_rules(),
+            user,
+            password,
+        });
+        Ok(())
+    }
+
+    /// Returns the settings with which a service authorizes its users.
+    fn access_rules(&self) -> Properties {
         let mut rules = pick(
             &self.config.settings(),
             &[SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND],
@@ -218,18 +236,7 @@ impl Host<'_> {
         if self.config.authorizer.is_none() && self.certificates.is_none() {
             rules.insert(ALLOW_EVERYONE_IF_NO_ACL_FOUND.to_owned(), "true".to_owned());
         }
-
-        self.address(own).clone_into(&mut context.bootstrap_servers);
-        context.security = Some(Security {
-            client,
-            logins,
-            tls,
-            trust,
-            rules,
-            user,
-            password,
-        });
-        Ok(())
+        rules
     }
 
     /// Returns the advertised listeners, beginning with the inter-broker listener.
@@ -237,7 +244,7 @@ impl Host<'_> {
         let all = &self.config.advertised_listeners;
         let name = &self.config.inter_broker_listener_name;
         all.iter()
-            .filter(move |it| it.listener.eq_ignore_ascii_case(name))
+            .filter(move |endpoint| endpoint.listener.eq_ignore_ascii_case(name))
             .chain(all)
     }
 
@@ -263,14 +270,17 @@ impl Host<'_> {
         let enabled = settings.list("sasl.enabled.mechanisms");
         PASSWORD_MECHANISMS
             .into_iter()
-            .find(|it| listener.security_protocol.uses_sasl() && enabled.contains(it))
+            .find(|mechanism| listener.security_protocol.uses_sasl() && enabled.contains(mechanism))
     }
 
     /// Returns the mechanism, user and password with which the node logs in to a listener.
     fn login(&self, listener: &Endpoint) -> anyhow::Result<(&'static str, String, Secret)> {
         let settings = self.settings(listener);
         let named = settings.text(MECHANISM).unwrap_or("GSSAPI");
-        let Some(mechanism) = PASSWORD_MECHANISMS.into_iter().find(|it| *it == named) else {
+        let Some(mechanism) = PASSWORD_MECHANISMS
+            .into_iter()
+            .find(|known| *known == named)
+        else {
             bail!(
                 "{MECHANISM} is {named}, but a service inherits only PLAIN, SCRAM or a \
                  certificate; start it with --with, and set its own security.protocol and sasl.*"

@@ -62,8 +62,8 @@ impl Process {
         let (commands, mut waiting) = mpsc::unbounded_channel::<ServiceCommand>();
         let mut writing = JoinSet::new();
         writing.spawn(async move {
-            while let Some(order) = waiting.recv().await {
-                let _ = writer.write_all(order.to_line().as_bytes()).await;
+            while let Some(command) = waiting.recv().await {
+                let _ = writer.write_all(command.to_line().as_bytes()).await;
             }
         });
         Ok(Process {
@@ -74,8 +74,8 @@ impl Process {
         })
     }
 
-    fn tell(&self, order: ServiceCommand) {
-        let _ = self.commands.send(order);
+    fn send(&self, command: ServiceCommand) {
+        let _ = self.commands.send(command);
     }
 
     /// Receives the service's next status report, or `None` if its process has exited.
@@ -84,8 +84,8 @@ impl Process {
     }
 
     /// Waits for the process to exit. Kills it and returns `None` if the deadline passes.
-    async fn end(&mut self, by: Instant) -> Option<ExitStatus> {
-        let status = timeout_at(by, self.child.wait())
+    async fn end(&mut self, deadline: Instant) -> Option<ExitStatus> {
+        let status = timeout_at(deadline, self.child.wait())
             .await
             .ok()
             .and_then(Result::ok);
@@ -96,20 +96,16 @@ impl Process {
     }
 
     /// Stops the process. Returns whether it exited without being killed.
-    async fn stop(&mut self, by: Instant) -> bool {
-        if let Some(id) = self
-            .child
-            .id()
-            .and_then(|id| Pid::from_raw(id.try_into().ok()?))
-        {
+    async fn stop(&mut self, deadline: Instant) -> bool {
+        let id = self.child.id();
+        if let Some(id) = id.and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
             // Resume a suspended process, so that it can shut down cleanly.
             let _ = kill_process(id, Signal::CONT);
         }
-        self.tell(ServiceCommand::Stop);
+        self.send(ServiceCommand::Stop);
         let answers = timeout(RESPONSE_TIMEOUT, self.report()).await.is_ok();
-        self.end(if answers { by } else { Instant::now() })
-            .await
-            .is_some()
+        let deadline = if answers { deadline } else { Instant::now() };
+        self.end(deadline).await.is_some()
     }
 }
 
@@ -159,19 +155,19 @@ impl Supervisor {
         self.ready_line = Some(ready_line);
         self.process = Process::start(self.name, self.format).ok();
 
-        let keeping = async {
+        let supervising = async {
             if let Ok(context) = context.await {
-                self.keep(context).await;
+                self.keep_running(context).await;
             }
             std::future::pending().await
         };
-        let by = tokio::select! {
+        let deadline = tokio::select! {
             biased;
-            by = stop => by.unwrap_or_else(|_| Instant::now()),
-            by = keeping => by,
+            deadline = stop => deadline.unwrap_or_else(|_| Instant::now()),
+            deadline = supervising => deadline,
         };
         if let Some(process) = &mut self.process
-            && !process.stop(by).await
+            && !process.stop(deadline).await
         {
             warn!(
                 "killed the service {}, because it did not stop in time",
@@ -180,7 +176,7 @@ impl Supervisor {
         }
     }
 
-    async fn keep(&mut self, mut context: ServiceContext) {
+    async fn keep_running(&mut self, mut context: ServiceContext) {
         let name = self.name;
         let mut failures = 0;
         let mut last_cause = String::new();
@@ -188,8 +184,10 @@ impl Supervisor {
             let cause = self.run_process(&mut context).await;
             self.process = None;
             if let Some(bound) = self.bound.take() {
-                return drop(bound.send(Err(cause)));
+                let _ = bound.send(Err(cause));
+                return;
             }
+
             if self
                 .ready_at
                 .take()
@@ -225,36 +223,37 @@ impl Supervisor {
     /// Runs the service process until it exits, and returns the exit reason.
     async fn run_process(&mut self, context: &mut ServiceContext) -> String {
         let name = self.name;
-        let process = match self
-            .process
-            .take()
-            .map_or_else(|| Process::start(name, self.format), Ok)
-        {
+        let spawned = self.process.take();
+        let process = match spawned.map_or_else(|| Process::start(name, self.format), Ok) {
             Ok(process) => self.process.insert(process),
             Err(error) => return format!("cannot start its process: {error}"),
         };
 
         let mut levels: Levels = loggers().changes();
-        process.tell(ServiceCommand::Levels(levels.borrow_and_update().clone()));
-        process.tell(ServiceCommand::Start(Box::new(context.clone())));
+        process.send(ServiceCommand::Levels(levels.borrow_and_update().clone()));
+        process.send(ServiceCommand::Start(Box::new(context.clone())));
+
         let mut pings = interval(PING_INTERVAL);
+        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut unanswered = 0;
         let mut failure = None;
         let mut pinged = 0;
-        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
         loop {
             let report = tokio::select! {
                 biased;
                 report = process.report() => report,
                 Ok(()) = levels.changed() => {
-                    process.tell(ServiceCommand::Levels(levels.borrow_and_update().clone()));
+                    process.send(ServiceCommand::Levels(levels.borrow_and_update().clone()));
                     continue;
                 }
                 _ = pings.tick() => {
                     if unanswered == KILL_AFTER_PINGS {
                         process.end(Instant::now()).await;
-                        return format!("it did not answer for {} s, so the node has killed it", (PING_INTERVAL * unanswered).as_secs());
+                        let seconds = (PING_INTERVAL * unanswered).as_secs();
+                        return format!(
+                            "it did not answer for {seconds} s, so the node has killed it"
+                        );
                     }
                     if unanswered == SILENT_AFTER_PINGS && self.ready_at.is_some() {
                         warn!("the service {name} does not answer");
@@ -266,18 +265,16 @@ impl Supervisor {
                     }
                     pinged += 1;
                     unanswered += 1;
-                    process.tell(ServiceCommand::Ping);
+                    process.send(ServiceCommand::Ping);
                     continue;
                 }
             };
 
-            if std::mem::take(&mut unanswered) > SILENT_AFTER_PINGS
-                && report.is_some()
-                && self.ready_at.is_some()
-            {
+            if unanswered > SILENT_AFTER_PINGS && report.is_some() && self.ready_at.is_some() {
                 info!("the service {name} answers again");
                 service_states::set_state(name, State::Running);
             }
+            unanswered = 0;
 
             match report {
                 Some(Report::Alive(used)) => used.iter().for_each(|logger| loggers().see(logger)),
@@ -286,7 +283,7 @@ impl Supervisor {
                 Some(Report::Ready(ready)) => {
                     self.ready_at = Some(Instant::now());
                     service_states::set_state(name, State::Running);
-                    process.tell(ServiceCommand::Ping);
+                    process.send(ServiceCommand::Ping);
                     match self.ready_line.take() {
                         Some(line) => drop(line.send(Some(ready.line.clone()))),
                         None => info!("the service {name} is ready again on {}", ready.url),
@@ -310,14 +307,12 @@ impl Supervisor {
 
 /// Makes a restarted process reuse this one's port and link, and reports the first one's.
 fn on_bound(first: &mut Option<BoundSender>, context: &mut ServiceContext, ready: ReadyInfo) {
-    let is_own = ["listeners", "port"]
+    let has_own_port = ["listeners", "port"]
         .iter()
-        .all(|key| !context.properties.contains_key(*key));
-    if let Some((host, (_, port))) = context
-        .listen
-        .strip_suffix(":0")
-        .zip(ready.url.rsplit_once(':'))
-        .filter(|_| is_own)
+        .any(|key| context.properties.contains_key(*key));
+    if !has_own_port
+        && let Some(host) = context.listen.strip_suffix(":0")
+        && let Some((_, port)) = ready.url.rsplit_once(':')
     {
         context.listen = format!("{host}:{port}");
     }
