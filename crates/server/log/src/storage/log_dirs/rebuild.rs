@@ -23,6 +23,7 @@ use ottla_wire::protocol::batch::{BatchHeader, Batches};
 
 use super::{DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, HostedLog, LogDirs, unique_dir_name};
 use crate::storage::damage::{self, TaintedState};
+use crate::storage::dir_health::space::reserved_bytes;
 use crate::storage::errors::ReadError;
 use crate::storage::fs;
 use crate::storage::log::repair::{RepairError, Source, intact_batches};
@@ -134,10 +135,10 @@ impl LogDirs {
         let current = current.ok_or_else(|| repair_error("the log was moved or deleted"))?;
         let truncations = log.truncations();
 
-        // Require 25% headroom, so that the copy does not fill the disk.
+        // The copy must leave the disk's reserve free, also if it grows by a quarter meanwhile.
         let dir = &self.dirs[current.dir].path;
-        let needed = log.size_bytes() + log.size_bytes() / 4;
-        let (_, available) = fs::space(dir)?;
+        let (total, available) = fs::space(dir)?;
+        let needed = log.size_bytes() + log.size_bytes() / 4 + reserved_bytes(total);
         if needed > available {
             return Err(repair_error(format_args!(
                 "rebuilding the log needs {needed} bytes in {}, but only {available} are free",
