@@ -611,11 +611,6 @@ fn few_tests_are_marked_as_slow() {
 /// The allowed import cycles: the crate, the files or directories involved, and the reason.
 const CYCLES: &[(&str, &[&str], &str)] = &[
     (
-        "client",
-        &["consumer/commits", "consumer/state"],
-        "the consumer's state keeps its unfinished commits, which read it",
-    ),
-    (
         "log",
         &[
             "storage/loader",

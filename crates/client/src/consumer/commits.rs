@@ -13,14 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
-use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::OffsetCommitRequest;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::state::{Member, State};
+use super::state::{Member, Position, Positions, State};
 use super::{Consumer, ConsumerError, OffsetAndMetadata, Shared};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
 use crate::committed::offset_commit_topics_by_id;
@@ -31,15 +30,6 @@ use crate::retry::{Attempts, Recovery};
 
 /// The last version that identifies topics by name.
 const MAX_TOPIC_NAME_VERSION: i16 = 9;
-
-/// An offset and the id of the topic that it belongs to, which is zero if it is unknown.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Position {
-    pub(super) offset: OffsetAndMetadata,
-    pub(super) topic_id: Uuid,
-}
-
-pub(super) type Positions = BTreeMap<TopicPartition, Position>;
 
 type CommitResult = Result<(), ConsumerError>;
 

@@ -20,8 +20,7 @@ use ottla_wire::protocol::messages::JoinGroupResponse;
 use tokio::sync::Notify;
 
 use super::assignors::{Assignor, Member, TopicRacks};
-use super::commits::Positions;
-use super::state::{self, RevokePermission};
+use super::state::{self, Positions, RevokePermission};
 use super::{RebalanceEvent, Shared, protocol};
 use crate::cluster::Topics;
 use crate::error::{ApiError, ClientError};

@@ -625,7 +625,7 @@ impl Consumer {
                 if auto_commit && !state.is_waiting_to_join() {
                     state.positions()
                 } else {
-                    commits::Positions::new()
+                    state::Positions::new()
                 }
             };
             let commit_timeout = timeout - (timeout / 4).min(TIME_RESERVED_FOR_LEAVE);

@@ -16,7 +16,6 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchError;
 use tokio::time::Instant;
 
-use super::commits::{Position, Positions};
 use super::fetched::{CompletedFetch, RecordVisitor};
 use super::seek_target::SeekTarget;
 use super::seen_epochs::SeenEpochs;
@@ -26,6 +25,15 @@ use crate::retry::RetryTimer;
 
 /// The maximum number of buffered responses per partition: the one being read, and the next.
 pub(super) const MAX_BUFFERED_FETCHES: u32 = 2;
+
+/// An offset and the id of the topic that it belongs to, which is zero if it is unknown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Position {
+    pub(super) offset: OffsetAndMetadata,
+    pub(super) topic_id: Uuid,
+}
+
+pub(super) type Positions = BTreeMap<TopicPartition, Position>;
 
 /// How the partitions to read are chosen.
 #[derive(Clone, Debug, Default)]

@@ -27,8 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::member::{Assignment, Member, MemberConfig, Partitions, SubscribedTopics};
-use super::commits::Positions;
-use super::state::{self, Subscription};
+use super::state::{self, Positions, Subscription};
 use super::{RebalanceEvent, Shared};
 use crate::cluster::{AutoCreate, Topics};
 use crate::error::ClientError;
