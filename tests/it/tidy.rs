@@ -642,11 +642,6 @@ const CYCLES: &[(&str, &[&str], &str)] = &[
         "one state machine: each kind of group can become another",
     ),
     (
-        "record-tools",
-        &["console_consumer"],
-        "formatters name each other's errors",
-    ),
-    (
         "sql-language",
         &["parser", "standard/parser"],
         "a grammar is recursive, and the two grammars share one cursor and the rules for types",

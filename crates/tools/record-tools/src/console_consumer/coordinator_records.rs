@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::formatter::FormatError;
+use super::format_error::FormatError;
 use crate::coordinator_records::{Coordinator, RecordType, split_i16_prefix};
 
 /// The coordinator record type that a formatter prints.

@@ -8,7 +8,7 @@ use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{Decoded, Decoder, Notice, SchemaId, unknown_fields_notice};
 
 use super::filter::Filter;
-use super::formatter::FormatError;
+use super::format_error::FormatError;
 use super::mode::Mode;
 use super::unknown_fields::UnknownFields;
 use crate::schema_options::PARTS;

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_wire::internal::java::number as java_number;
 
-use super::formatter::FormatError;
+use super::format_error::FormatError;
 use crate::readable;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use ottla_cli::exit::Usage;
 use ottla_wire::common::pattern::Pattern;
 
 use super::deserializer::Deserializer;
-use super::formatter::FormatError;
+use super::format_error::FormatError;
 use crate::to_print::PrintableRecord;
 
 pub(crate) fn args() -> [clap::Arg; 3] {

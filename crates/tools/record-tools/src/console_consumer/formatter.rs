@@ -13,42 +13,17 @@ use bytes::Bytes;
 use columns::Columns;
 pub(super) use columns::named_deserializers;
 
-use ottla_cli::exit::{Failure, Usage};
+use ottla_cli::exit::Usage;
 use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_wire::common::suggest;
 
 use super::coordinator_records::Kind;
 use super::deserializer::Deserializer;
+use super::format_error::FormatError;
 use super::terminal_style::TerminalStyle;
 use crate::record_json;
 use crate::template::{self, Field, Part};
 use crate::to_print::PrintableRecord;
-
-/// Why a record cannot be printed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct FormatError(String);
-
-impl FormatError {
-    pub(crate) fn new(message: String) -> FormatError {
-        FormatError(message)
-    }
-}
-
-/// Returns the error for a record that cannot be printed, with its offset and partition.
-pub(crate) fn with_record_position(
-    record: &PrintableRecord<'_>,
-    error: FormatError,
-) -> anyhow::Error {
-    let position = format!(
-        "the record at offset {} of {}-{} cannot be printed",
-        record.offset, record.topic, record.partition
-    );
-    let cause = Failure::new(format!("{position}: {error}"))
-        .with_java_exception("org.apache.kafka.common.errors.SerializationException".to_owned());
-
-    anyhow::Error::from(cause).context(error).context(position)
-}
 
 #[derive(Clone, Debug)]
 pub(crate) enum Formatter {

@@ -19,6 +19,7 @@ mod coordinator_records;
 pub mod decoding;
 pub mod deserializer;
 pub(crate) mod filter;
+mod format_error;
 pub mod formatter;
 mod in_pipe;
 pub(crate) mod key;

@@ -9,7 +9,7 @@ use ottla_client::ClientError;
 use ottla_client::consumer::ConsumerError;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::formatter::FormatError;
+use super::format_error::FormatError;
 use super::mode::Mode;
 use super::stop::StopReason;
 

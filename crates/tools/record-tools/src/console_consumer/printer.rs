@@ -9,7 +9,7 @@ use ottla_client::consumer::ConsumerRecord;
 use tokio::time::Instant;
 
 use super::decoding::RecordDecoder;
-use super::formatter::{FormatError, with_record_position};
+use super::format_error::{FormatError, with_record_position};
 use super::options::{ConsumerArgs, StartPosition};
 use super::outcome::EndReason;
 use super::progress::Progress;

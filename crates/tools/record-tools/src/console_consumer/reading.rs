@@ -33,7 +33,7 @@ use super::stop::{StopReason, StopSignal};
 use super::writer::Writer;
 
 // The share consumer's read loop uses these too.
-pub(crate) use super::formatter::with_record_position;
+pub(crate) use super::format_error::with_record_position;
 pub(crate) use super::outcome::EndReason;
 
 pub(super) struct ReadLoop<'a> {

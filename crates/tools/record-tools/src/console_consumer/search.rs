@@ -14,7 +14,7 @@ use ottla_client::consumer::RecordHeader;
 
 use super::decoding::RecordDecoder;
 use super::deserializer::Deserializer;
-use super::formatter::FormatError;
+use super::format_error::FormatError;
 use super::key::{self, KeySearch};
 use super::mode::Mode;
 use super::stop::StopSignal;

@@ -14,7 +14,7 @@ use ottla_wire::internal::Collect;
 
 use super::decoding::RecordDecoder;
 use super::filter::Filter;
-use super::formatter::with_record_position;
+use super::format_error::with_record_position;
 use super::outcome::EndReason;
 use super::partitions::offsets_known_before_time;
 use super::progress::Progress;

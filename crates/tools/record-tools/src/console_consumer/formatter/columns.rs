@@ -7,8 +7,9 @@ use ottla_cli::terminal::mark_trusted_bytes;
 use ottla_cli::time::TimeFormat;
 use ottla_wire::common::suggest;
 
-use super::{FormatError, PROPERTY_NAMES};
+use super::PROPERTY_NAMES;
 use crate::console_consumer::deserializer::{self, Deserializer, append};
+use crate::console_consumer::format_error::FormatError;
 use crate::console_consumer::terminal_style::TerminalStyle;
 use crate::readable::Layout;
 use crate::template::Field;
