@@ -659,7 +659,7 @@ const CYCLES: &[(&str, &[&str], &str)] = &[
 ];
 
 #[test]
-fn no_two_files_import_each_other() {
+fn only_the_listed_files_import_each_other() {
     let mut known = vec![false; CYCLES.len()];
     let mut new = Vec::new();
     for owner in crate_names() {
