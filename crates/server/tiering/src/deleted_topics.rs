@@ -85,7 +85,7 @@ async fn run_cleanup_round(
         .image()
         .topics
         .partition(OWNER_TOPIC, 0)
-        .is_some_and(|it| it.leader == tiering.broker_id());
+        .is_some_and(|partition| partition.leader == tiering.broker_id());
     let delay_ms = if leads {
         0
     } else {

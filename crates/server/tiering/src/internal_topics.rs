@@ -193,9 +193,9 @@ impl InternalTopics {
             ("unclean.leader.election.enable", "false"),
         ];
 
-        let config = |it: &(&str, &str)| CreatableTopicConfig {
-            name: it.0.to_owned(),
-            value: Some(it.1.to_owned()),
+        let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
             ..Default::default()
         };
 
@@ -242,7 +242,7 @@ impl InternalTopics {
     fn led(&self, topic: &TopicImage, index: i32) -> Option<Arc<Partition>> {
         topic
             .partition(index)
-            .filter(|it| it.leader == self.replicas.broker_id())?;
+            .filter(|partition| partition.leader == self.replicas.broker_id())?;
         self.replicas
             .partition(&topic.name, index)
             .ok()
@@ -259,7 +259,7 @@ impl InternalTopics {
         let name = &topic.name;
         let leader = topic
             .partition(index)
-            .and_then(|it| image.cluster.broker(it.leader));
+            .and_then(|partition| image.cluster.broker(partition.leader));
         let leader = leader.ok_or_else(|| format!("{name}-{index} has no leader"))?;
         let endpoint = leader
             .listener(&self.listener)
@@ -325,11 +325,16 @@ impl InternalTopics {
             .await?
             .responses
             .pop()
-            .and_then(|mut it| it.partition_responses.pop());
+            .and_then(|mut topic| topic.partition_responses.pop());
         to_partition_result(
             topic,
             index,
-            result.map(|it| (it.error_code, it.base_offset + records.len() as i64)),
+            result.map(|partition| {
+                (
+                    partition.error_code,
+                    partition.base_offset + records.len() as i64,
+                )
+            }),
         )
     }
 
@@ -389,11 +394,16 @@ impl InternalTopics {
             .await?
             .topics
             .pop()
-            .and_then(|mut it| it.partitions.pop());
+            .and_then(|mut topic| topic.partitions.pop());
         to_partition_result(
             topic,
             index,
-            result.map(|it| (it.error_code, (it.leader_epoch, it.offset))),
+            result.map(|partition| {
+                (
+                    partition.error_code,
+                    (partition.leader_epoch, partition.offset),
+                )
+            }),
         )
     }
 
@@ -459,8 +469,8 @@ impl InternalTopics {
             let data = response
                 .responses
                 .iter()
-                .flat_map(|it| &it.partitions)
-                .find(|it| it.partition_index == cursor.partition);
+                .flat_map(|topic| &topic.partitions)
+                .find(|partition| partition.partition_index == cursor.partition);
             let data = data.ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
 
             match ErrorCode::from_code(data.error_code) {
@@ -579,7 +589,9 @@ fn read(partition: &Partition, cursor: &Cursor) -> Result<FetchResult, ErrorCode
 }
 
 fn leader_epoch(topic: &TopicImage, index: i32) -> i32 {
-    topic.partition(index).map_or(-1, |it| it.leader_epoch)
+    topic
+        .partition(index)
+        .map_or(-1, |partition| partition.leader_epoch)
 }
 
 fn to_partition_result<T>(
@@ -592,8 +604,8 @@ fn to_partition_result<T>(
         other => Err(error_message(
             topic,
             index,
-            other.map_or(ErrorCode::UnknownServerError, |it| {
-                ErrorCode::from_code(it.0)
+            other.map_or(ErrorCode::UnknownServerError, |(code, _)| {
+                ErrorCode::from_code(code)
             }),
         )),
     }

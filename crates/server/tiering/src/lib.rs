@@ -239,11 +239,11 @@ impl Tiering {
         let assigned = image
             .topics
             .partition(&name.topic, name.partition)
-            .filter(|it| it.replicas.contains(&self.broker_id()));
+            .filter(|registration| registration.replicas.contains(&self.broker_id()));
         let is_settled = assigned
             .and(image.topics.topic(&name.topic))
             .map(|topic| topic.id)
-            == hosted.as_ref().map(|it| it.topic_id());
+            == hosted.as_ref().map(|partition| partition.topic_id());
         let is_clean = |list: &SegmentList| list.is_empty() && list.abandoned_uploads() == 0;
         let has_segments = |partition: &Partition| {
             self.tier.lists.with(partition_key(partition), is_clean) == Ok(false)
@@ -366,8 +366,8 @@ impl Tiering {
                 .with((first.topic_id, first.partition), |list| {
                     segments
                         .iter()
-                        .filter(|it| {
-                            list.state(it.id)
+                        .filter(|segment| {
+                            list.state(segment.id)
                                 .is_some_and(|state| state != SegmentState::DeleteStarted)
                         })
                         .cloned()
@@ -387,8 +387,8 @@ impl Tiering {
         let deleted: Vec<SegmentMetadata> = segments
             .iter()
             .zip(&results)
-            .filter(|it| it.1.is_ok())
-            .map(|it| it.0.clone())
+            .filter(|(_, result)| result.is_ok())
+            .map(|(segment, _)| segment.clone())
             .collect();
         self.tier.count(&first.topic, |counters| {
             counters.delete_requests += segments.len() as u64;

@@ -329,8 +329,8 @@ impl Tiering {
     async fn read_up_to(&self, shard: Arc<Shard>, end_offset: i64) -> Result<(), String> {
         let mut progress = shard.progress.subscribe();
         drop(shard);
-        let has_ended =
-            progress.wait_for(|it| it.cursor.next_offset >= end_offset || !it.is_ready());
+        let has_ended = progress
+            .wait_for(|progress| progress.cursor.next_offset >= end_offset || !progress.is_ready());
         let is_read = matches!(timeout(self.tier.settings.consume_wait, has_ended).await, Ok(Ok(it)) if it.is_ready());
         if is_read {
             Ok(())
@@ -355,7 +355,9 @@ pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
 
         let mut shards = lists.shards.borrow().clone();
         if shards.first().map(|shard| (shard.topic_id, shards.len()))
-            != topic.as_ref().map(|it| (it.id, it.partition_count()))
+            != topic
+                .as_ref()
+                .map(|topic| (topic.id, topic.partition_count()))
         {
             if !shards.is_empty() {
                 tracing::warn!(

@@ -28,10 +28,11 @@ impl MarkerSearches {
             .0
             .lock()
             .iter()
-            .find(|it| it.0 == segment_id)
-            .map(|it| it.1.clone());
-        let known = known.filter(|it| {
-            it.next_offset <= log.high_watermark() && log.epoch_of(it.next_offset - 1) == it.epoch
+            .find(|(id, _)| *id == segment_id)
+            .map(|(_, search)| search.clone());
+        let known = known.filter(|search| {
+            search.next_offset <= log.high_watermark()
+                && log.epoch_of(search.next_offset - 1) == search.epoch
         });
         known.unwrap_or(MarkerSearch {
             next_offset: from,
@@ -42,7 +43,7 @@ impl MarkerSearches {
 
     pub fn keep(&self, segment_id: Uuid, search: &MarkerSearch) {
         let mut all = self.0.lock();
-        all.retain(|it| it.0 != segment_id);
+        all.retain(|(id, _)| *id != segment_id);
         all.truncate(SEGMENTS_KEPT - 1);
         all.push_front((segment_id, search.clone()));
     }

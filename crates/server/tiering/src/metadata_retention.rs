@@ -43,7 +43,7 @@ async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(
         .replicas
         .partition(METADATA_TOPIC, index)
         .ok()
-        .filter(|it| !it.is_stalled())
+        .filter(|partition| !partition.is_stalled())
     else {
         return Ok(());
     };

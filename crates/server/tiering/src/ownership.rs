@@ -203,7 +203,7 @@ impl Tiering {
             .replicas
             .partition(OWNER_TOPIC, 0)
             .ok()
-            .filter(|it| !it.is_stalled())
+            .filter(|partition| !partition.is_stalled())
         else {
             return Ok(());
         };

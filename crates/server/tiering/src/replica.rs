@@ -156,11 +156,11 @@ impl Role {
             .topics
             .topic_by_id(partition.topic_id())
             .and_then(|topic| topic.partition(name.partition));
-        let led = registration.filter(|it| {
-            it.leader == tiering.broker_id() && tiering.replicas.host().is_registered()
+        let led = registration.filter(|registration| {
+            registration.leader == tiering.broker_id() && tiering.replicas.host().is_registered()
         });
         Role {
-            leader_epoch: led.map(|it| it.leader_epoch),
+            leader_epoch: led.map(|registration| registration.leader_epoch),
             is_tiered: is_tiered(&image, &name.topic) || tiering.replicas.is_draining(name),
         }
     }

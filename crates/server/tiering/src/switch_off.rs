@@ -40,7 +40,7 @@ impl Tiering {
             .local_segments()
             .map_err(text)?
             .iter()
-            .map(|it| (it.base_offset, it.size_bytes))
+            .map(|segment| (segment.base_offset, segment.size_bytes))
             .collect();
         self.tier.lists.with(partition_key(partition), |list| {
             view(list, &history).first_retained_offset(retention, &local, self.clock.now_ms())

@@ -29,9 +29,9 @@ pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
     // stable.
     let created = path
         .metadata()
-        .and_then(|it| it.created())
+        .and_then(|metadata| metadata.created())
         .ok()
-        .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        .and_then(|created| created.duration_since(UNIX_EPOCH).ok());
 
     let checksum = crc32c::crc32c(
         format!(
@@ -50,7 +50,12 @@ pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
 
 fn broker_location(broker: &BrokerRegistration) -> String {
     let mut hosts = BTreeSet::new();
-    hosts.extend(broker.listeners.iter().map(|it| it.host.as_str()));
+    hosts.extend(
+        broker
+            .listeners
+            .iter()
+            .map(|listener| listener.host.as_str()),
+    );
     format!(
         "{}#{:08x}",
         Vec::from_iter(hosts).join(","),
@@ -63,7 +68,7 @@ fn broker_location(broker: &BrokerRegistration) -> String {
 fn is_same_location(one: &str, other: &str) -> bool {
     let includes = |all: &str, some: &str| {
         some.split([',', '#'])
-            .all(|part| all.split([',', '#']).any(|it| it == part))
+            .all(|part| all.split([',', '#']).any(|candidate| candidate == part))
     };
     includes(one, other) || includes(other, one)
 }
@@ -73,7 +78,7 @@ fn broker_locations(image: &MetadataImage) -> Vec<String> {
         .cluster
         .brokers
         .values()
-        .map(|it| broker_location(it))
+        .map(|broker| broker_location(broker))
         .collect()
 }
 
@@ -119,7 +124,7 @@ impl Tiering {
             .cluster
             .broker(self.broker_id())
             .filter(|_| is_registered)
-            .map(|it| broker_location(it))
+            .map(|broker| broker_location(broker))
     }
 
     fn is_at_known_location(&self, state: &State) -> bool {

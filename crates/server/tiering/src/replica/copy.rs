@@ -73,7 +73,7 @@ impl TieringRound<'_> {
         {
             let mut status = self.replica.status.lock();
             status.copy_lag_segments = closed().count() as u64;
-            status.copy_lag_bytes = closed().map(|it| it.size_bytes).sum();
+            status.copy_lag_bytes = closed().map(|segment| segment.size_bytes).sum();
             status.copy_due_since_ms = status
                 .copy_due_since_ms
                 .or(Some(now_ms))

@@ -142,7 +142,8 @@ impl TieringRound<'_> {
             )
         })?;
         let goes_on = |last: &SegmentMetadata| {
-            last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch
+            last.end_offset >= end
+                && last.leader_epochs.last().map(|&(epoch, _)| epoch) >= own_epoch
         };
         let is_short = deletion_end_offset > end || last.is_some_and(|(_, last)| goes_on(&last));
 
@@ -193,10 +194,10 @@ impl TieringRound<'_> {
             .map_err(|_| with_repair_hint("the store does not answer"))??;
 
         self.view(|view| {
-            listed.retain(|it| {
-                it.is_whole
+            listed.retain(|segment| {
+                segment.is_whole
                     && matches!(
-                        view.list.state(it.id),
+                        view.list.state(segment.id),
                         None | Some(SegmentState::CopyStarted)
                     )
             })
@@ -221,8 +222,9 @@ impl TieringRound<'_> {
         let history = &self.history;
         let name = self.replica.partition.topic_partition();
 
-        if let Some(later) = unlisted.iter().find(|it| {
-            it.leader_epochs
+        if let Some(later) = unlisted.iter().find(|segment| {
+            segment
+                .leader_epochs
                 .last()
                 .is_some_and(|&(epoch, _)| epoch >= leader_epoch)
         }) {

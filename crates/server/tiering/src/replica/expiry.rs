@@ -205,7 +205,7 @@ impl TieringRound<'_> {
         let garbage = self.trusted(|view| view.garbage(leader_epoch, self.role.is_tiered))?;
         let mut status = self.replica.status.lock();
         status.delete_lag_segments = garbage.len() as u64;
-        status.delete_lag_bytes = garbage.iter().map(|it| it.size_bytes).sum();
+        status.delete_lag_bytes = garbage.iter().map(|segment| segment.size_bytes).sum();
         Ok(garbage)
     }
 

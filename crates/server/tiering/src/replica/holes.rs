@@ -27,9 +27,9 @@ impl TieringRound<'_> {
         };
 
         let mut listed = self.list_store().await?;
-        listed.retain(|it| it.is_whole && it.start_offset < last.end);
+        listed.retain(|segment| segment.is_whole && segment.start_offset < last.end);
         self.view(|view| {
-            listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished))
+            listed.retain(|segment| view.list.state(segment.id) != Some(SegmentState::CopyFinished))
         })?;
 
         let (stored, unreadable) = self.read_manifests(&listed, true).await;
@@ -62,7 +62,11 @@ impl TieringRound<'_> {
             return Ok(());
         };
         if !self.history.is_complete()
-            && self.view(|view| view.list.segments().any(|it| hole.contains(&it.end_offset)))?
+            && self.view(|view| {
+                view.list
+                    .segments()
+                    .any(|segment| hole.contains(&segment.end_offset))
+            })?
         {
             return Err(
                 "the log's old leader epochs are missing and not yet recovered from the remote \
