@@ -8,6 +8,11 @@ use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
 use super::config::ConfigError;
 use super::conn::{AuthenticationError, ConnectFailures, Disconnect, RequestError};
 
+/// The producer's message for a valid record in a rejected batch. Its error code is that of the
+/// invalid records, and [`ApiError`] cannot get another field.
+pub(crate) const BATCH_HAS_INVALID_RECORD: &str =
+    "The record was not appended, because others in its batch are invalid";
+
 /// Why a call failed. Cheap to clone, because a failed request fails all of its items.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
@@ -78,6 +83,21 @@ impl ClientError {
     /// Returns whether the error concerns a whole transaction.
     pub fn is_of_transaction(&self) -> bool {
         matches!(self, ClientError::Transaction(_))
+    }
+
+    /// Returns whether a record was rejected only because others in its batch are invalid.
+    #[doc(hidden)]
+    pub fn is_caused_by_other_records(&self) -> bool {
+        match self {
+            ClientError::Api(error) => error.message() == BATCH_HAS_INVALID_RECORD,
+            ClientError::TimedOut {
+                last: Some(cause), ..
+            }
+            | ClientError::Transaction(
+                TransactionError::Abortable(cause) | TransactionError::Fatal(cause),
+            ) => cause.is_caused_by_other_records(),
+            _ => false,
+        }
     }
 
     /// Returns whether the broker is too old for the request.
@@ -184,5 +204,27 @@ impl ApiError {
                 Err(ClientError::Api(error))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_valid_record_of_a_rejected_batch_is_recognized_in_a_transaction_too() {
+        let rejected = |message: &str| -> ClientError {
+            ApiError::new(ErrorCode::InvalidRecord, Some(message.to_owned())).into()
+        };
+        let in_transaction =
+            |error| ClientError::from(TransactionError::Abortable(Box::new(error)));
+
+        let valid = rejected(BATCH_HAS_INVALID_RECORD);
+        assert!(valid.is_caused_by_other_records());
+        assert!(in_transaction(valid).is_caused_by_other_records());
+
+        let invalid = rejected("Compacted topic cannot accept message without key");
+        assert!(!invalid.is_caused_by_other_records());
+        assert!(!in_transaction(invalid).is_caused_by_other_records());
     }
 }

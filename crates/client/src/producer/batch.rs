@@ -11,7 +11,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::Instant;
 
 use super::sequences::ProducerSequence;
-use crate::error::{ApiError, ClientError};
+use crate::error::{ApiError, BATCH_HAS_INVALID_RECORD, ClientError};
 use crate::retry::RetryTimer;
 
 /// The metadata of a delivered record.
@@ -141,9 +141,6 @@ impl BatchResult {
         }
     }
 }
-
-const BATCH_HAS_INVALID_RECORD: &str =
-    "The record was not appended, because others in its batch are invalid";
 
 /// A handle to a record's delivery result, which can be awaited. Dropping it does not cancel the
 /// send.

@@ -386,7 +386,7 @@ pub(super) fn is_record_error(error: &ClientError) -> bool {
         // segment size, so that error also hits valid records.
         Some(ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp) => true,
         // Valid records that share a batch with an invalid record get the same error code.
-        Some(ErrorCode::InvalidRecord) => !error.to_string().contains("others in its batch"),
+        Some(ErrorCode::InvalidRecord) => !error.is_caused_by_other_records(),
         _ => false,
     }
 }

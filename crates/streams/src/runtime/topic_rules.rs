@@ -25,8 +25,6 @@ pub(super) const RULE_KEYS: [&str; 5] = [
 
 /// The maximum key bytes shown in an error.
 const SHOWN_BYTES: usize = 100;
-/// The producer's message for valid records in a rejected batch. The error code is the same.
-const BATCH_REJECTED_MESSAGE: &str = "others in its batch are invalid";
 
 #[derive(Clone, Copy)]
 pub(super) struct TopicRules {
@@ -140,7 +138,7 @@ impl Rejection {
         let flaw = match refusal.code {
             ErrorCode::MessageTooLarge => Violation::Size,
             ErrorCode::InvalidTimestamp => Violation::Time,
-            ErrorCode::InvalidRecord if said.contains(BATCH_REJECTED_MESSAGE) => return None,
+            ErrorCode::InvalidRecord if error.is_caused_by_other_records() => return None,
             // Per-record errors have a message but no error code of their own.
             ErrorCode::InvalidRecord if said.starts_with("Timestamp ") => Violation::Time,
             ErrorCode::InvalidRecord => Violation::Content,
