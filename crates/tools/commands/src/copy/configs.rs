@@ -111,9 +111,16 @@ pub(super) fn max_batch_bytes(target: &Configs) -> usize {
     limits.min().unwrap_or(1 << 20)
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CleanupKind {
+    Retention,
+    Compaction,
+}
+
 /// A target topic config that would delete copied records.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct CleanupRisk {
+    pub(super) kind: CleanupKind,
     pub(super) what: String,
     /// The `NAME=VALUE` setting that would prevent the deletion.
     pub(super) remedy: &'static str,
@@ -148,6 +155,7 @@ pub(super) fn find_cleanup_risks(
             time::utc_text(oldest)
         );
         found.push(CleanupRisk {
+            kind: CleanupKind::Retention,
             what,
             remedy: "retention.ms=-1",
             is_as_source: is_as_source("retention.ms", limit),
@@ -166,6 +174,7 @@ pub(super) fn find_cleanup_risks(
              partition"
         );
         found.push(CleanupRisk {
+            kind: CleanupKind::Retention,
             what,
             remedy: "retention.bytes=-1",
             is_as_source: is_as_source("retention.bytes", limit),
@@ -176,6 +185,7 @@ pub(super) fn find_cleanup_risks(
         let what =
             "the target is compacted, and will keep only the last record of each key".to_owned();
         found.push(CleanupRisk {
+            kind: CleanupKind::Compaction,
             what,
             remedy: "cleanup.policy=delete",
             is_as_source: false,

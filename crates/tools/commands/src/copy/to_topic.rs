@@ -17,7 +17,7 @@ use ottla_record_tools::relay::{
 use ottla_wire::common::clock::{Clock, SystemClock};
 use serde_json::json;
 
-use super::configs::{self, TIMESTAMP_TYPE};
+use super::configs::{self, CleanupKind, TIMESTAMP_TYPE};
 use super::origin::CopySource;
 use super::plan::Plan;
 use super::running::{self, LazySignals, Outcome};
@@ -127,7 +127,7 @@ async fn check_missing_records(
         let is_expected = origin.topic.is_some()
             || cleanups
                 .iter()
-                .any(|cleanup| cleanup.remedy.starts_with("retention."));
+                .any(|cleanup| cleanup.kind == CleanupKind::Retention);
         if !is_expected && !options.has("allow-cleanup") {
             return Err(refused(text, "--allow-cleanup").into());
         }
@@ -413,7 +413,7 @@ impl Target {
                         format!("add --config {remedy} to keep them, or --allow-cleanup")
                     }
                     // Without compaction, retention would delete the target's own old records.
-                    _ if remedy.starts_with("cleanup.policy") => {
+                    _ if cleanup.kind == CleanupKind::Compaction => {
                         "copy to a new topic to keep them, or add --allow-cleanup".to_owned()
                     }
                     _ => format!(

@@ -30,6 +30,35 @@ pub(super) struct ParsedLine<'a> {
     pub(super) value: Option<&'a [u8]>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Separator {
+    HeadersDelimiter,
+    HeaderKey,
+    Key,
+}
+
+/// Why a line cannot be parsed.
+#[derive(Debug)]
+pub(super) struct LineError {
+    /// The error in Kafka's words.
+    pub(super) failure: Failure,
+    missing: Option<Separator>,
+}
+
+impl LineError {
+    fn missing(separator: Separator, place: std::fmt::Arguments<'_>) -> LineError {
+        let name = match separator {
+            Separator::HeadersDelimiter => "headers delimiter",
+            Separator::HeaderKey => "header key separator",
+            Separator::Key => "key separator",
+        };
+        LineError {
+            failure: Failure::new(format!("No {name} found {place}")),
+            missing: Some(separator),
+        }
+    }
+}
+
 impl LineReader {
     /// Creates the reader, ignoring unknown properties. With `always_regex`, even a one-character
     /// `headers.separator` such as `|` or `.` is treated as a regex.
@@ -109,17 +138,21 @@ impl LineReader {
         line: &'a [u8],
         number: u64,
         headers: &mut Vec<RecordHeader>,
-    ) -> Result<ParsedLine<'a>, Failure> {
+    ) -> Result<ParsedLine<'a>, LineError> {
         let mut rest = line;
         let header_list = match &self.headers_delimiter {
-            Some(delimiter) => {
-                self.take_until_separator(line, &mut rest, delimiter, "headers delimiter", number)?
-            }
+            Some(delimiter) => self.take_until_separator(
+                line,
+                &mut rest,
+                delimiter,
+                Separator::HeadersDelimiter,
+                number,
+            )?,
             None => None,
         };
         let key = match &self.key_separator {
             Some(separator) => {
-                self.take_until_separator(line, &mut rest, separator, "key separator", number)?
+                self.take_until_separator(line, &mut rest, separator, Separator::Key, number)?
             }
             None => None,
         };
@@ -138,10 +171,10 @@ impl LineReader {
 
     /// Rewords Kafka's error for a missing separator, to show the form that a line must have. Other
     /// errors of [`LineReader::parse`] stay as they are.
-    pub(super) fn explain(&self, failure: Failure, line: &[u8], number: u64) -> Failure {
-        if !failure.message.starts_with("No ") {
-            return failure;
-        }
+    pub(super) fn explain(&self, error: LineError, line: &[u8], number: u64) -> Failure {
+        let Some(missing) = error.missing else {
+            return error.failure;
+        };
 
         let part = |name: &str, separator: &Option<Finder<'static>>| {
             separator.as_ref().map_or_else(String::new, |separator| {
@@ -155,8 +188,11 @@ impl LineReader {
         );
         let form = format!("{headers}{}VALUE", part("KEY", &self.key_separator));
 
-        let lacks_default_separator =
-            failure.message.starts_with("No key") && form.ends_with("KEY<TAB>VALUE");
+        let lacks_default_separator = missing == Separator::Key
+            && self
+                .key_separator
+                .as_ref()
+                .is_some_and(|separator| separator.needle() == b"\t");
         let advice = if lacks_default_separator {
             "for another separator, add for example --reader-property key.separator=:"
         } else {
@@ -176,9 +212,9 @@ impl LineReader {
         line: &[u8],
         rest: &mut &'a [u8],
         separator: &Finder<'_>,
-        name: &str,
+        kind: Separator,
         number: u64,
-    ) -> Result<Option<&'a [u8]>, Failure> {
+    ) -> Result<Option<&'a [u8]>, LineError> {
         match separator.find(rest) {
             Some(at) => {
                 let field = &rest[..at];
@@ -186,10 +222,10 @@ impl LineReader {
                 Ok(Some(field))
             }
             None if self.ignore_error => Ok(None),
-            None => Err(Failure::new(format!(
-                "No {name} found on line number {number}: '{}'",
-                excerpt(line)
-            ))),
+            None => Err(LineError::missing(
+                kind,
+                format_args!("on line number {number}: '{}'", excerpt(line)),
+            )),
         }
     }
 
@@ -217,7 +253,7 @@ impl LineReader {
         parts
     }
 
-    fn parse_header(&self, pair: &[u8], number: u64) -> Result<RecordHeader, Failure> {
+    fn parse_header(&self, pair: &[u8], number: u64) -> Result<RecordHeader, LineError> {
         let Some(at) = self.headers_key_separator.find(pair) else {
             if self.ignore_error {
                 return Ok(RecordHeader {
@@ -226,9 +262,10 @@ impl LineReader {
                 });
             }
             let pair = excerpt(pair);
-            return Err(Failure::new(format!(
-                "No header key separator found in pair '{pair}' on line number {number}"
-            )));
+            return Err(LineError::missing(
+                Separator::HeaderKey,
+                format_args!("in pair '{pair}' on line number {number}"),
+            ));
         };
 
         let key = &pair[..at];
@@ -238,7 +275,10 @@ impl LineReader {
                 "Header keys should not be equal to the null marker '{marker}' as they can't be \
                  null"
             );
-            return Err(Failure::new(message));
+            return Err(LineError {
+                failure: Failure::new(message),
+                missing: None,
+            });
         }
 
         let value = Some(&pair[at + self.headers_key_separator.needle().len()..])
@@ -275,7 +315,7 @@ mod tests {
         let mut headers = Vec::new();
         let parsed = reader(properties)?
             .parse(line.as_bytes(), 4, &mut headers)
-            .map_err(|failure| failure.to_string())?;
+            .map_err(|error| error.failure.to_string())?;
 
         let text = |bytes: Option<&[u8]>| {
             bytes.map_or("-".to_owned(), |bytes| {
@@ -319,8 +359,8 @@ mod tests {
         ] {
             let reader = reader(properties).unwrap();
             let line = line.as_bytes();
-            let failure = reader.parse(line, 1, &mut Vec::new()).unwrap_err();
-            let explained = reader.explain(failure, line, 1);
+            let error = reader.parse(line, 1, &mut Vec::new()).unwrap_err();
+            let explained = reader.explain(error, line, 1);
             assert!(format!("{explained:?}").contains(advice), "{explained:?}");
         }
     }

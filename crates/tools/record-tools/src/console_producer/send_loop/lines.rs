@@ -209,10 +209,12 @@ impl SendLoop<'_> {
                         self.send_record(session, record, None).await?;
                     }
                     Err(_) if is_blank => {}
-                    Err(mut failure) => {
-                        if args.behavior.explains_mistakes {
-                            failure = reader.explain(failure, line, self.line);
-                        }
+                    Err(error) => {
+                        let failure = if args.behavior.explains_mistakes {
+                            reader.explain(error, line, self.line)
+                        } else {
+                            error.failure
+                        };
                         self.handle_invalid_line(session, failure.into())?;
                     }
                 }
