@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_sql_language::Value;
 
 use crate::budget::{Budget, Meter, OverBudget, size_of};
-use crate::failure::{Failure, FailureCallback, Outcome, fail};
+use crate::failure::{Failure, FailureCallback, Outcome};
 use crate::limits::{self, MAX_WORK_BYTES};
 
 pub(crate) type Code = Arc<dyn Fn(&mut Context) -> Outcome + Send + Sync>;
@@ -76,10 +76,10 @@ impl<'a> Context<'a> {
     fn charge_work(&mut self, bytes: usize) -> Outcome<()> {
         self.work = self.work.saturating_add(bytes);
         if self.work > MAX_WORK_BYTES {
-            fail!(
+            return Err(Failure::too_large(format!(
                 "The expression processes more than the limit of {} MiB for one row",
                 MAX_WORK_BYTES >> 20
-            );
+            )));
         }
         self.meter
             .step(self.budget, bytes)

@@ -7,6 +7,7 @@ use ottla_sql_language::{SqlError, Value};
 pub struct Failure {
     message: String,
     is_fatal: bool,
+    is_too_large: bool,
 }
 
 /// A callback that passes evaluation errors to the processing log.
@@ -19,7 +20,20 @@ impl Failure {
         Failure {
             message: message.into(),
             is_fatal: false,
+            is_too_large: false,
         }
+    }
+
+    pub(crate) fn too_large(message: String) -> Failure {
+        Failure {
+            is_too_large: true,
+            ..Failure::new(message)
+        }
+    }
+
+    /// Whether a value, or the work for one row, exceeds its limit.
+    pub fn is_too_large(&self) -> bool {
+        self.is_too_large
     }
 
     /// Whether the query must stop, because every later result of an aggregate would be wrong.

@@ -4,7 +4,7 @@
 
 use ottla_sql_language::{SqlError, SqlResult, SqlType, Value};
 
-use crate::failure::{Outcome, fail};
+use crate::failure::{Failure, Outcome};
 
 /// The maximum size of a computed value. Strings and bytes count their length, and each element,
 /// entry or field adds 16 bytes.
@@ -20,10 +20,10 @@ const MAX_TYPE_PARTS: usize = 100_000;
 
 pub(crate) fn check_bytes(bytes: usize) -> Outcome<()> {
     if bytes > MAX_VALUE_BYTES {
-        fail!(
+        return Err(Failure::too_large(format!(
             "The value would be larger than the limit of {} MiB",
             MAX_VALUE_BYTES >> 20
-        );
+        )));
     }
     Ok(())
 }

@@ -49,6 +49,11 @@ pub struct SqlError {
 pub type SqlResult<T> = Result<T, SqlError>;
 
 impl SqlError {
+    /// Part of the message for an unknown column.
+    pub const UNRESOLVED: &str = "cannot be resolved";
+    /// Begins the message for an unknown field of a struct.
+    pub const UNKNOWN_FIELD: &str = "Could not find field";
+
     pub fn new(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),

@@ -37,7 +37,7 @@ mod types;
 mod warnings;
 
 pub use self::error::PlanError;
-pub use self::limits::Limits;
+pub use self::limits::{GROUP_MEMORY_ADVICE, Limits};
 pub use self::planned::{PlannedQuery, plan};
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::{TimeForm, Type};

@@ -4,6 +4,12 @@ use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
+use ottla_sql_standard::GROUP_MEMORY_ADVICE;
+
+/// Ends the error of a continuous query whose state exceeds the memory limit.
+pub(crate) const STATE_MEMORY_ADVICE: &str =
+    "narrow it with WHERE, raise --max-memory, or use a server, which keeps state on disk";
+
 #[derive(Default)]
 pub struct Confinement {
     /// Whether queries on service topics that may contain passwords are rejected.
@@ -30,6 +36,15 @@ impl fmt::Display for DiskLimitExceeded {
 }
 
 impl std::error::Error for DiskLimitExceeded {}
+
+/// If the error is about the memory limit, returns it without its advice, which names a flag. It
+/// takes the text, because the error of an aggregate has passed through SQLite.
+pub fn memory_limit_cause(message: &str) -> Option<&str> {
+    let (cause, _) = message
+        .split_once(GROUP_MEMORY_ADVICE)
+        .or_else(|| message.split_once(STATE_MEMORY_ADVICE))?;
+    Some(cause.trim_end_matches([';', ' ']))
+}
 
 /// The kernel's per-thread write counter. SQLite does not count or limit its sort files.
 pub(crate) struct Writes(File);

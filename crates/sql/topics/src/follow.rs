@@ -23,6 +23,7 @@ use ottla_streams::Batch;
 
 use crate::attempt::RestartQuery;
 use crate::cluster::{OffsetRanges, PARTITION_CHECK_INTERVAL};
+use crate::confinement::STATE_MEMORY_ADVICE;
 use crate::decoder::BlankValuePolicy;
 use crate::layout::Layout;
 use crate::mentions::names_in;
@@ -88,7 +89,7 @@ pub(crate) fn follow(run: &QueryContext<'_>, text: &str, explains: bool) -> anyh
     }
 
     let lacks_name = |error: SqlError| {
-        ["cannot be resolved", "Could not find field"]
+        [SqlError::UNRESOLVED, SqlError::UNKNOWN_FIELD]
             .iter()
             .any(|words| error.message.contains(words))
     };
@@ -431,10 +432,8 @@ impl<'a> LiveQuery<'a> {
     fn collect(&mut self) -> anyhow::Result<()> {
         let kept = self.task.state_bytes() + self.finals.as_ref().map_or(0, FinalRows::bytes);
         if kept + self.waiting_bytes.swap(0, Ordering::Relaxed) > self.run.max_bytes() {
-            let advice = "narrow it with WHERE, raise --max-memory, or use a server, which keeps \
-                          state on disk";
             bail!(
-                "the query needs more than {} MB of memory; {advice}",
+                "the query needs more than {} MB of memory; {STATE_MEMORY_ADVICE}",
                 self.run.max_bytes() >> 20
             );
         }

@@ -44,7 +44,7 @@ mod topics;
 mod worker;
 
 pub use self::cell::{Cell, cell_of, cell_text, csv_line};
-pub use self::confinement::{Confinement, DiskLimitExceeded};
+pub use self::confinement::{Confinement, DiskLimitExceeded, memory_limit_cause};
 pub use self::function_help::standard_function_help;
 pub use self::links::without_links;
 pub use self::run::Request;

@@ -13,7 +13,7 @@ use ottla_client::Admin;
 use ottla_sql_formats::{HttpRegistry, SchemaRegistry};
 use ottla_sql_language::{Column, LogicalSchema, Namespace, SqlError, SqlType};
 use ottla_sql_topics::{
-    Confinement, DiskLimitExceeded, Progress, Request, Sink, Topics, cell_of,
+    Confinement, DiskLimitExceeded, Progress, Request, Sink, Topics, cell_of, memory_limit_cause,
     standard_function_help,
 };
 use serde_json::{Value, json};
@@ -272,10 +272,7 @@ fn column_json(column: &Column) -> Value {
 fn query_problem(error: anyhow::Error, script: &str) -> Problem {
     let message = error.to_string();
     // Strip the hint about `--max-memory`, because the console has no such flag.
-    let needs_memory = message
-        .split_once(" Raise --max-memory")
-        .or_else(|| message.split_once("; narrow it with WHERE"))
-        .map(|(cause, _)| cause);
+    let needs_memory = memory_limit_cause(&message);
     match (
         needs_memory.or(error.is::<DiskLimitExceeded>().then_some(message.as_str())),
         error.downcast_ref::<SqlError>(),

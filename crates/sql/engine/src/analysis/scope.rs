@@ -324,7 +324,7 @@ pub(crate) fn column_name(expression: &Expr) -> Option<&Name> {
 }
 
 fn unresolved_column_error(column: &Expr, clause: &str) -> SqlError {
-    let mut message = format!("{clause} column '{column}' cannot be resolved.");
+    let mut message = format!("{clause} column '{column}' {}.", SqlError::UNRESOLVED);
     if clause == "PARTITION BY" {
         message += &format!(
             " '{column}' must be a column in the source schema since PARTITION BY is applied on \

@@ -233,7 +233,7 @@ fn check_synthetic_keys(
         .map_or(Ok(()), |node| {
             Err(error_with_position(
                 node.place,
-                format!("Column '{node}' cannot be resolved."),
+                format!("Column '{node}' {}.", SqlError::UNRESOLVED),
             ))
         })
 }

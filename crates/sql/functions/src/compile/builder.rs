@@ -235,9 +235,9 @@ impl Builder<'_> {
                 type_text(sql_type.as_ref())
             )));
         };
-        let (index, field) = structure
-            .field(name)
-            .ok_or_else(|| SqlError::new(format!("Could not find field '{name}' in '{base}'.")))?;
+        let (index, field) = structure.field(name).ok_or_else(|| {
+            SqlError::new(format!("{} '{name}' in '{base}'.", SqlError::UNKNOWN_FIELD))
+        })?;
         Ok(Node::new(expr, field.clone(), move |context| {
             Ok(items(&code(context)?)
                 .get(index)

@@ -80,10 +80,7 @@ impl<'a> Compiler<'a> {
 
     /// Compiles a scalar expression. `role` labels it in errors, such as `Select` or `Predicate`.
     pub fn compile(&self, expression: &Expr, role: &str) -> SqlResult<CompiledExpr> {
-        let mut builder = self.builder(self.purpose);
-        builder.keeps_scales = role == "Select";
-
-        let node = builder.node(expression).map_err(|error| {
+        self.compile_unlabeled(expression, role).map_err(|error| {
             let role = if self.purpose == CompileMode::Pulling {
                 "expression"
             } else {
@@ -94,7 +91,14 @@ impl<'a> Compiler<'a> {
                 message: format!("Invalid {role}: {cause}. expression: {expression}"),
                 ..error
             }
-        })?;
+        })
+    }
+
+    /// Like [`Compiler::compile`], but an error names neither the role nor the expression.
+    pub fn compile_unlabeled(&self, expression: &Expr, role: &str) -> SqlResult<CompiledExpr> {
+        let mut builder = self.builder(self.purpose);
+        builder.keeps_scales = role == "Select";
+        let node = builder.node(expression)?;
 
         Ok(CompiledExpr {
             sql_type: node.sql_type,

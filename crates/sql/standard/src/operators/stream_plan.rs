@@ -1,8 +1,6 @@
 //! Evaluates expressions with the streaming engine's compiler, to reuse its functions and casts.
 
-use ottla_sql_functions::{
-    CompiledExpr, Compiler, FailureCallback, MAX_VALUE_BYTES, Meter, OverBudget, Settings,
-};
+use ottla_sql_functions::{CompiledExpr, Compiler, FailureCallback, Meter, OverBudget, Settings};
 use ottla_sql_language::{SqlError, SqlResult, Value, ast};
 
 use super::values::too_large;
@@ -31,20 +29,12 @@ pub(crate) fn compile(
     types: &[Type],
     settings: &Settings,
 ) -> SqlResult<CompiledExpr> {
+    // A label would quote the expression, which has placeholder columns instead of the user's.
     compiler(types, settings)
-        .compile(expression, ROLE)
+        .compile_unlabeled(expression, ROLE)
         .map_err(|error| {
-            // Strip the quoted expression, which shows placeholder columns instead of the user's.
-            let message = error
-                .message
-                .strip_prefix(&format!("Invalid {ROLE}: "))
-                .unwrap_or(&error.message);
-            SqlError::new(format!(
-                "{}.",
-                message
-                    .rsplit_once(". expression: ")
-                    .map_or(message, |(cause, _)| cause)
-            ))
+            let cause = error.message.strip_suffix('.').unwrap_or(&error.message);
+            SqlError::new(format!("{cause}."))
         })
 }
 
@@ -64,17 +54,15 @@ pub(crate) fn run(
         _ = first_failure.get_or_insert(failure)
     });
     let value = value.map_err(|over| Failure::Fatal(over.to_string()))?;
-    let Some(message) = first_failure.map(|failure| failure.to_string()) else {
+    let Some(failure) = first_failure else {
         return Ok(value);
     };
-    if message.contains(&format!("than the limit of {} MiB", MAX_VALUE_BYTES >> 20))
-        || message.ends_with(" MiB for one row")
-    {
+    if failure.is_too_large() {
         return Err(too_large());
     }
     // Some ksqlDB functions fail on NULL input, whereas standard SQL returns NULL.
     if operands.iter().any(Value::is_null) {
         return Ok(Value::Null);
     }
-    Err(Failure::NoValue(message.replace('\n', ". ")))
+    Err(Failure::NoValue(failure.to_string().replace('\n', ". ")))
 }

@@ -18,6 +18,7 @@ use crate::aggregates::{Accumulator, Aggregate};
 use crate::encoding::{from_sqlite, to_sqlite};
 use crate::evaluation::Frame;
 use crate::function::{Failure, Outcome};
+use crate::limits::GROUP_MEMORY_ADVICE;
 use crate::limits::Limits;
 use crate::plan::QueryPlan;
 use crate::tables::Host;
@@ -387,8 +388,7 @@ impl functions::Aggregate<State, Stored> for SqliteAggregate {
         let name = &self.aggregate.name;
         let megabytes = self.max_bytes >> 20;
         self.after(Err(Failure::Fatal(format!(
-            "{name} needs more than {megabytes} MB for one group. Raise --max-memory, or choose \
-             fewer rows."
+            "{name} needs more than {megabytes} MB for one group. {GROUP_MEMORY_ADVICE}"
         ))))
     }
 

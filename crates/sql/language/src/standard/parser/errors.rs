@@ -5,6 +5,12 @@ use crate::lexer::{Token, TokenKind, describe_confusable};
 use crate::name::quoted;
 use crate::parser::{MAX_DEPTH, Parser, edit_distance};
 
+// What the parser expected, where the likely cause of the error depends on that.
+pub(super) const EXPRESSION: &str = "an expression";
+pub(super) const RELATION: &str = "a topic or a query in parentheses";
+pub(super) const CLAUSE_OR_END: &str = "the next clause or the end of the query";
+pub(super) const CLAUSE_OR_BRACKET: &str = "the next clause or ')'";
+
 pub(super) const SINGLE_QUOTES_HINT: &str =
     "Double quotes enclose a name. Write a text in single quotes.";
 const USE_RANK_HINT: &str = "Write QUALIFY RANK() OVER (ORDER BY ...) <= n.";
@@ -370,13 +376,13 @@ fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
         TokenKind::Unknown if token.text.starts_with(char::is_alphabetic) => {
             "Put names with special characters in backquotes."
         }
-        TokenKind::Word if token.is("SELECT") && what.contains("expression") => {
+        TokenKind::Word if token.is("SELECT") && what == EXPRESSION => {
             "A subquery needs parentheses of its own."
         }
         TokenKind::Word if token.is("EMIT") => {
             "Only the outermost query can have EMIT, before its LIMIT."
         }
-        TokenKind::Word if is_clause && what.contains("clause") => {
+        TokenKind::Word if is_clause && matches!(what, CLAUSE_OR_END | CLAUSE_OR_BRACKET) => {
             "The order is SELECT, FROM, JOIN, WHERE, GROUP BY, HAVING, WINDOW, QUALIFY, ORDER BY, \
              LIMIT. WINDOW TUMBLING, HOPPING or SESSION comes before WHERE."
         }
@@ -394,7 +400,7 @@ fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
 
 /// Returns whether the next token is a reserved word apparently used as an identifier.
 fn is_meant_as_name(parser: &Parser<'_>, what: &str) -> bool {
-    let is_name_expected = what.starts_with("an expression") || what.starts_with("a topic");
+    let is_name_expected = matches!(what, EXPRESSION | RELATION);
     let is_operator = parser.ahead(1).kind == TokenKind::Symbol && !parser.ahead(1).is("(");
     is_name_expected
         && !parser.is_name(0)

@@ -43,7 +43,7 @@ pub fn parse_query(text: &str, types: &dyn TypeRegistry) -> SqlResult<Query> {
     let what = if parser.eat(";") {
         "nothing after ';'"
     } else {
-        "the next clause or the end of the query"
+        errors::CLAUSE_OR_END
     };
     if !parser.is_at_end() {
         return Err(parser.expected(what));

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::call::call;
-use super::errors::{SINGLE_QUOTES_HINT, invalid, unexpected_because, unsupported};
+use super::errors::{EXPRESSION, SINGLE_QUOTES_HINT, invalid, unexpected_because, unsupported};
 use super::expression::{
     ExprResult, Precedence, boxed_expression, call_node, expression, implicit_literal, node,
     operand,
@@ -53,7 +53,7 @@ fn choose_rule(parser: &mut Parser<'_>) -> Rule {
 fn literal(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     match optional_literal(parser)? {
         Some(value) => node(parser, ExprKind::Literal(value), start),
-        None => Err(parser.expected("an expression")),
+        None => Err(parser.expected(EXPRESSION)),
     }
 }
 
@@ -66,11 +66,7 @@ fn path(parser: &mut Parser<'_>, start: Span) -> ExprResult {
         .and_then(|rest| rest.strip_suffix('"'))
         && (inner.is_empty() || inner.trim_matches(' ') != inner)
     {
-        return Err(unexpected_because(
-            parser,
-            "an expression",
-            SINGLE_QUOTES_HINT,
-        ));
+        return Err(unexpected_because(parser, EXPRESSION, SINGLE_QUOTES_HINT));
     }
 
     let mut parts = vec![parser.identifier()?];

@@ -1,6 +1,6 @@
 //! A whole query: `WITH`, set operations, `VALUES`, `ORDER BY` and the limits.
 
-use super::errors::{invalid, unexpected_because, unsupported};
+use super::errors::{CLAUSE_OR_BRACKET, invalid, unexpected_because, unsupported};
 use super::expression::expression;
 use super::relation::{column_names, dots_to_underscores};
 use super::select::select;
@@ -40,7 +40,7 @@ pub(super) fn subquery(parser: &mut Parser<'_>) -> SqlResult<Box<Query>> {
     }
     let query = query(parser, false)?;
     if !parser.eat(")") {
-        return Err(parser.expected("the next clause or ')'"));
+        return Err(parser.expected(CLAUSE_OR_BRACKET));
     }
     for _ in 0..DEPTH_PER_QUERY {
         parser.leave();

@@ -1,6 +1,6 @@
 //! `FROM`: topics, subqueries, functions and joins.
 
-use super::errors::{invalid, unsupported};
+use super::errors::{RELATION, invalid, unsupported};
 use super::expression::expression;
 use super::query::subquery;
 use super::words::{DUCKDB_JOIN_WORDS, JOIN_WORDS};
@@ -276,7 +276,7 @@ fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
     let keeps_case = typed.contains(['.', '-']);
     let is_keyword = first.kind == TokenKind::Word && !keeps_case && !parser.is_name(0);
     if count == 0 || is_keyword || parser.ahead(count - 1).place.end as usize != end {
-        return Err(parser.expected("a topic or a query in parentheses"));
+        return Err(parser.expected(RELATION));
     }
 
     parser.position += count;
