@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, Request, StatusCode};
 use ottla_security::internal::http_client::{HttpClient, Instances, Limits};
+use ottla_service::caller::MISSING_ACL_ADVICE;
 use ottla_service::http_server::LOGIN_PROBE_HEADER;
 use serde_json::Value;
 use tokio::sync::OnceCell;
@@ -168,7 +169,9 @@ impl RestClient {
 
     fn refusal(&self, status: StatusCode, answer: &Value) -> Problem {
         match (status.as_u16(), answer["message"].as_str()) {
-            (403, Some(message)) if message.contains(" lacks ") => Cause::Denied.because(message),
+            (403, Some(message)) if message.contains(MISSING_ACL_ADVICE) => {
+                Cause::Denied.because(message)
+            }
             (401 | 403, _) => Cause::Denied
                 .because(format!("{} does not admit this user", self.name))
                 .advise("ask an administrator for credentials for that service"),

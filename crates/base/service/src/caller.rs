@@ -18,6 +18,10 @@ use crate::audit;
 use crate::cluster_users::ClusterUser;
 use crate::shares::ClientKey;
 
+/// Ends the denial for a missing ACL. The console tells it from a refused login by this, because
+/// both have the status 403.
+pub const MISSING_ACL_ADVICE: &str = "ask an administrator for that ACL";
+
 const PERMISSION_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
@@ -186,13 +190,12 @@ impl Caller {
             (Permissions::AllBut(_), _) => format!(
                 "The topic {name} holds the state of another service; ask that service instead"
             ),
-            (_, ResourceType::Cluster) => format!(
-                "User:{user} lacks {operation:?} on the cluster; ask an administrator for that ACL"
-            ),
-            _ => format!(
-                "User:{user} lacks {operation:?} on the topic {name}; ask an administrator for \
-                 that ACL"
-            ),
+            (_, ResourceType::Cluster) => {
+                format!("User:{user} lacks {operation:?} on the cluster; {MISSING_ACL_ADVICE}")
+            }
+            _ => {
+                format!("User:{user} lacks {operation:?} on the topic {name}; {MISSING_ACL_ADVICE}")
+            }
         }))
     }
 

@@ -7,7 +7,7 @@ use ottla_cli::exit::Failure;
 use ottla_client::{ProducerRecord, RecordHeader};
 use ottla_record_tools::console_producer::read_all;
 use ottla_record_tools::readable::{self, Layout};
-use ottla_record_tools::record_json::ParsedRecord;
+use ottla_record_tools::record_json::{ParsedRecord, WAS_DECODED};
 use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Encoder, Version};
 use ottla_wire::common::escape::shell_word;
@@ -640,10 +640,10 @@ pub(crate) async fn import(call: &ApiCall) -> Result<ChangePlan<'_>> {
 
 /// Converts an import error, replacing hints that mention CLI flags.
 fn import_problem(failure: Failure) -> Problem {
-    match failure.message.split_once("it was decoded;") {
+    match failure.message.split_once(&format!("{WAS_DECODED};")) {
         Some((place, _)) => Cause::Invalid
             .because(format!(
-                "{place}it was decoded, and no schema of this topic encodes it"
+                "{place}{WAS_DECODED}, and no schema of this topic encodes it"
             ))
             .advise("register the topic's schema and import with it, or export the stored bytes"),
         None => Problem::invalid(failure),

@@ -40,6 +40,9 @@ use serde_json::{Map, Value};
 use crate::json_tokens::Tokens;
 use crate::to_print::{DataFormat, PrintableRecord};
 
+/// Why a key or value cannot be imported without a schema. The console adds its own advice.
+pub const WAS_DECODED: &str = "it was decoded";
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordToWrite<'a> {
     pub(crate) topic: &'a str,
@@ -376,7 +379,7 @@ pub(crate) fn read(
             "keySchemaId" | "valueSchemaId" => {
                 let part = name.trim_end_matches("SchemaId");
                 let reason = format!(
-                    "it was decoded; name its schema, as with --{part}-schema-id, or export it \
+                    "{WAS_DECODED}; name its schema, as with --{part}-schema-id, or export it \
                      with --decode never"
                 );
                 return Err(RecordJsonError::Invalid {
