@@ -8,13 +8,16 @@ pub use crate::admin::group_offsets::offsets_of_groups;
 pub use crate::admin::streams_groups::{StreamsGroupDetails, streams_group_details};
 use crate::admin::{AclBinding, Admin, TopicDescription};
 use crate::cluster::Cluster;
+pub use crate::cluster::identity::ADVERTISED_LISTENERS_ADVICE;
 pub use crate::committed::offset_commit_topics_by_id;
 pub use crate::compacted::{CompactedTopic, ReadError, ReadPosition};
 pub use crate::config::bootstrap::with_default_port;
 pub use crate::config::choices::properties;
 pub use crate::config::connect_to::{CONNECT_TO, CONNECT_TO_OVERRIDES};
 pub use crate::config::is_property_of;
-pub use crate::config::logging::{disable_config_logging, log_config_warnings};
+pub use crate::config::logging::{
+    IGNORED_KEYS_WARNING, UNKNOWN_KEYS_WARNING, disable_config_logging, log_config_warnings,
+};
 pub use crate::conn::login::prefetch_credentials as prepare_login;
 use crate::conn::{ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::offsets::fetch_committed;

@@ -37,8 +37,10 @@ pub use crate::sasl::user_store::{
 use crate::sasl::{ClientExchange, SaslClient};
 use crate::settings::{SettingError, Settings};
 pub use crate::stream::Stream;
+pub use crate::tls::sources::READABLE_KEY_WARNING;
 use crate::tls::{CertificateInfo, ClientTls, ServerTls};
 use crate::transport::TlsStream;
+pub use crate::x509::certificate::EXPIRED as CERTIFICATE_EXPIRED;
 pub use crate::x509::missing_crls::CrlIssuers;
 
 /// The HTTP client of the tools, the services and the connectors.

@@ -36,6 +36,10 @@ use crate::error::{ApiError, ClientError};
 use crate::metadata::Broker;
 use crate::pool::{connect_any, connect_any_except, format_address};
 
+/// Ends the error for a cluster that advertises a broker of another one. The tools extend it.
+pub const ADVERTISED_LISTENERS_ADVICE: &str =
+    "set advertised.listeners to an address at which clients reach the first cluster";
+
 const CHECK_CONFIG_KEY: &str = "metadata.cluster.check.enable";
 
 const API_VERSIONS_WITH_IDS: i16 = 5;
@@ -316,8 +320,7 @@ impl Cluster {
             {
                 let message = format!(
                     "cluster {expected} at {server} advertises {}, which belongs to cluster \
-                     {found}; set advertised.listeners to an address at which clients reach the \
-                     first cluster",
+                     {found}; {ADVERTISED_LISTENERS_ADVICE}",
                     failure.server
                 );
                 return Err(ApiError::new(ErrorCode::InconsistentClusterId, Some(message)).into());

@@ -14,7 +14,7 @@
 
 mod connections;
 mod coordinators;
-mod identity;
+pub(crate) mod identity;
 mod refresh;
 
 use std::collections::{BTreeMap, HashMap};

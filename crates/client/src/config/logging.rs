@@ -5,6 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_wire::internal::sync::Mutex;
 
+/// Begins the warning about keys that no client has.
+pub const UNKNOWN_KEYS_WARNING: &str = "These configurations are not known and have no effect";
+/// Begins the warning about keys that only Java's clients apply.
+pub const IGNORED_KEYS_WARNING: &str = "These configurations have no effect";
+
 /// The number of distinct warnings after which the earlier ones are forgotten.
 const MAX_REMEMBERED: usize = 1000;
 

@@ -20,6 +20,7 @@ mod providers;
 mod rules;
 mod value;
 
+use self::logging::UNKNOWN_KEYS_WARNING;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -737,12 +738,7 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
         .filter(|key| !is_known(key) && !is_of_registry(key) && !BROKER_KEYS.contains(key))
         .map(with_hint)
         .collect();
-    (!unknown.is_empty()).then(|| {
-        format!(
-            "These configurations are not known and have no effect: {}",
-            unknown.join(", ")
-        )
-    })
+    (!unknown.is_empty()).then(|| format!("{UNKNOWN_KEYS_WARNING}: {}", unknown.join(", ")))
 }
 
 /// Returns whether a key applies to this kind of client, or is a known key common to all kinds.

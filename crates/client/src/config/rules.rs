@@ -11,6 +11,7 @@ use ottla_security::settings::Settings;
 use ottla_security::tls::ClientTls;
 
 use super::definitions::{self, PropertyHandling};
+use super::logging::IGNORED_KEYS_WARNING;
 use super::value::{Value, find_list_violation};
 use super::{BootstrapServer, ClientConfig, ClientKind, ConfigError, Source};
 use crate::credentials::Credentials;
@@ -80,12 +81,10 @@ impl ClientConfig {
             .into_iter()
             .map(|(reason, keys)| format!("{} ({reason})", keys.join(", ")))
             .collect();
-        Ok((!ignored.is_empty()).then(|| {
-            format!(
-                "These configurations have no effect: {}",
-                ignored.join(", ")
-            )
-        }))
+        Ok(
+            (!ignored.is_empty())
+                .then(|| format!("{IGNORED_KEYS_WARNING}: {}", ignored.join(", "))),
+        )
     }
 
     /// Checks that no list from a user repeats an item or contains an empty one.

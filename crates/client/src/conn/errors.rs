@@ -1,6 +1,7 @@
 //! The errors of connections and requests, with messages for users.
 
 use std::fmt;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -8,7 +9,17 @@ use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{DecodeError, EncodeError, VersionRange};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-pub(super) const REFUSED: &str = "connection refused";
+const REFUSED: &str = "connection refused";
+pub(super) const CLOSED_IN_HANDSHAKE: &str = "closed the connection during the TLS handshake";
+
+/// Our texts for the socket errors that may go away by themselves.
+pub(super) const SOCKET_ERRORS: [(ErrorKind, &str); 5] = [
+    (ErrorKind::ConnectionRefused, REFUSED),
+    (ErrorKind::ConnectionReset, "connection reset"),
+    (ErrorKind::TimedOut, "timed out"),
+    (ErrorKind::HostUnreachable, "host unreachable"),
+    (ErrorKind::NetworkUnreachable, "network unreachable"),
+];
 
 /// Why a connection ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,17 +66,14 @@ impl Disconnect {
     /// variant also reports an unavailable token and a port without TLS.
     #[doc(hidden)]
     pub fn is_transient(&self) -> bool {
-        const SOCKET_ERRORS: [&str; 6] = [
-            "broken pipe",
-            "closed the",
-            "connection ",
-            "host unreachable",
-            "network unreachable",
-            "timed out",
-        ];
+        const SYSTEM_TEXTS: [&str; 2] = ["broken pipe", "connection "];
+
         match self {
+            Disconnect::Io(reason) if reason.starts_with(CLOSED_IN_HANDSHAKE) => true,
             Disconnect::Io(reason) => SOCKET_ERRORS
                 .iter()
+                .map(|(_, text)| text)
+                .chain(&SYSTEM_TEXTS)
                 .any(|start| reason.to_lowercase().starts_with(start)),
             other => matches!(
                 other,

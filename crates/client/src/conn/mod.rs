@@ -906,17 +906,15 @@ async fn open(address: SocketAddr, options: &ConnectionOptions) -> io::Result<Tc
 
 /// Returns the text of an I/O error without the operating system's error number.
 pub(super) fn io_error_text(error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::ConnectionRefused => errors::REFUSED.to_owned(),
-        io::ErrorKind::ConnectionReset => "connection reset".to_owned(),
-        io::ErrorKind::TimedOut => "timed out".to_owned(),
-        io::ErrorKind::HostUnreachable => "host unreachable".to_owned(),
-        io::ErrorKind::NetworkUnreachable => "network unreachable".to_owned(),
-        _ => {
-            let text = error.to_string();
-            text.split(" (os error").next().unwrap_or(&text).to_owned()
-        }
+    let known = errors::SOCKET_ERRORS
+        .iter()
+        .find(|(kind, _)| *kind == error.kind());
+    if let Some((_, text)) = known {
+        return (*text).to_owned();
     }
+
+    let text = error.to_string();
+    text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
 
 /// Builds an ApiVersions request with this client's software name and version.

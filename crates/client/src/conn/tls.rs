@@ -6,7 +6,7 @@ use ottla_security::security_protocol::SecurityProtocol;
 use ottla_security::transport::{self, TlsStream, Transport};
 use tokio::net::TcpStream;
 
-use super::errors::{AuthenticationError, Disconnect};
+use super::errors::{AuthenticationError, CLOSED_IN_HANDSHAKE, Disconnect};
 use super::io_error_text;
 use crate::credentials::Credentials;
 
@@ -32,7 +32,7 @@ pub(super) async fn handshake(
         .map_err(|error| match error.kind() {
             ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
                 Disconnect::Io(format!(
-                    "closed the connection during the TLS handshake: the port may not speak TLS \
+                    "{CLOSED_IN_HANDSHAKE}: the port may not speak TLS \
                      (security.protocol={without_tls})"
                 ))
             }

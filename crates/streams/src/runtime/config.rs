@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_client::admin::IsolationLevel;
+use ottla_client::internal::{IGNORED_KEYS_WARNING, UNKNOWN_KEYS_WARNING};
 use ottla_client::internal::{is_property_of, log_config_warnings, properties};
 use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::escape::line;
@@ -236,7 +237,9 @@ impl ClientConfigs {
             .build()
             .map_err(|error| StreamsError::Config(error.to_string()))?;
         for warning in config.warnings() {
-            if warning.starts_with("These configurations") {
+            if warning.starts_with(UNKNOWN_KEYS_WARNING)
+                || warning.starts_with(IGNORED_KEYS_WARNING)
+            {
                 return Err(StreamsError::Config(warning.clone()));
             }
         }

@@ -17,8 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use ottla_client::internal::{Reachability, UnreachableListeners, reachability};
+use ottla_client::internal::{
+    ADVERTISED_LISTENERS_ADVICE, Reachability, UNKNOWN_KEYS_WARNING, UnreachableListeners,
+    reachability,
+};
 use ottla_client::{ClientError, Cluster};
+use ottla_security::internal::READABLE_KEY_WARNING;
 use ottla_wire::common::{escape, loggers};
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::internal::{Collect, SharedSort, retries};
@@ -593,10 +597,7 @@ impl Session {
     /// Prints client config warnings. Compatibility mode omits those that Kafka's tools do not
     /// print in the same situation, because scripts count the lines.
     pub fn print_config_warnings<'a>(&mut self, warnings: impl IntoIterator<Item = &'a String>) {
-        const ADVISORY_PHRASES: [&str; 2] = [
-            "are not known and have no effect",
-            "and other users can read it",
-        ];
+        const ADVISORY_PHRASES: [&str; 2] = [UNKNOWN_KEYS_WARNING, READABLE_KEY_WARNING];
         let wants_advice = (!self.compat || self.terminals.stderr) && !self.is_script_on_terminal();
         for warning in warnings {
             if wants_advice || !ADVISORY_PHRASES.iter().any(|words| warning.contains(words)) {
@@ -657,7 +658,7 @@ impl Session {
 
         match self.unreported_diagnosis() {
             // The wrong-cluster error already explains the cause, so do not repeat it.
-            Some((problem, flag)) if line.contains("set advertised.listeners") => {
+            Some((problem, flag)) if line.contains(ADVERTISED_LISTENERS_ADVICE) => {
                 line = format!("{line}, or {}", advertised::workaround(&problem, flag))
             }
             Some((problem, flag)) => self.warn(advertised::explain(&problem, flag)),

@@ -7,7 +7,7 @@ use rustls::{
 
 use super::keys::{self, Keys};
 use super::protocols::Protocols;
-use crate::x509::certificate::{Certificate, Side, expired_on, not_valid_before};
+use crate::x509::certificate::{Certificate, EXPIRED, Side, expired_on, not_valid_before};
 
 pub(super) fn describe_tls_error(
     error: &Error,
@@ -120,7 +120,7 @@ fn likely_cause(alert: Alert, own: &Certificate, side: Side) -> String {
     match keys::certificate_problem(own, side) {
         Some(problem) => format!(", which {problem}"),
         None if alert == Alert::CertificateExpired => {
-            " as expired: check the clocks and the CA certificate's validity period".to_owned()
+            format!(" as {EXPIRED}: check the clocks and the CA certificate's validity period")
         }
         None if alert == Alert::CertificateRevoked => ", which is revoked".to_owned(),
         None if side == Side::Client || alert == Alert::UnknownCA => {

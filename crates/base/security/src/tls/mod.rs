@@ -9,7 +9,7 @@ mod link;
 mod material;
 mod protocols;
 mod server;
-mod sources;
+pub(crate) mod sources;
 mod validation;
 mod verifier;
 

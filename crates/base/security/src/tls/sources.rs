@@ -21,6 +21,9 @@ use crate::x509::certificate::Certificate;
 use crate::x509::revocation::{self, RevocationList, Revocations};
 use crate::x509::trust::Trust;
 
+/// Follows the path in the warning about a key file's permissions.
+pub const READABLE_KEY_WARNING: &str = "has a private key, and other users can read it";
+
 /// Mutually exclusive properties for the private key: two of Kafka's, then two of librdkafka's.
 const KEY: &[&str] = &[
     "ssl.keystore.location",
@@ -263,9 +266,7 @@ impl<'a> RawStore<'a> {
             self.settings
                 .error(
                     key.property,
-                    format!(
-                        "{path} has a private key, and other users can read it: run chmod o-r on it"
-                    ),
+                    format!("{path} {READABLE_KEY_WARNING}: run chmod o-r on it"),
                 )
                 .0,
         )

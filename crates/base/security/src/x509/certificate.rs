@@ -12,6 +12,9 @@ use super::name::Name;
 use crate::ber::{self, Value};
 use crate::provider::PROVIDER;
 
+/// The word by which `ottla health` recognizes a handshake error about an expired certificate.
+pub const EXPIRED: &str = "expired";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Server,
@@ -364,7 +367,7 @@ impl AlternativeName {
 }
 
 pub(crate) fn expired_on(seconds: i64) -> String {
-    format!("expired on {}", date(seconds))
+    format!("{EXPIRED} on {}", date(seconds))
 }
 
 pub(crate) fn not_valid_before(seconds: i64) -> String {

@@ -15,6 +15,7 @@ use ottla_client::conn::{
 use ottla_client::{ClientConfig, ClientError, Cluster};
 use ottla_log::internal::damage::report::{self, DamageReport};
 use ottla_log::internal::quarantine::report::{self as quarantine, ReportedEntry};
+use ottla_security::internal::CERTIFICATE_EXPIRED;
 use ottla_security::tls::{CertificateInfo, ClientTls};
 use ottla_security::transport::TlsStream;
 use ottla_tiered_storage::records::METADATA_TOPIC;
@@ -307,7 +308,10 @@ async fn fetch_balancer_status(source: &Connection) -> Value {
 }
 
 fn unreachable(error: &ClientError) -> Unreachable {
-    let has_expired = matches!(error.authentication(), Some(AuthenticationError::Tls(cause)) if cause.contains("expired"));
+    let has_expired = matches!(
+        error.authentication(),
+        Some(AuthenticationError::Tls(cause)) if cause.contains(CERTIFICATE_EXPIRED)
+    );
     Unreachable {
         reason: error.to_string(),
         has_expired,
