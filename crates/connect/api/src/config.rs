@@ -12,6 +12,9 @@ use ottla_wire::protocol::config_type::ConfigType;
 use crate::near_miss::find_near_miss;
 use crate::{ConnectError, Result};
 
+/// Begins every validation error about a key that is not defined.
+pub const UNKNOWN_KEY: &str = "Unknown configuration";
+
 pub type Properties = BTreeMap<String, String>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,7 +247,7 @@ impl ConfigDef {
             || "Remove it.".to_owned(),
             |similar| format!("Did you mean {similar}?"),
         );
-        ConfigProblem::new(name, format!("Unknown configuration {name}. {advice}"))
+        ConfigProblem::new(name, format!("{UNKNOWN_KEY} {name}. {advice}"))
     }
 
     /// Parses the defined keys. Other keys are kept as they are, because a connector's config also

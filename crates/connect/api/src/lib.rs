@@ -46,7 +46,7 @@ pub use stages::{Converter, HeaderConverter, Predicate, Transformation};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::chunks::Chunks;
-    pub use crate::config::KeySpec;
+    pub use crate::config::{KeySpec, UNKNOWN_KEY};
     pub use crate::gauges::{Gauge, GaugeSlot, Gauges, SampleCallback};
     pub use crate::ledger::{Discrepancy, Ledger};
     pub use crate::near_miss::find_near_miss;

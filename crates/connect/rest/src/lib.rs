@@ -12,6 +12,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 pub const DEFAULT_PORT: u16 = 8083;
 /// Begins the last line of a trace if the worker has scheduled a restart.
 pub const RESTART_PREFIX: &str = "it restarts by itself in ";
+/// Separates the delay after [`RESTART_PREFIX`] from the time of the restart.
+pub const RESTART_TIME_PREFIX: &str = ", at ";
 
 /// Whether and how a connector config would run natively.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,5 +38,5 @@ pub fn encode_segment(name: &str) -> String {
 /// Returns the time in UTC at which a failed connector or task restarts, given its trace.
 pub fn next_attempt(trace: &str) -> Option<&str> {
     let schedule = trace.lines().last()?.strip_prefix(RESTART_PREFIX)?;
-    Some(schedule.split_once(", at ")?.1)
+    Some(schedule.split_once(RESTART_TIME_PREFIX)?.1)
 }

@@ -17,6 +17,7 @@ use ottla_connect_rest::next_attempt;
 use ottla_service::colocated::child::FAILED_CONNECTORS;
 use ottla_service::endpoint::Pending;
 use ottla_service::logins::Users;
+use ottla_wire::internal::service_report::NEXT_ATTEMPT;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -200,7 +201,7 @@ impl Server {
                         .map(|part| next_attempt(part.trace.as_deref()?))
                         .min();
                     failed.extend(earliest.map(|time| match time {
-                        Some(time) => format!("{} (next attempt at {time})", info.name),
+                        Some(time) => format!("{}{NEXT_ATTEMPT}{time})", info.name),
                         None => info.name.clone(),
                     }));
                 }

@@ -10,8 +10,8 @@ use ottla_connect_api::Result;
 use ottla_connect_api::internal::Factory;
 use ottla_connect_core::config::ResolvedConfig;
 use ottla_connect_core::plugins::catch_panic;
-use ottla_connect_rest::RESTART_PREFIX;
 use ottla_connect_rest::bodies::TargetState;
+use ottla_connect_rest::{RESTART_PREFIX, RESTART_TIME_PREFIX};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::admission::admit;
@@ -98,7 +98,10 @@ fn describe_restart(delay: Duration) -> String {
     let time = Timestamp::now()
         .checked_add(delay)
         .unwrap_or(Timestamp::MAX);
-    format!("{RESTART_PREFIX}{} ms, at {time:.0}", delay.as_millis())
+    format!(
+        "{RESTART_PREFIX}{} ms{RESTART_TIME_PREFIX}{time:.0}",
+        delay.as_millis()
+    )
 }
 
 /// Returns `None` while a secret cannot be read.

@@ -9,6 +9,9 @@ use super::codec::{TaggedField, TaggedFields};
 /// The tagged field number, following the damage report's tag.
 const TAG: u32 = 10_001;
 
+/// Follows the name in [`ServiceReport::failed`] if the connector restarts by itself.
+pub const NEXT_ATTEMPT: &str = " (next attempt at ";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     Running,

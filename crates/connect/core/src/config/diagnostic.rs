@@ -1,6 +1,7 @@
 //! Diagnostics for config keys that are misspelled, ignored or unsupported.
 
 use ottla_connect_api::ConfigProblem;
+use ottla_connect_api::internal::UNKNOWN_KEY;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Severity {
@@ -43,7 +44,7 @@ impl Diagnostic {
         Diagnostic::new(
             Severity::RejectNew,
             key,
-            format!("Unknown configuration {shown}. Did you mean {meant}?"),
+            format!("{UNKNOWN_KEY} {shown}. Did you mean {meant}?"),
         )
     }
 }

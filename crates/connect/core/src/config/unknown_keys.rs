@@ -2,7 +2,7 @@
 
 use ottla_client::ClientKind;
 use ottla_client::internal::properties;
-use ottla_connect_api::internal::find_near_miss;
+use ottla_connect_api::internal::{UNKNOWN_KEY, find_near_miss};
 use ottla_connect_api::{ConfigDef, Properties};
 
 use super::connector_keys::RUNTIME_KEY;
@@ -67,9 +67,8 @@ impl KeyOwner<'_> {
                 Diagnostic::no_effect(&key, &format!("{short_class} does not read it"))
             }
             None => {
-                let message = format!(
-                    "Unknown configuration {key}. Remove it if {short_class} may do without it."
-                );
+                let message =
+                    format!("{UNKNOWN_KEY} {key}. Remove it if {short_class} may do without it.");
                 Diagnostic::new(Severity::RejectNew, &key, message)
             }
         }

@@ -12,6 +12,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::internal::notices::{
     CONFIG_OVERRIDDEN, COPY_FAILED, MIN_ISR_IGNORED, UNCLEAN_ELECTION,
 };
+use ottla_wire::internal::service_report::NEXT_ATTEMPT;
 use ottla_wire::internal::service_report::{ServiceReport, State};
 
 use super::facts::{Broker, DataGap, Quorum, Snapshot, Unreachable};
@@ -278,7 +279,7 @@ fn check_connectors(facts: &Snapshot) -> Option<Check> {
     // The nodes can briefly disagree about a connector's next attempt.
     let by_name = running
         .flat_map(|it| &it.failed)
-        .map(|text| (text.split(" (next attempt").next(), text))
+        .map(|text| (text.split(NEXT_ATTEMPT).next(), text))
         .collect_map();
     for text in by_name.values() {
         failed.add(format_args!("{text}"));

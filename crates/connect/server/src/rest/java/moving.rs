@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, Response, StatusCode};
+use ottla_connect_api::internal::UNKNOWN_KEY;
 use ottla_connect_api::{JsonMap, Properties};
 use ottla_connect_core::config::{RUNTIME_KEY, missing_plugins, validate};
 use ottla_connect_core::plugins::PluginType;
@@ -336,10 +337,7 @@ impl ConnectorMove<'_> {
             Err(error) => vec![error.to_string()],
         };
         // Correcting the typo would change the connector's behavior.
-        if errors
-            .iter()
-            .any(|error| error.starts_with("Unknown configuration"))
-        {
+        if errors.iter().any(|error| error.starts_with(UNKNOWN_KEY)) {
             errors.push("To keep the current behavior, remove unknown keys.".to_owned());
         }
         errors
