@@ -19,6 +19,7 @@ use crate::filter::TableId;
 use crate::table::{Column, Table, TableRules};
 use crate::transactions::{Transactions, data, field, named_struct_schema};
 use crate::types::enum_schema;
+use crate::types::flaw_and_setting;
 use crate::window::Window;
 
 /// The Debezium release whose event format is produced.
@@ -309,8 +310,8 @@ impl Events {
     }
 
     /// Returns null in place of an unconvertible value. Required fields have no substitute, because
-    /// any other value would look like data. If a setting would preserve the value, `reason` ends
-    /// with `, which needs` and that setting.
+    /// any other value would look like data. If a setting would preserve the value, `reason` comes
+    /// from [`needs_setting`](crate::needs_setting).
     pub fn handle_unconvertible(
         &mut self,
         table: &Table,
@@ -330,7 +331,7 @@ impl Events {
             ))));
         }
 
-        let (flaw, remedy) = match reason.split_once(", which needs ") {
+        let (flaw, remedy) = match flaw_and_setting(reason) {
             Some((flaw, setting)) => (flaw, format!("set {setting}")),
             None => (
                 reason,

@@ -12,6 +12,19 @@ use ottla_connect_api::{
 use ottla_java::decimal::{parse_with_limits, to_bytes};
 use ottla_java::time::calendar::{epoch_day, format_date};
 
+/// Builds the error of a conversion from the value's flaw and the setting that would preserve it.
+#[macro_export]
+macro_rules! needs_setting {
+    ($flaw:literal, $setting:literal) => {
+        concat!($flaw, ", which needs ", $setting)
+    };
+}
+
+/// Splits an error of [`needs_setting`] into the flaw and the setting.
+pub(crate) fn flaw_and_setting(reason: &str) -> Option<(&str, &str)> {
+    reason.split_once(needs_setting!("", ""))
+}
+
 pub const DAY_MICROS: i64 = 86_400_000_000;
 
 /// A converted value, or an error phrase that completes "the value …" and contains no user data.
@@ -175,7 +188,10 @@ pub fn decimal(text: &str) -> Result<BigDecimal, &'static str> {
     } else {
         None
     };
-    number.ok_or("is not a finite number, which needs decimal.handling.mode=string or double")
+    number.ok_or(needs_setting!(
+        "is not a finite number",
+        "decimal.handling.mode=string or double"
+    ))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -253,8 +269,10 @@ impl TimeMode {
 
     /// Converts microseconds since midnight.
     pub fn time(self, micros: i64, precision: u8) -> ConversionResult {
-        const TIME_RANGE_ERROR: &str =
-            "is not a time of day, which needs time.precision.mode=adaptive_time_microseconds";
+        const TIME_RANGE_ERROR: &str = needs_setting!(
+            "is not a time of day",
+            "time.precision.mode=adaptive_time_microseconds"
+        );
         let within_day = || {
             Some(micros)
                 .filter(|micros| (0..=DAY_MICROS).contains(micros))
@@ -290,10 +308,12 @@ impl TimeMode {
         Ok(match self {
             TimeMode::Connect => Value::Timestamp(micros.div_euclid(1000)),
             TimeMode::IsoString => Value::String(zoned_timestamp(micros, 0)),
-            TimeMode::Nanoseconds => Value::Int64(micros.checked_mul(1000).ok_or(
-                "is too far from 1970 for nanoseconds, which needs \
-                 time.precision.mode=microseconds",
-            )?),
+            TimeMode::Nanoseconds => {
+                Value::Int64(micros.checked_mul(1000).ok_or(needs_setting!(
+                    "is too far from 1970 for nanoseconds",
+                    "time.precision.mode=microseconds"
+                ))?)
+            }
             TimeMode::Adaptive | TimeMode::AdaptiveTimeMicroseconds if precision <= 3 => {
                 Value::Int64(micros.div_euclid(1000))
             }

@@ -12,6 +12,7 @@
 mod database;
 mod dialect;
 mod driver;
+mod error_codes;
 mod sink;
 mod source;
 mod url;
@@ -23,6 +24,7 @@ pub use crate::driver::{
     Cell, Column, ConnectOptions, Driver, Row, Session, SqlType, Statement, Table, TableEntry,
     TableKind, Unit,
 };
+pub use crate::error_codes::{mysql_code, sqlstate};
 use crate::sink::{Flavor, JdbcSink};
 pub use crate::url::{Parameters, Server, Url};
 

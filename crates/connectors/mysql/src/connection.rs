@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use mysql_async::{ClientIdentity, Conn, DriverError, Error, IoError, OptsBuilder, SslOpts};
 use ottla_connect_api::{ConnectError, Result};
+use ottla_connector_jdbc::mysql_code;
 use ottla_security::internal::read_text;
 use ottla_security::secret::Secret;
 
@@ -201,7 +202,7 @@ pub(crate) fn code(error: &Error) -> Option<u16> {
 pub(crate) fn classify(error: &Error) -> ConnectError {
     match error {
         Error::Server(server) => {
-            let message = format!("{} (error {})", server.message, server.code);
+            let message = format!("{} {}", server.message, mysql_code(server.code));
             match server.code {
                 1045 | 1698 => {
                     ConnectError::config(format!("{message}: check the user and the password"))

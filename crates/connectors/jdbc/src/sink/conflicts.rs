@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::change::Change;
 use crate::dialect::TableId;
+use crate::error_codes::{mysql_code, sqlstate};
 
 pub(super) const OTHER_KEY: &str = "a row with another key has the same value in a unique index";
 pub(super) const EQUAL_KEYS: &str = "the key's collation treats two different keys as equal";
@@ -42,11 +43,11 @@ pub(super) fn row_key(id: &TableId, change: &Change) -> RowKey {
 }
 
 pub(super) fn is_conflict(error: &ConnectError) -> bool {
-    let signs = [
-        "(SQLSTATE 23505)",
-        "(SQLSTATE 23P01)",
-        "(error 1062)",
-        "(error 1586)",
+    let signs: [&str; _] = [
+        &sqlstate("23505"),
+        &sqlstate("23P01"),
+        &mysql_code(1062),
+        &mysql_code(1586),
         "UNIQUE constraint failed",
         OTHER_KEY,
         EQUAL_KEYS,

@@ -14,6 +14,7 @@ use super::truncates::MAX_TABLES;
 use crate::database::Connection;
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Table, TableKind};
+use crate::error_codes::sqlstate;
 
 /// Marks a `BEFORE UPDATE` trigger that assigns a column, such as the time of the last change.
 const OVERWRITES: u8 = 1;
@@ -218,9 +219,10 @@ impl Replica {
 }
 
 pub(super) fn violates_foreign_key(error: &ConnectError) -> bool {
-    let message = error.to_string().to_lowercase();
-    let signs = ["foreign key constraint", "(sqlstate 23503)"];
-    error.kind() != ErrorKind::Retriable && signs.iter().any(|sign| message.contains(sign))
+    let message = error.to_string();
+    let is_violation = message.contains(&sqlstate("23503"))
+        || message.to_lowercase().contains("foreign key constraint");
+    error.kind() != ErrorKind::Retriable && is_violation
 }
 
 fn events(is_delete: bool) -> u8 {

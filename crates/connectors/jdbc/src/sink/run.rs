@@ -17,6 +17,7 @@ use super::sql::{ColumnRole, StatementLayout, TargetColumn};
 use crate::database::{Connection, to_fatal_error};
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Cell, Column, Row, SqlType, Statement, Table, TableKind, find_column};
+use crate::error_codes::{mysql_code, sqlstate};
 
 const MAX_PIPELINED_STATEMENTS: usize = 100;
 
@@ -399,12 +400,12 @@ impl<'a> ChangeRun<'a> {
             error
         } else if self.operation == Operation::Upsert
             && message.contains('~')
-            && message.ends_with("(error 1690)")
+            && message.ends_with(&mysql_code(1690))
         {
             ConnectError::data(OTHER_KEY)
         } else if self.operation == Operation::Upsert
             && message.contains("'exp(")
-            && message.ends_with("(error 1690)")
+            && message.ends_with(&mysql_code(1690))
         {
             ConnectError::data(EQUAL_KEYS)
         } else if is_conflict(&error) {
@@ -414,8 +415,8 @@ impl<'a> ChangeRun<'a> {
                 ""
             };
             ConnectError::data(format!("{message}{advice}"))
-        } else if message.contains("0x00 (SQLSTATE 22021)")
-            || message.contains("escape sequence (SQLSTATE 22P05)")
+        } else if message.contains(&format!("0x00 {}", sqlstate("22021")))
+            || message.contains(&format!("escape sequence {}", sqlstate("22P05")))
         {
             ConnectError::data(format!(
                 "{message}; to remove NUL characters outside the key, set \

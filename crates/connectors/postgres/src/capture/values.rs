@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use bigdecimal::RoundingMode;
 use ottla_connect_api::{BigDecimal, Bytes, SchemaRef, Struct, Type, Value};
 use ottla_connector_capture::Modes;
+use ottla_connector_capture::needs_setting;
 use ottla_connector_capture::types::{
     self, BinaryMode, ConversionResult, DAY_MICROS, DecimalMode, TimeMode,
 };
@@ -166,8 +167,10 @@ pub(super) fn key_text<'a>(kind: &Kind, forms: &ValueModes, text: &'a str) -> Co
 
 /// Differs: Debezium adds in floating point, which can lose a microsecond.
 fn interval(text: &str, forms: &ValueModes) -> ConversionResult {
-    const TOO_LONG: &str =
-        "is too long for microseconds, which needs interval.handling.mode=string";
+    const TOO_LONG: &str = needs_setting!(
+        "is too long for microseconds",
+        "interval.handling.mode=string"
+    );
     /// A twelfth of 365.25 days.
     const MONTH_MICROS: i128 = 2_629_800_000_000;
 
@@ -311,10 +314,10 @@ pub(super) fn toast_placeholder(
             _ => Value::Array(vec![toast_placeholder(element, items, forms)?]),
         },
         _ => {
-            return Err(
-                "is large, unchanged and not in the log, which needs REPLICA IDENTITY FULL on the \
-                 table",
-            );
+            return Err(needs_setting!(
+                "is large, unchanged and not in the log",
+                "REPLICA IDENTITY FULL on the table"
+            ));
         }
     })
 }

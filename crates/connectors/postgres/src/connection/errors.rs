@@ -6,6 +6,7 @@ use std::error::Error;
 use std::io;
 
 use ottla_connect_api::ConnectError;
+use ottla_connector_jdbc::sqlstate;
 use ottla_wire::common::escape;
 
 /// Converts a server error. `detail` may contain row values.
@@ -28,7 +29,7 @@ pub(crate) fn server_error(
         _ => hint,
     };
 
-    let mut text = format!("{message} (SQLSTATE {code})");
+    let mut text = format!("{message} {}", sqlstate(code));
     for more in [detail, advice].into_iter().flatten() {
         text.push_str(if text.ends_with('.') { " " } else { ". " });
         text.push_str(more);
@@ -61,7 +62,7 @@ pub(crate) fn server_error(
 
 /// Returns whether the server has reported this SQLSTATE.
 pub(crate) fn has_code(error: &ConnectError, code: &str) -> bool {
-    error.to_string().contains(&format!("(SQLSTATE {code})"))
+    error.to_string().contains(&sqlstate(code))
 }
 
 pub(crate) fn from_driver_error(error: &tokio_postgres::Error) -> ConnectError {

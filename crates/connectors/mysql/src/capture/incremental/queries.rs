@@ -9,6 +9,7 @@ use ottla_connector_capture::TableId;
 use ottla_connector_capture::incremental::{
     CapturedTable, ChunkRows, Definition, Key, Reader, Scan, SortColumn,
 };
+use ottla_connector_jdbc::mysql_code;
 
 use super::commits::{self, Visibility};
 use crate::capture::config::Settings;
@@ -19,8 +20,8 @@ use crate::capture::schemas::parse_show_create;
 use crate::capture::server::{Server, ServerInfo, quoted};
 use crate::connection::{quote, with_timeout};
 
-/// The suffix of the server's error for a NOWAIT query that hit a lock.
-const NOWAIT_ERROR_SUFFIX: &str = "(error 3572)";
+/// The code of the server's error for a NOWAIT query that hit a lock.
+const LOCK_NOWAIT: u16 = 3572;
 
 pub(super) struct ChunkReader {
     settings: Arc<Settings>,
@@ -409,7 +410,7 @@ impl Reader for ChunkReader {
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Vec<Raw>>> {
         let mut piece = self.fetch(self.select(scan)?).await.map_err(|error| {
-            match error.to_string().ends_with(NOWAIT_ERROR_SUFFIX) {
+            match error.to_string().ends_with(&mysql_code(LOCK_NOWAIT)) {
                 true => ConnectError::retriable(
                     "the next rows are locked, and without gtid_mode=ON a pending commit cannot be \
                      ruled out",
