@@ -16,7 +16,7 @@ use ottla_wire::common::uuid::Uuid;
 use tokio::time::{sleep, timeout};
 
 use super::status::QUIET_FAILURES;
-use super::{Key, MAX_SEGMENTS_PER_BATCH, Tiering, text};
+use super::{Key, MAX_SEGMENTS_PER_BATCH, Tiering, TieringError};
 
 /// How many intervals other brokers wait before taking over the cleanup from the leader of
 /// `__remote_log_owner`, which may be an Apache Kafka broker.
@@ -63,7 +63,7 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
 async fn run_cleanup_round(
     tiering: &Tiering,
     swept: &mut BTreeSet<Uuid>,
-) -> Result<Option<i64>, String> {
+) -> Result<Option<i64>, TieringError> {
     let mut listed: BTreeMap<Uuid, (String, Vec<Key>)> = BTreeMap::new();
     let image = tiering.replicas.image();
     tiering.tier.lists.each(&mut |key, list| {
@@ -126,7 +126,7 @@ async fn run_cleanup_round(
 async fn sync_deletion_records(
     tiering: &Tiering,
     listed: &BTreeMap<Uuid, (String, Vec<Key>)>,
-) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
+) -> Result<BTreeMap<Uuid, DeletedTopic>, TieringError> {
     let mut noted = tiering.deleted_topics().await?;
 
     // A newly observed deletion overwrites any existing record, which may predate a topic restore.
@@ -180,7 +180,7 @@ async fn delete(
     topic_id: Uuid,
     name: &str,
     partitions: &[Key],
-) -> Result<(), String> {
+) -> Result<(), TieringError> {
     let is_gone = || {
         !exists(tiering, topic_id)
             && !tiering
@@ -204,17 +204,13 @@ async fn delete(
     }
 
     tiering.owns_bucket().await?;
-    let mut leftovers = tiering.storage().list(Some(name)).await.map_err(text)?;
+    let mut leftovers = tiering.storage().list(Some(name)).await?;
     leftovers.retain(|listed| listed.topic_id == topic_id);
     tiering.delete_unlisted(&leftovers, &is_gone).await?;
 
-    let has_starts = LogStarts::exist_for_topic(tiering.storage(), topic_id)
-        .await
-        .map_err(text)?;
+    let has_starts = LogStarts::exist_for_topic(tiering.storage(), topic_id).await?;
     if has_starts && tiering.may_delete(&is_gone).await? {
-        LogStarts::delete_topic(tiering.storage(), topic_id)
-            .await
-            .map_err(text)?;
+        LogStarts::delete_topic(tiering.storage(), topic_id).await?;
     }
 
     if is_gone() {

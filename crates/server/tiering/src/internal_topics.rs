@@ -33,7 +33,7 @@ use ottla_wire::protocol::records::Records;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::{TieringParts, text};
+use super::{TieringError, TieringParts};
 
 /// The produce timeout and maximum fetch wait for the internal topics.
 const WAIT_MS: u16 = 10_000;
@@ -162,13 +162,13 @@ impl InternalTopics {
         }
     }
 
-    pub(super) fn topic(&self, name: &str) -> Result<Arc<TopicImage>, String> {
+    pub(super) fn topic(&self, name: &str) -> Result<Arc<TopicImage>, TieringError> {
         self.replicas
             .image()
             .topics
             .topic(name)
             .cloned()
-            .ok_or_else(|| format!("the topic {name} does not exist yet"))
+            .ok_or_else(|| format!("the topic {name} does not exist yet").into())
     }
 
     /// Creates a topic if missing. It fsyncs every write, because segment deletions rely on its
@@ -179,7 +179,7 @@ impl InternalTopics {
         partitions: i32,
         settings: &TieringConfig,
         configs: &[(&str, &str)],
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         if self.topic(name).is_ok() {
             return Ok(());
         }
@@ -230,11 +230,13 @@ impl InternalTopics {
                 "the topic {name} needs {} brokers; start them, or lower \
                  rlmm.config.remote.log.metadata.topic.replication.factor",
                 settings.replication_factor
-            )),
+            )
+            .into()),
             code => Err(format!(
                 "the topic {name} cannot be created: {}",
                 result.error_message.as_deref().unwrap_or(code.name())
-            )),
+            )
+            .into()),
         }
     }
 
@@ -254,7 +256,7 @@ impl InternalTopics {
         topic: &TopicImage,
         index: i32,
         request: &R,
-    ) -> Result<R::Response, String> {
+    ) -> Result<R::Response, TieringError> {
         let image = self.replicas.image();
         let name = &topic.name;
         let leader = topic
@@ -273,7 +275,8 @@ impl InternalTopics {
                 RESPONSE_TIMEOUT,
             )
             .await;
-        response.map_err(|error| format!("broker {} does not serve {name}: {error}", leader.id))
+        response
+            .map_err(|error| format!("broker {} does not serve {name}: {error}", leader.id).into())
     }
 
     /// Appends one batch with `acks=all` and returns the next offset. A failed append may still
@@ -283,22 +286,20 @@ impl InternalTopics {
         topic: &TopicImage,
         index: i32,
         records: &[(Option<Bytes>, Option<Bytes>)],
-    ) -> Result<i64, String> {
+    ) -> Result<i64, TieringError> {
         let batch = {
             let mut batch = BatchBuilder::new(Compression::None);
             let now_ms = self.replicas.host().clock.now_ms();
             for (key, value) in records {
-                batch
-                    .append(now_ms, key.as_deref(), value.as_deref(), &[])
-                    .map_err(text)?;
+                batch.append(now_ms, key.as_deref(), value.as_deref(), &[])?;
             }
-            batch.finish().map_err(text)?
+            batch.finish()?
         };
 
         if let Some(partition) = self.led(topic, index) {
             return append_local(&partition, &batch)
                 .await
-                .map_err(|code| error_message(topic, index, code));
+                .map_err(|code| partition_error(topic, index, code));
         }
 
         let partition_data = vec![PartitionProduceData {
@@ -344,7 +345,7 @@ impl InternalTopics {
         topic: &TopicImage,
         index: i32,
         timestamp: i64,
-    ) -> Result<i64, String> {
+    ) -> Result<i64, TieringError> {
         self.epoch_and_offset(topic, index, timestamp)
             .await
             .map(|(_, offset)| offset)
@@ -356,16 +357,16 @@ impl InternalTopics {
         topic: &TopicImage,
         index: i32,
         timestamp: i64,
-    ) -> Result<(i32, i64), String> {
+    ) -> Result<(i32, i64), TieringError> {
         if let Some(partition) = self.led(topic, index) {
             let log = partition
                 .check_disk()
                 .and_then(|()| partition.leader_log(-1))
-                .map_err(|code| error_message(topic, index, code))?;
+                .map_err(|code| partition_error(topic, index, code))?;
             let offset = match timestamp {
                 LATEST_TIMESTAMP if partition.knows_committed_offsets() => log.high_watermark(),
                 LATEST_TIMESTAMP => {
-                    return Err(error_message(topic, index, ErrorCode::OffsetNotAvailable));
+                    return Err(partition_error(topic, index, ErrorCode::OffsetNotAvailable));
                 }
                 _ => log.log_start_offset(),
             };
@@ -413,7 +414,7 @@ impl InternalTopics {
         topic: &TopicImage,
         cursors: &[Cursor],
         waits: bool,
-    ) -> Result<Vec<Result<FetchResult, String>>, String> {
+    ) -> Result<Vec<Result<FetchResult, TieringError>>, TieringError> {
         let led: Option<Vec<Arc<Partition>>> = cursors
             .iter()
             .map(|cursor| self.led(topic, cursor.partition))
@@ -427,7 +428,7 @@ impl InternalTopics {
             .zip(cursors)
             .map(|(result, cursor)| match result {
                 Err(ErrorCode::OffsetOutOfRange) => Ok(FetchResult::Truncated),
-                result => result.map_err(|code| error_message(topic, cursor.partition, code)),
+                result => result.map_err(|code| partition_error(topic, cursor.partition, code)),
             });
         Ok(results.collect())
     }
@@ -437,7 +438,7 @@ impl InternalTopics {
         topic: &TopicImage,
         cursors: &[Cursor],
         waits: bool,
-    ) -> Result<Vec<Result<FetchResult, ErrorCode>>, String> {
+    ) -> Result<Vec<Result<FetchResult, ErrorCode>>, TieringError> {
         let wanted = |cursor: &Cursor| FetchPartition {
             partition: cursor.partition,
             current_leader_epoch: leader_epoch(topic, cursor.partition),
@@ -598,10 +599,10 @@ fn to_partition_result<T>(
     topic: &TopicImage,
     index: i32,
     code_and_result: Option<(i16, T)>,
-) -> Result<T, String> {
+) -> Result<T, TieringError> {
     match code_and_result {
         Some((0, result)) => Ok(result),
-        other => Err(error_message(
+        other => Err(partition_error(
             topic,
             index,
             other.map_or(ErrorCode::UnknownServerError, |(code, _)| {
@@ -611,14 +612,15 @@ fn to_partition_result<T>(
     }
 }
 
-fn error_message(topic: &TopicImage, index: i32, code: ErrorCode) -> String {
-    match code {
+fn partition_error(topic: &TopicImage, index: i32, code: ErrorCode) -> TieringError {
+    let message = match code {
         ErrorCode::TopicAuthorizationFailed => format!(
             "this broker may not use the topic {}; allow its user Read and Write",
             topic.name
         ),
         _ => format!("{}-{index} answers {}", topic.name, code.name()),
-    }
+    };
+    TieringError::from(code).explained(message)
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@
 //!    store, and deletes its local files.
 
 mod deleted_topics;
+mod error;
 mod internal_topics;
 mod limits;
 mod lists;
@@ -44,6 +45,7 @@ use tokio::sync::OnceCell;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
+pub use self::error::TieringError;
 use self::internal_topics::InternalTopics;
 use self::limits::Limits;
 pub use self::ownership::clone_detection::incarnation_at;
@@ -72,7 +74,7 @@ const MAX_SEGMENTS_PER_BATCH: usize = 32;
 
 type Key = (Uuid, i32);
 
-/// A broker's tiered storage manager. Its errors are messages for the operator.
+/// A broker's tiered storage manager.
 pub struct Tiering {
     tier: Arc<Tier>,
     config: Arc<DynamicConfig>,
@@ -246,7 +248,10 @@ impl Tiering {
             == hosted.as_ref().map(|partition| partition.topic_id());
         let is_clean = |list: &SegmentList| list.is_empty() && list.abandoned_uploads() == 0;
         let has_segments = |partition: &Partition| {
-            self.tier.lists.with(partition_key(partition), is_clean) == Ok(false)
+            matches!(
+                self.tier.lists.with(partition_key(partition), is_clean),
+                Ok(false)
+            )
         };
         let wanted = hosted.filter(|partition| {
             is_tiered(&image, &name.topic)
@@ -299,11 +304,11 @@ impl Tiering {
 
     /// Waits for the active controller's current metadata, so that a paused or partitioned broker
     /// does not delete based on stale state.
-    async fn catch_up_with_controller(&self) -> Result<(), String> {
+    async fn catch_up_with_controller(&self) -> Result<(), TieringError> {
         if self.controller.wait_until_caught_up().await {
             Ok(())
         } else {
-            Err("the active controller does not answer".to_owned())
+            Err("the active controller does not answer".into())
         }
     }
 
@@ -330,7 +335,7 @@ impl Tiering {
         &self,
         segments: &[SegmentMetadata],
         state: SegmentState,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         self.write(
             segments
                 .iter()
@@ -346,7 +351,7 @@ impl Tiering {
         &self,
         segments: &[SegmentMetadata],
         may_go_on: &(dyn Fn() -> bool + Sync),
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let Some(first) = segments.first() else {
             return Ok(());
         };
@@ -398,7 +403,7 @@ impl Tiering {
             .await?;
         results
             .into_iter()
-            .try_for_each(|result| result.map_err(text))
+            .try_for_each(|result| result.map_err(TieringError::from))
     }
 
     /// Deletes segments that are in the store but not in the remote segment list.
@@ -406,7 +411,7 @@ impl Tiering {
         &self,
         segments: &[ListedSegment],
         may_go_on: &(dyn Fn() -> bool + Sync),
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         for some in segments.chunks(MAX_SEGMENTS_PER_BATCH) {
             if !self.may_delete(may_go_on).await? {
                 break;
@@ -417,12 +422,15 @@ impl Tiering {
             .await;
             results
                 .into_iter()
-                .try_for_each(|result| result.map_err(text))?;
+                .try_for_each(|result| result.map_err(TieringError::from))?;
         }
         Ok(())
     }
 
-    async fn may_delete(&self, may_go_on: &(dyn Fn() -> bool + Sync)) -> Result<bool, String> {
+    async fn may_delete(
+        &self,
+        may_go_on: &(dyn Fn() -> bool + Sync),
+    ) -> Result<bool, TieringError> {
         self.owns_bucket().await?;
         self.catch_up_with_controller().await?;
         Ok(may_go_on())
@@ -447,8 +455,4 @@ fn view<'a>(list: &'a SegmentList, history: &'a ReplicaHistory) -> ReplicaView<'
 /// Returns an id from fresh entropy, because a cloned VM would repeat a seeded generator.
 fn new_id() -> Uuid {
     Uuid::random(&mut Random::from_entropy())
-}
-
-fn text(error: impl ToString) -> String {
-    error.to_string()
 }

@@ -8,7 +8,7 @@ use ottla_server_common::tasks::spawn_blocking;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::text;
+use super::TieringError;
 
 const DISK_THREADS: u64 = 4;
 /// Disk calls slower than this stop counting towards [`DISK_THREADS`], as the disk may be hung.
@@ -28,18 +28,21 @@ pub(super) struct Limits {
 
 impl Limits {
     /// Runs blocking disk work on a bounded number of threads.
-    pub(super) async fn on_disk<T: Send + 'static>(
+    pub(super) async fn on_disk<T: Send + 'static, E: Into<TieringError> + Send + 'static>(
         &self,
-        work: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
+        work: impl FnOnce() -> Result<T, E> + Send + 'static,
+    ) -> Result<T, TieringError> {
         let permit = self.disk.permit(DISK_THREADS).await;
         let mut task = spawn_blocking(work);
         let in_time = tokio::time::timeout(SLOW_DISK_CALL, &mut task).await;
         drop(permit);
-        match in_time {
-            Ok(result) => result.map_err(text)?,
-            Err(_) => task.await.map_err(text)?,
-        }
+
+        let joined = match in_time {
+            Ok(joined) => joined,
+            Err(_) => task.await,
+        };
+        let result = joined.map_err(|error| error.to_string())?;
+        result.map_err(Into::into)
     }
 
     /// Charges an upload to the quota, or returns the throttle time in milliseconds.

@@ -31,6 +31,7 @@ use tokio::time::{sleep, timeout};
 use super::internal_topics::{Cursor, FetchResult, InternalTopics};
 use super::status::QUIET_FAILURES;
 use super::{Key, Tiering};
+use crate::TieringError;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// The number of failed fetches that are not logged, about three seconds of backoff.
@@ -72,8 +73,8 @@ fn shard_of((topic_id, partition): Key, count: usize) -> i32 {
     partition_for_key(&partitioning_key(topic_id, partition), count)
 }
 
-pub(super) fn not_ready_error() -> String {
-    format!("{METADATA_TOPIC} has not been read yet")
+pub(super) fn not_ready_error() -> TieringError {
+    format!("{METADATA_TOPIC} has not been read yet").into()
 }
 
 impl SegmentLists {
@@ -94,7 +95,7 @@ impl SegmentLists {
         &self,
         key: Key,
         look: impl FnOnce(&SegmentList) -> T,
-    ) -> Result<T, String> {
+    ) -> Result<T, TieringError> {
         let shard = self.shard(key).ok_or_else(not_ready_error)?;
         let lists = shard.lists.lock();
         if !shard.progress().is_ready() {
@@ -138,7 +139,10 @@ impl SegmentLists {
     }
 
     /// Returns a sample of fully uploaded segments from existing topics.
-    pub(super) fn samples(&self, image: &MetadataImage) -> Result<Vec<SegmentMetadata>, String> {
+    pub(super) fn samples(
+        &self,
+        image: &MetadataImage,
+    ) -> Result<Vec<SegmentMetadata>, TieringError> {
         let mut samples = Vec::new();
         let is_whole = self.each(&mut |(topic_id, _), list| {
             if samples.len() < 3 && image.topics.topic_by_id(topic_id).is_some() {
@@ -219,7 +223,7 @@ impl Shard {
         shard_count: usize,
         bytes: &Bytes,
         high_watermark: i64,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let (mut lists, before) = (self.lists.lock(), self.progress());
         if bytes.is_empty() && before.is_ready() {
             return Ok(());
@@ -279,6 +283,7 @@ impl Shard {
                 "{METADATA_TOPIC}-{index} cannot be read at offset {}: {error}",
                 progress.cursor.next_offset
             )
+            .into()
         })
     }
 }
@@ -286,7 +291,7 @@ impl Shard {
 impl Tiering {
     /// Writes a partition's segment metadata events, and waits until its segment list reflects
     /// them.
-    pub(super) async fn write(&self, mut events: Vec<Event>) -> Result<(), String> {
+    pub(super) async fn write(&self, mut events: Vec<Event>) -> Result<(), TieringError> {
         for batch in events.chunks_mut(RECORDS_PER_BATCH) {
             let (topic, shard) =
                 self.topic_and_shard((batch[0].segment.topic_id, batch[0].segment.partition))?;
@@ -306,7 +311,7 @@ impl Tiering {
     }
 
     /// Waits until a partition's segment list reflects all writes made before this call.
-    pub(super) async fn catch_up_with_list(&self, key: Key) -> Result<(), String> {
+    pub(super) async fn catch_up_with_list(&self, key: Key) -> Result<(), TieringError> {
         let (topic, shard) = self.topic_and_shard(key)?;
         let end_offset = self
             .metadata_topic
@@ -315,7 +320,7 @@ impl Tiering {
         self.read_up_to(shard, end_offset).await
     }
 
-    fn topic_and_shard(&self, key: Key) -> Result<(Arc<TopicImage>, Arc<Shard>), String> {
+    fn topic_and_shard(&self, key: Key) -> Result<(Arc<TopicImage>, Arc<Shard>), TieringError> {
         let topic = self.metadata_topic.topic(METADATA_TOPIC)?;
         let shard = self
             .tier
@@ -326,7 +331,7 @@ impl Tiering {
         Ok((topic, shard))
     }
 
-    async fn read_up_to(&self, shard: Arc<Shard>, end_offset: i64) -> Result<(), String> {
+    async fn read_up_to(&self, shard: Arc<Shard>, end_offset: i64) -> Result<(), TieringError> {
         let mut progress = shard.progress.subscribe();
         drop(shard);
         let has_ended = progress
@@ -429,7 +434,7 @@ async fn create(tiering: &Tiering) {
             tiering
                 .warnings
                 .warn_limited("failed to start tiered storage", &problem);
-            *lists.creation_problem.lock() = Some(problem);
+            *lists.creation_problem.lock() = Some(problem.to_string());
         }
         sleep(tiering.retry_backoff(failures.min(4))).await;
     }
@@ -450,7 +455,9 @@ async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Sha
             0
         };
 
-        let problem = problem.filter(|_| failures == MAX_UNLOGGED_FAILURES);
+        let problem = problem
+            .filter(|_| failures == MAX_UNLOGGED_FAILURES)
+            .map(String::from);
         shards
             .iter()
             .for_each(|shard| shard.problem.lock().clone_from(&problem));
@@ -477,7 +484,7 @@ async fn read_once(
     topic: &TopicImage,
     shards: &[Arc<Shard>],
     waits: bool,
-) -> Result<(), String> {
+) -> Result<(), TieringError> {
     let cursors: Vec<Cursor> = shards.iter().map(|shard| shard.progress().cursor).collect();
     let mut outcome = Ok(());
     for (at, fetched) in topics

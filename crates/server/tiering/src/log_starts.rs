@@ -10,7 +10,7 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;
 
-use super::{Key, Tiering, partition_key, text};
+use super::{Key, Tiering, TieringError, partition_key};
 
 /// The timeout for storing a log start offset. Below the clients' default 30 s request timeout.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,14 +30,21 @@ impl Tiering {
         partition: &Partition,
         offset: i64,
     ) -> Result<(), ErrorCode> {
-        self.store_log_start(partition, offset).await.map_err(|cause| {
+        let stored = self.store_log_start(partition, offset).await;
+        stored.map_err(|cause| {
             let name = partition.topic_partition();
-            self.warnings.warn_limited(&format!("{name}: DeleteRecords is not confirmed until the store knows the new log start"), &cause);
+            let effect = format!(
+                "{name}: DeleteRecords is not confirmed until the store knows the new log start"
+            );
+            self.warnings.warn_limited(&effect, &cause);
             ErrorCode::KafkaStorageError
         })
     }
 
-    pub(super) async fn log_starts(&self, partition: &Partition) -> Result<LogStarts, String> {
+    pub(super) async fn log_starts(
+        &self,
+        partition: &Partition,
+    ) -> Result<LogStarts, TieringError> {
         let (topic_id, index) = partition_key(partition);
         timeout(
             STORE_TIMEOUT,
@@ -45,7 +52,7 @@ impl Tiering {
         )
         .await
         .map_err(|_| "the store does not answer")?
-        .map_err(text)
+        .map_err(TieringError::from)
     }
 
     /// Persists `offset` as the partition's log start offset in the object store.
@@ -53,14 +60,13 @@ impl Tiering {
         &self,
         partition: &Partition,
         offset: i64,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         if offset <= 0 {
             return Ok(());
         }
         let epochs = partition
             .check_disk()
-            .and_then(|()| partition.leader_log(-1))
-            .map_err(|code| text(code.message()))?
+            .and_then(|()| partition.leader_log(-1))?
             .history()
             .epochs;
         // The first retained record's epoch is an upper bound on the epochs of the deleted records.
@@ -72,12 +78,17 @@ impl Tiering {
         let stored = Box::pin(self.store_with_others(partition_key(partition), epoch, offset));
         timeout(STORE_TIMEOUT, stored)
             .await
-            .unwrap_or_else(|_| Err("the store does not answer".to_owned()))
+            .unwrap_or_else(|_| Err("the store does not answer".into()))
     }
 
     /// Stores a log start together with all that are waiting. If it is alone or that fails, it
     /// gets an object of its own.
-    async fn store_with_others(&self, key: Key, epoch: i32, offset: i64) -> Result<(), String> {
+    async fn store_with_others(
+        &self,
+        key: Key,
+        epoch: i32,
+        offset: i64,
+    ) -> Result<(), TieringError> {
         let queue = &self.start_queue;
         let storage = self.storage();
         queue.waiting.lock().insert(key, (epoch, offset));
@@ -107,9 +118,8 @@ impl Tiering {
 
         drop(stored);
         self.create_store_if_unused().await?;
-        let starts = LogStarts::read_with(storage, &LogStartBatches::default(), key.0, key.1)
-            .await
-            .map_err(text)?;
+        let starts =
+            LogStarts::read_with(storage, &LogStartBatches::default(), key.0, key.1).await?;
         if starts.has(epoch, offset) {
             return Ok(());
         }
@@ -117,15 +127,21 @@ impl Tiering {
         // Check ownership first: a cloned cluster's log start offset would delete the original's
         // records.
         self.owns_bucket().await?;
-        starts.add(storage, epoch, offset).await.map_err(text)
+        starts
+            .add(storage, epoch, offset)
+            .await
+            .map_err(TieringError::from)
     }
 
-    async fn store_batch(&self, batch: &BTreeMap<Key, (i32, i64)>) -> Result<(), String> {
+    async fn store_batch(&self, batch: &BTreeMap<Key, (i32, i64)>) -> Result<(), TieringError> {
         self.owns_bucket().await?;
-        let mut batches = LogStartBatches::read(self.storage()).await.map_err(text)?;
+        let mut batches = LogStartBatches::read(self.storage()).await?;
         batch
             .iter()
             .for_each(|(key, (epoch, offset))| batches.add(*key, *epoch, *offset));
-        batches.save(self.storage()).await.map_err(text)
+        batches
+            .save(self.storage())
+            .await
+            .map_err(TieringError::from)
     }
 }

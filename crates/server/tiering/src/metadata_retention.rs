@@ -15,7 +15,7 @@ use ottla_tiered_storage::records::SegmentState::{
 use ottla_tiered_storage::records::{Event, METADATA_TOPIC};
 
 use super::internal_topics::Cursor;
-use super::{Key, Tiering, text};
+use super::{Key, Tiering, TieringError};
 
 pub(super) async fn run(tiering: Arc<Tiering>) {
     loop {
@@ -38,7 +38,7 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
     }
 }
 
-async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(), String> {
+async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(), TieringError> {
     let Some(partition) = tiering
         .replicas
         .partition(METADATA_TOPIC, index)
@@ -88,7 +88,7 @@ async fn delete_obsolete_records(tiering: &Arc<Tiering>, index: i32) -> Result<(
         .on_disk(move || {
             partition
                 .expire_before(leader_epoch, first_needed)
-                .map_err(|code| text(code.message()))
+                .map_err(TieringError::from)
         })
         .await
 }
@@ -99,18 +99,14 @@ fn find_obsolete_records(
     tiering: &Tiering,
     log: &Log,
     end: i64,
-) -> Result<(i64, BTreeMap<Key, SegmentMetadata>), String> {
+) -> Result<(i64, BTreeMap<Key, SegmentMetadata>), TieringError> {
     let mut cursor = Cursor::new(log.topic_partition().partition, log.log_start_offset());
     let image = tiering.replicas.image();
     let mut last_deleted = BTreeMap::new();
     loop {
         let mut records = Vec::new();
-        let bytes = log
-            .read_verified(cursor.next_offset, 1 << 20)
-            .map_err(text)?;
-        cursor
-            .advance(&bytes, &mut |record| records.push(record))
-            .map_err(text)?;
+        let bytes = log.read_verified(cursor.next_offset, 1 << 20)?;
+        cursor.advance(&bytes, &mut |record| records.push(record))?;
         if records.is_empty() {
             return Ok((cursor.next_offset.min(end), last_deleted));
         }

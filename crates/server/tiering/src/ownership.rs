@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 use self::takeover::TAKEOVER_CONFIG;
 use super::internal_topics::{Cursor, FetchResult, InternalTopics};
-use super::{Key, Tiering, new_id, text};
+use super::{Key, Tiering, TieringError, new_id};
 
 const TOPIC_CONFIGS: [(&str, &str); 3] = [
     ("cleanup.policy", "compact"),
@@ -55,7 +55,7 @@ struct State {
     /// The id of the owner topic that was read, and the read position.
     read: Option<(Uuid, Cursor)>,
     /// The sequence number and result of the last read-only check and of the last claiming check.
-    results: [Option<(u64, Result<(), String>)>; 2],
+    results: [Option<(u64, Result<(), TieringError>)>; 2],
     /// An ownership token whose write to the store may have failed. Retries reuse it, so that a
     /// long outage does not evict the store's current token from the owner topic.
     unwritten: Option<Uuid>,
@@ -90,7 +90,7 @@ impl Ownership {
             .map(|(problem, _)| problem)
     }
 
-    async fn read_owner_records(&self, state: &mut State) -> Result<(), String> {
+    async fn read_owner_records(&self, state: &mut State) -> Result<(), TieringError> {
         let topic = self.topics.topic(OWNER_TOPIC).ok();
         if state.read.map(|(id, _)| id) != topic.as_ref().map(|topic| topic.id) {
             *state = State {
@@ -168,13 +168,13 @@ pub(super) async fn renew_while_idle(tiering: Arc<Tiering>) {
 
 impl Tiering {
     /// Fails unless this cluster owns the store, claiming it if free. Call before each change.
-    pub async fn owns_bucket(&self) -> Result<(), String> {
+    pub async fn owns_bucket(&self) -> Result<(), TieringError> {
         self.check_store(true).await
     }
 
     /// Returns where this cluster's restore, if any, has ended a partition. Check the store first,
     /// because the plan is read only once.
-    pub(super) async fn restored_end(&self, key: Key) -> Result<RestoredEnd, String> {
+    pub(super) async fn restored_end(&self, key: Key) -> Result<RestoredEnd, TieringError> {
         if !is_restored(&self.replicas.image()) {
             return Ok(RestoredEnd::default());
         }
@@ -182,13 +182,13 @@ impl Tiering {
         let store = Store::new(self.storage().clone());
         let load = RestorePlan::load_ends(&store, &self.ownership.cluster_id);
         let ends = self.restored_ends.get_or_try_init(|| load).await;
-        Ok(ends.map_err(text)?.of(key))
+        Ok(ends?.of(key))
     }
 
     /// Checks store ownership during shutdown. The last running broker is below min ISR, so it can
     /// neither renew the token nor query the owner topic's end offset.
-    pub async fn still_owns_bucket(&self) -> Result<(), String> {
-        if marker::owner(self.storage()).await.map_err(text)?.is_none() {
+    pub async fn still_owns_bucket(&self) -> Result<(), TieringError> {
+        if marker::owner(self.storage()).await?.is_none() {
             return self.owns_bucket().await;
         }
         self.read_own_replica().await?;
@@ -198,7 +198,7 @@ impl Tiering {
     }
 
     /// Reads the unread ownership records of the local replica. Even uncommitted tokens are ours.
-    async fn read_own_replica(&self) -> Result<(), String> {
+    async fn read_own_replica(&self) -> Result<(), TieringError> {
         let Some(partition) = self
             .replicas
             .partition(OWNER_TOPIC, 0)
@@ -222,13 +222,11 @@ impl Tiering {
             let offset = cursor.next_offset;
             let bytes = self
                 .limits
-                .on_disk(move || log.read_verified(offset, 1 << 20).map_err(text))
+                .on_disk(move || log.read_verified(offset, 1 << 20))
                 .await?;
-            cursor
-                .advance(&bytes, &mut |record| {
-                    state.notes.apply(&parse_owner_record(record))
-                })
-                .map_err(text)?;
+            cursor.advance(&bytes, &mut |record| {
+                state.notes.apply(&parse_owner_record(record))
+            })?;
             if cursor.next_offset <= offset {
                 break;
             }
@@ -238,7 +236,7 @@ impl Tiering {
     }
 
     /// Checks store ownership. Concurrent callers share a check only if it starts after they call.
-    pub(super) async fn check_store(&self, claims: bool) -> Result<(), String> {
+    pub(super) async fn check_store(&self, claims: bool) -> Result<(), TieringError> {
         let ownership = &self.ownership;
         let begun_before = ownership.checks.load(Ordering::Acquire);
         let mut state = ownership.state.lock().await;
@@ -259,11 +257,11 @@ impl Tiering {
             .clone()
             .err()
             .filter(|_| has_failed)
-            .map(|problem| (problem, Instant::now()));
+            .map(|problem| (problem.to_string(), Instant::now()));
         result
     }
 
-    async fn check_marker(&self, state: &mut State, claims: bool) -> Result<(), String> {
+    async fn check_marker(&self, state: &mut State, claims: bool) -> Result<(), TieringError> {
         let ownership = &self.ownership;
         if state.notes.store_id.is_none() {
             ownership.read_owner_records(state).await?;
@@ -276,7 +274,7 @@ impl Tiering {
         let mut first_found = None;
         for _ in 0..MAX_MARKER_READS {
             let store_id = state.notes.store_id;
-            let (found, condition) = marker::read(self.storage()).await.map_err(text)?;
+            let (found, condition) = marker::read(self.storage()).await?;
             if state.notes.judge(&found, &ownership.cluster_id) != OwnerStatus::Ours {
                 ownership.read_owner_records(state).await?;
             }
@@ -301,8 +299,7 @@ impl Tiering {
                 && is_restored(&self.replicas.image())
             {
                 check_encryption_keys(&Store::new(self.storage().clone()), &ownership.cluster_id)
-                    .await
-                    .map_err(text)?;
+                    .await?;
                 state.has_checked_keys = true;
             }
 
@@ -343,7 +340,8 @@ impl Tiering {
                             "the marker {url} {reason}; correct the store's settings, or, if no \
                              other cluster uses this store, set the broker config \
                              {TAKEOVER_CONFIG}={code}"
-                        ));
+                        )
+                        .into());
                     }
 
                     self.prepare_takeover(&state.notes, &found).await?;
@@ -360,12 +358,13 @@ impl Tiering {
         Err(format!(
             "the remote store did not persist the write to {}",
             marker::url(self.storage())
-        ))
+        )
+        .into())
     }
 
     /// Initializes a directory store, which listing requires, if this cluster has never claimed a
     /// store.
-    pub(super) async fn create_store_if_unused(&self) -> Result<(), String> {
+    pub(super) async fn create_store_if_unused(&self) -> Result<(), TieringError> {
         let image = self.replicas.image();
         if image.topics.topic(OWNER_TOPIC).is_some()
             || is_restored(&image)
@@ -377,23 +376,29 @@ impl Tiering {
     }
 
     /// Verifies the store by its segments, as a cluster tiered by Apache Kafka has no marker.
-    async fn prepare_first_claim(&self) -> Result<(), String> {
+    async fn prepare_first_claim(&self) -> Result<(), TieringError> {
         let mut problem = None;
         for segment in self.tier.lists.samples(&self.replicas.image())? {
             let Err(error) = self.storage().confirm(&segment).await else {
                 return Ok(());
             };
-            problem = Some(format!(
+            let message = format!(
                 "this broker may have another bucket or prefix than its cluster has used: {error}"
-            ));
+            );
+            problem = Some(TieringError::from(error).explained(message));
         }
         match problem {
             Some(problem) => Err(problem),
-            None => self.storage().bucket().create().await.map_err(text),
+            None => self
+                .storage()
+                .bucket()
+                .create()
+                .await
+                .map_err(TieringError::from),
         }
     }
 
-    async fn claim(&self, state: &mut State, condition: Condition) -> Result<(), String> {
+    async fn claim(&self, state: &mut State, condition: Condition) -> Result<(), TieringError> {
         let store_id = state.notes.store_id;
         let token = state.unwritten.unwrap_or_else(new_id);
         if state.unwritten.is_none() {
@@ -421,10 +426,10 @@ impl Tiering {
         };
         marker::write(self.storage(), &marker, condition)
             .await
-            .map_err(text)
+            .map_err(TieringError::from)
     }
 
-    async fn note(&self, state: &mut State, note: OwnerRecord) -> Result<(), String> {
+    async fn note(&self, state: &mut State, note: OwnerRecord) -> Result<(), TieringError> {
         let topics = &self.ownership.topics;
         topics
             .create(OWNER_TOPIC, 1, &self.tier.settings, &TOPIC_CONFIGS)
@@ -441,7 +446,9 @@ impl Tiering {
     }
 
     /// Returns the deleted topics whose objects may still be in the store.
-    pub(super) async fn deleted_topics(&self) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
+    pub(super) async fn deleted_topics(
+        &self,
+    ) -> Result<BTreeMap<Uuid, DeletedTopic>, TieringError> {
         let mut state = self.ownership.state.lock().await;
         self.ownership.read_owner_records(&mut state).await?;
         Ok(state.notes.deleted_topics.clone())
@@ -451,7 +458,7 @@ impl Tiering {
         &self,
         topic_id: Uuid,
         topic: Option<&DeletedTopic>,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let mut state = self.ownership.state.lock().await;
         self.note(&mut state, OwnerRecord::from_deleted_topic(topic_id, topic))
             .await

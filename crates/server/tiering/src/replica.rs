@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::status::{PartitionStatus, QUIET_FAILURES};
-use super::{Tiering, partition_key, text, view};
+use super::{Tiering, TieringError, partition_key, view};
 
 /// The maximum number of partitions that list or check their objects concurrently.
 const MAX_SEARCHES: u64 = 16;
@@ -103,7 +103,7 @@ impl Step {
 struct Failure {
     count: u32,
     retry_ms: u64,
-    cause: String,
+    cause: TieringError,
 }
 
 /// The tiering task's state between rounds. All times are on the monotonic clock.
@@ -298,7 +298,7 @@ struct TieringRound<'a> {
 
 impl TieringRound<'_> {
     /// Compares the log with the segment list, and updates the log's highest uploaded offset.
-    fn look(&mut self) -> Result<(), String> {
+    fn look(&mut self) -> Result<(), TieringError> {
         self.history = self.log.history();
         self.local = Vec::new();
         let found = self.trusted(|view| (view.highest_remote_offset(), view.list.totals()));
@@ -315,7 +315,7 @@ impl TieringRound<'_> {
         Ok(())
     }
 
-    fn view<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, String> {
+    fn view<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, TieringError> {
         self.tiering
             .tier
             .lists
@@ -325,7 +325,7 @@ impl TieringRound<'_> {
     }
 
     /// Calls `look` with a view of the remote segments that excludes known missing segments.
-    fn trusted<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, String> {
+    fn trusted<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, TieringError> {
         self.view(|view| {
             look(ReplicaView {
                 without: &self.memory.missing,
@@ -334,14 +334,14 @@ impl TieringRound<'_> {
         })
     }
 
-    async fn catch_up(&mut self) -> Result<(), String> {
+    async fn catch_up(&mut self) -> Result<(), TieringError> {
         self.tiering
             .catch_up_with_list(partition_key(&self.replica.partition))
             .await?;
         self.look()
     }
 
-    async fn list_local_segments(&mut self) -> Result<(), String> {
+    async fn list_local_segments(&mut self) -> Result<(), TieringError> {
         if self.local.is_empty()
             && self.history.local_log_start_offset < self.history.log_end_offset
         {
@@ -349,7 +349,7 @@ impl TieringRound<'_> {
             self.local = self
                 .tiering
                 .limits
-                .on_disk(move || log.local_segments().map_err(text))
+                .on_disk(move || log.local_segments())
                 .await?;
         }
         Ok(())

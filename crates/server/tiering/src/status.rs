@@ -1,6 +1,7 @@
 //! Tiered storage status for the metrics and `ottla health`, and rate-limited warnings.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -71,12 +72,13 @@ pub struct TopicCounters {
 pub(super) struct Warnings(Mutex<BTreeMap<String, Instant>>);
 
 impl Warnings {
-    pub(super) fn warn_limited(&self, effect: &str, cause: &str) {
+    pub(super) fn warn_limited(&self, effect: &str, cause: &dyn Display) {
+        let cause = cause.to_string();
         let mut told = self.0.lock();
         told.retain(|_, at| at.elapsed() < LOG_INTERVAL);
-        if told.len() < MAX_CAUSES && !told.contains_key(cause) {
-            told.insert(cause.to_owned(), Instant::now());
+        if told.len() < MAX_CAUSES && !told.contains_key(&cause) {
             tracing::warn!("{effect}: {cause}");
+            told.insert(cause, Instant::now());
         }
     }
 }

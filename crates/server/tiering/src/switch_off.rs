@@ -5,11 +5,15 @@ use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_tiered_storage::list::{Retention, SegmentSpan};
 
-use super::{Tiering, partition_key, text, view};
+use super::{Tiering, TieringError, partition_key, view};
 
 impl Tiering {
     /// Returns the first offset within local retention. Blocks.
-    pub fn local_retention_start(&self, partition: &Partition, log: &Log) -> Result<i64, String> {
+    pub fn local_retention_start(
+        &self,
+        partition: &Partition,
+        log: &Log,
+    ) -> Result<i64, TieringError> {
         let config = log.config();
         let history = log.history();
         let tier = self
@@ -37,8 +41,7 @@ impl Tiering {
         }
 
         let local: Vec<_> = log
-            .local_segments()
-            .map_err(text)?
+            .local_segments()?
             .iter()
             .map(|segment| (segment.base_offset, segment.size_bytes))
             .collect();
@@ -54,7 +57,7 @@ impl Tiering {
         partition: &Partition,
         log: &Log,
         offset: i64,
-    ) -> Result<Vec<SegmentSpan>, String> {
+    ) -> Result<Vec<SegmentSpan>, TieringError> {
         let key = partition_key(partition);
         let history = log.history();
         let end = history.local_log_start_offset;
@@ -73,15 +76,15 @@ impl Tiering {
         let listed = self
             .storage()
             .list_partition(&log.topic_partition().topic, key.0, key.1)
-            .await
-            .map_err(text)?;
+            .await?;
         if listed.is_empty() {
             Ok(Vec::new())
         } else {
             Err(format!(
                 "the remote segment list lacks some offsets from {offset} to {}",
                 end - 1
-            ))
+            )
+            .into())
         }
     }
 }

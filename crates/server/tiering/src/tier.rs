@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 use super::lists::SegmentLists;
 use super::marker_searches::MarkerSearches;
 use super::status::TopicCounters;
-use super::{Tiering, partition_key, text};
+use super::{Tiering, partition_key};
 
 pub struct Tier {
     pub(super) settings: TieringConfig,
@@ -127,7 +127,7 @@ impl RemoteTier for Tier {
                 counters.rebuild_requests += 1;
                 counters.rebuild_errors += u64::from(end.is_err());
             });
-            end.map(Some).map_err(text)
+            end.map(Some).map_err(|error| error.to_string())
         })
     }
 
@@ -161,7 +161,11 @@ impl RemoteTier for Tier {
             let spans = spans.ok_or_else(|| {
                 format!("not all records from offset {offset} on are listed as uploaded")
             })?;
-            tiering.confirm(&spans).await.1.map_err(text)
+            tiering
+                .confirm(&spans)
+                .await
+                .1
+                .map_err(|error| error.to_string())
         })
     }
 

@@ -250,7 +250,7 @@ async fn check_owner(backup_loop: &BackupLoop) -> Result<(), String> {
         }
         sleep(POLL_INTERVAL).await;
     }
-    backup_loop.tiering.still_owns_bucket().await
+    Ok(backup_loop.tiering.still_owns_bucket().await?)
 }
 
 fn warn_of_failure(reason: &str) {

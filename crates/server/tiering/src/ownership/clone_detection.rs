@@ -17,6 +17,7 @@ use tokio::time::sleep;
 
 use super::takeover::TAKEOVER_CONFIG;
 use super::{State, Tiering};
+use crate::TieringError;
 
 /// Puts a checksum of the directory into the last four bytes of a random incarnation id. The other
 /// brokers then see it in the registration, which has no field to spare.
@@ -139,7 +140,7 @@ impl Tiering {
     }
 
     /// Fails for a broker at an unknown location, until a known broker or the operator confirms it.
-    pub(super) async fn check_not_a_clone(&self, state: &mut State) -> Result<(), String> {
+    pub(super) async fn check_not_a_clone(&self, state: &mut State) -> Result<(), TieringError> {
         if !self.is_at_known_location(state) {
             self.ownership.read_owner_records(state).await?;
         }
@@ -161,13 +162,13 @@ impl Tiering {
                  waits for one of them to confirm it; if they are all down, its cluster may be a \
                  clone: start one of those, or, if no other cluster uses this store, set the \
                  broker config {TAKEOVER_CONFIG}={code}"
-            ));
+            ).into());
         }
 
         self.record_locations(state).await
     }
 
-    pub(super) async fn vouch_for_others(&self, state: &mut State) -> Result<(), String> {
+    pub(super) async fn vouch_for_others(&self, state: &mut State) -> Result<(), TieringError> {
         if self.is_at_known_location(state) {
             self.record_locations(state).await
         } else {
@@ -175,7 +176,7 @@ impl Tiering {
         }
     }
 
-    pub(super) async fn record_locations(&self, state: &mut State) -> Result<(), String> {
+    pub(super) async fn record_locations(&self, state: &mut State) -> Result<(), TieringError> {
         let places = broker_locations(&self.replicas.host().image());
         if places == state.notes.places {
             Ok(())

@@ -15,8 +15,8 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
 use super::Tiering;
+use crate::TieringError;
 use crate::internal_topics::{Cursor, FetchResult};
-use crate::text;
 
 pub(super) const TAKEOVER_CONFIG: &str = "remote.log.storage.takeover";
 
@@ -35,7 +35,7 @@ impl Tiering {
         &self,
         notes: &OwnerLog,
         found: &MarkerState,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let image = self.replicas.image();
         // Lost ownership records are not evidence of another cluster. Leaders that also lost their
         // logs cannot serve requests until the takeover completes.
@@ -57,8 +57,8 @@ impl Tiering {
         &self,
         image: &MetadataImage,
         has_lost_notes: bool,
-    ) -> Result<(), String> {
-        let mut segments = self.storage().list(None).await.map_err(text)?;
+    ) -> Result<(), TieringError> {
+        let mut segments = self.storage().list(None).await?;
         segments.retain(|listed| listed.is_whole);
 
         if has_lost_notes {
@@ -98,7 +98,7 @@ impl Tiering {
             // A restored cluster's segment list omits segments that expired before the restore.
             let segment = match self.storage().describe(&listed).await {
                 Err(RemoteError::Damaged { .. }) if has_lost_notes => continue,
-                described => described.map_err(text)?,
+                described => described?,
             };
             let own_start = || {
                 self.ownership
@@ -111,9 +111,9 @@ impl Tiering {
                 .last()
                 .is_some_and(|&(epoch, _)| epoch > leader_epoch)
                 || (!has_lost_notes
-                    && own_start().await.map_err(waiting_message)? <= segment.end_offset)
+                    && own_start().await.map_err(waiting_error)? <= segment.end_offset)
             {
-                return Err(rejection_message(
+                return Err(rejection_error(
                     topic,
                     listed.partition,
                     listed.start_offset,
@@ -131,11 +131,11 @@ impl Tiering {
         &self,
         image: &MetadataImage,
         has_lost_notes: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let topics = &self.ownership.topics;
         let store = Store::new(self.storage().clone());
-        let tails = cluster::tails_of_all_clusters(&store).await.map_err(text)?;
-        for (topic_id, partition) in logs::backed_up_partitions(&store).await.map_err(text)? {
+        let tails = cluster::tails_of_all_clusters(&store).await?;
+        for (topic_id, partition) in logs::backed_up_partitions(&store).await? {
             let counts = |name: &str| {
                 !is_tiered(image, name) && (has_lost_notes || !topic_name::is_internal(name))
             };
@@ -145,13 +145,11 @@ impl Tiering {
                 continue;
             };
 
-            let backup = logs::BackupEnd::load(&store, &tails, topic_id, partition)
-                .await
-                .map_err(text)?;
+            let backup = logs::BackupEnd::load(&store, &tails, topic_id, partition).await?;
             let end = topics
                 .offset(topic, partition, LATEST_TIMESTAMP)
                 .await
-                .map_err(waiting_message)?;
+                .map_err(waiting_error)?;
             let mut is_foreign = backup.offset > end || backup.writer_epoch > leader_epoch;
 
             if !is_foreign && backup.offset > 0 {
@@ -163,7 +161,7 @@ impl Tiering {
             }
 
             if is_foreign {
-                return Err(rejection_message(
+                return Err(rejection_error(
                     topic,
                     partition,
                     end.min(backup.offset),
@@ -180,24 +178,19 @@ impl Tiering {
         &self,
         image: &MetadataImage,
         found: &MarkerState,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let storage = self.storage();
-        let batches = LogStartBatches::read(storage).await.map_err(text)?;
-        for (topic_id, partition) in LogStarts::partitions(storage, &batches)
-            .await
-            .map_err(text)?
-        {
+        let batches = LogStartBatches::read(storage).await?;
+        for (topic_id, partition) in LogStarts::partitions(storage, &batches).await? {
             let Some((topic, _)) = partition_in(image, topic_id, partition) else {
                 continue;
             };
 
-            let starts = LogStarts::read_with(storage, &batches, topic_id, partition)
-                .await
-                .map_err(text)?;
+            let starts = LogStarts::read_with(storage, &batches, topic_id, partition).await?;
 
             // If another broker finished the takeover first, leaders may already be storing newer
             // start offsets.
-            if marker::read(storage).await.map_err(text)?.0 != *found {
+            if marker::read(storage).await?.0 != *found {
                 return Ok(());
             }
 
@@ -207,11 +200,12 @@ impl Tiering {
                 .epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP)
                 .await
                 .map_err(|cause| {
-                    format!(
-                        "{}, or remove {}, which brings its deleted records back",
-                        waiting_message(cause),
+                    let error = waiting_error(cause);
+                    let message = format!(
+                        "{error}, or remove {}, which brings its deleted records back",
                         starts.url(storage)
-                    )
+                    );
+                    error.explained(message)
                 })?;
 
             let stored = starts.of(&[]);
@@ -224,13 +218,10 @@ impl Tiering {
                 );
             }
 
-            starts
-                .replace(storage, epoch.max(0), offset)
-                .await
-                .map_err(text)?;
+            starts.replace(storage, epoch.max(0), offset).await?;
         }
 
-        batches.delete(storage).await.map_err(text)
+        batches.delete(storage).await.map_err(TieringError::from)
     }
 }
 
@@ -244,18 +235,20 @@ fn partition_in(
     Some((&**topic, topic.partition(partition)?.leader_epoch))
 }
 
-fn waiting_message(cause: String) -> String {
-    format!(
+fn waiting_error(cause: TieringError) -> TieringError {
+    let message = format!(
         "{TAKEOVER_CONFIG} waits for the leader of a partition: {cause}; if its disk is lost, use \
          ottla restore"
-    )
+    );
+    cause.explained(message)
 }
 
-fn rejection_message(topic: &TopicImage, partition: i32, offset: i64, objects: &str) -> String {
+fn rejection_error(topic: &TopicImage, partition: i32, offset: i64, objects: &str) -> TieringError {
     format!(
         "{TAKEOVER_CONFIG} is not applied, because another cluster has continued {}-{partition} in \
          the store near offset {offset}, or this one has lost that log; bring the records back \
          with ottla restore, or give this cluster a copy of the store without {objects}",
         topic.name
     )
+    .into()
 }

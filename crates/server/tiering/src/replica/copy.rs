@@ -8,13 +8,13 @@ use ottla_tiered_storage::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata
 use ottla_wire::common::file_slice::FileSlice;
 
 use super::{MAX_SEARCHES, TieringRound};
-use crate::{new_id, text};
+use crate::{TieringError, new_id};
 
 const CUSTOM_METADATA_MAX_BYTES: &str = "remote.log.metadata.custom.metadata.max.bytes";
 
 impl TieringRound<'_> {
     /// Uploads the next segment, if one is due.
-    pub(super) async fn copy(&mut self) -> Result<(), String> {
+    pub(super) async fn copy(&mut self) -> Result<(), TieringError> {
         self.finish_upload().await?;
         self.list_local_segments().await?;
         let Some((base_offset, size_bytes)) = self.next_upload() else {
@@ -122,13 +122,13 @@ impl TieringRound<'_> {
         })
     }
 
-    async fn upload(&mut self, base_offset: i64) -> Result<(), String> {
+    async fn upload(&mut self, base_offset: i64) -> Result<(), TieringError> {
         let tiering = self.tiering;
         let log = Arc::clone(&self.log);
         tiering.owns_bucket().await?;
         let upload = tiering
             .limits
-            .on_disk(move || log.prepare_upload(base_offset).map_err(text))
+            .on_disk(move || log.prepare_upload(base_offset))
             .await?;
         let (mut segment, data) = self.describe(
             upload.ok_or_else(|| format!("the segment at offset {base_offset} has changed"))?,
@@ -139,11 +139,7 @@ impl TieringRound<'_> {
             .announce(std::slice::from_ref(&segment), SegmentState::CopyStarted)
             .await?;
 
-        segment.custom_metadata = tiering
-            .storage()
-            .upload(&segment, data)
-            .await
-            .map_err(text)?;
+        segment.custom_metadata = tiering.storage().upload(&segment, data).await?;
 
         let size = segment
             .custom_metadata
@@ -152,7 +148,8 @@ impl TieringRound<'_> {
         if size > tiering.setting(CUSTOM_METADATA_MAX_BYTES) {
             return Err(format!(
                 "a segment's custom metadata has {size} bytes; raise {CUSTOM_METADATA_MAX_BYTES}"
-            ));
+            )
+            .into());
         }
 
         self.memory.abandoned.pop();
@@ -161,7 +158,7 @@ impl TieringRound<'_> {
     }
 
     /// Records a finished upload. Retried alone, so a metadata outage causes no re-upload.
-    async fn finish_upload(&mut self) -> Result<(), String> {
+    async fn finish_upload(&mut self) -> Result<(), TieringError> {
         let Some(segment) = self.memory.unannounced.as_deref().cloned() else {
             return Ok(());
         };
@@ -169,8 +166,7 @@ impl TieringRound<'_> {
         // A leader's log is append-only, so if it still leads, the uploaded bytes are still valid.
         self.replica
             .partition
-            .leader_log(self.role.leader_epoch.unwrap_or(-1))
-            .map_err(|code| code.message())?;
+            .leader_log(self.role.leader_epoch.unwrap_or(-1))?;
         self.tiering
             .announce(std::slice::from_ref(&segment), SegmentState::CopyFinished)
             .await?;
@@ -193,7 +189,8 @@ impl TieringRound<'_> {
             return Err(format!(
                 "upload {id} of offsets {start_offset} to {end_offset} was not added to the remote \
                  segment list"
-            ));
+            )
+            .into());
         }
 
         tracing::info!(
@@ -262,7 +259,7 @@ impl TieringRound<'_> {
     }
 
     /// Allows local retention to delete segments after verifying they exist in the object store.
-    pub(super) async fn release(&mut self) -> Result<(), String> {
+    pub(super) async fn release(&mut self) -> Result<(), TieringError> {
         if self.highest_remote_offset < self.history.local_log_start_offset {
             return Ok(());
         }
@@ -271,7 +268,7 @@ impl TieringRound<'_> {
         let log = Arc::clone(&self.log);
         let Some(due) = tiering
             .limits
-            .on_disk(move || Ok(log.offset_awaiting_confirmation()))
+            .on_disk(move || Ok::<_, TieringError>(log.offset_awaiting_confirmation()))
             .await?
         else {
             return Ok(());
@@ -297,7 +294,7 @@ impl TieringRound<'_> {
             let log = Arc::clone(&self.log);
             tiering
                 .limits
-                .on_disk(move || log.delete_old_segments().map_err(text))
+                .on_disk(move || log.delete_old_segments())
                 .await?;
         }
 
@@ -316,7 +313,7 @@ impl TieringRound<'_> {
         }
 
         self.look()?;
-        outcome.map_err(text)
+        outcome.map_err(TieringError::from)
     }
 }
 

@@ -15,20 +15,22 @@ use tokio::time::timeout;
 use super::{MAX_SEARCHES, Step, TieringRound};
 use crate::lists::not_ready_error;
 use crate::status::QUIET_FAILURES;
-use crate::{partition_key, text, view};
+use crate::{TieringError, partition_key, view};
 
 /// The timeout for loading the segment list, after which a failure is reported.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn with_repair_hint(error: impl std::fmt::Display) -> String {
-    format!(
+fn with_repair_hint(error: impl Into<TieringError>) -> TieringError {
+    let error = error.into();
+    let message = format!(
         "{error}; repair the store, or give its records up by switching the topic's tiering off \
          with local.retention.bytes=0"
-    )
+    );
+    error.explained(message)
 }
 
 impl TieringRound<'_> {
-    pub(super) async fn inherit(&mut self) -> Result<(), String> {
+    pub(super) async fn inherit(&mut self) -> Result<(), TieringError> {
         // The published image lags the partition. Its update will wake this task.
         let Some(leader_epoch) = self.role.leader_epoch else {
             return Ok(());
@@ -72,7 +74,7 @@ impl TieringRound<'_> {
             .on_disk(move || {
                 partition
                     .lead_from_remote_state(leader_epoch, remote_log_state)
-                    .map_err(|code| text(code.message()))
+                    .map_err(TieringError::from)
             })
             .await?;
 
@@ -80,7 +82,7 @@ impl TieringRound<'_> {
         Ok(())
     }
 
-    async fn read_list(&mut self) -> Result<(), String> {
+    async fn read_list(&mut self) -> Result<(), TieringError> {
         let tiering = self.tiering;
         timeout(
             LIST_TIMEOUT,
@@ -97,7 +99,7 @@ impl TieringRound<'_> {
 
     /// Returns whether the segment list has records beyond a sole replica's log. Such logs are
     /// nearly always complete, so the wait for an unavailable list is bounded.
-    async fn check_end(&mut self, leader_epoch: i32) -> Result<bool, String> {
+    async fn check_end(&mut self, leader_epoch: i32) -> Result<bool, TieringError> {
         // A restored disk snapshot either looks like an unclean shutdown, or lacks the leader epoch
         // of a later run. A normal restart skips only one (leaderless) epoch.
         let has_missed_a_run = self
@@ -151,7 +153,7 @@ impl TieringRound<'_> {
             let log = Arc::clone(&self.log);
             self.tiering
                 .limits
-                .on_disk(move || log.set_lost_end(true).map_err(text))
+                .on_disk(move || log.set_lost_end(true))
                 .await?;
         }
 
@@ -159,7 +161,7 @@ impl TieringRound<'_> {
     }
 
     /// Returns complete remote segments not listed as finished, and the stored log start offsets.
-    async fn search_store(&self) -> Result<(Vec<SegmentMetadata>, LogStarts), String> {
+    async fn search_store(&self) -> Result<(Vec<SegmentMetadata>, LogStarts), TieringError> {
         let tiering = self.tiering;
         let listings = async {
             let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
@@ -173,7 +175,7 @@ impl TieringRound<'_> {
             // Check ownership first, because a wrong bucket would look empty. The error includes
             // its own advice.
             tiering.check_store(false).await?;
-            Ok::<_, String>((
+            Ok::<_, TieringError>((
                 listed,
                 tiering
                     .log_starts(&self.replica.partition)
@@ -217,7 +219,7 @@ impl TieringRound<'_> {
         leader_epoch: i32,
         unlisted: &[SegmentMetadata],
         starts: &LogStarts,
-    ) -> Result<RemoteLogState, String> {
+    ) -> Result<RemoteLogState, TieringError> {
         let tiering = self.tiering;
         let history = &self.history;
         let name = self.replica.partition.topic_partition();
@@ -232,7 +234,8 @@ impl TieringRound<'_> {
                 "the store has offset {} from a leader that the controller does not know yet; if \
                  that was set back, use ottla restore",
                 later.end_offset
-            ));
+            )
+            .into());
         }
 
         let restored_end = tiering
@@ -326,20 +329,16 @@ impl TieringRound<'_> {
         &self,
         segment: &SegmentMetadata,
         leader_epoch: i32,
-    ) -> Result<Vec<u8>, String> {
-        let open = self
-            .tiering
-            .storage()
-            .open_txns_after(segment)
-            .await
-            .map_err(text)?;
+    ) -> Result<Vec<u8>, TieringError> {
+        let open = self.tiering.storage().open_txns_after(segment).await?;
         let mut markers = Vec::new();
 
         for (offset, txn) in (segment.end_offset + 1..).zip(open) {
-            markers.extend_from_slice(
-                &txn.marker(offset, leader_epoch, self.tiering.clock.now_ms())
-                    .map_err(text)?,
-            );
+            markers.extend_from_slice(&txn.marker(
+                offset,
+                leader_epoch,
+                self.tiering.clock.now_ms(),
+            )?);
             let outcome = match txn.is_aborted {
                 Some(true) => "stays aborted",
                 Some(false) => "stays committed, but may lack its last records",
@@ -362,7 +361,7 @@ impl TieringRound<'_> {
         last: &SegmentMetadata,
         epochs: &[(i32, i64)],
         start: i64,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, TieringError> {
         let first = view.local_log_start_offset.max(start);
         let end = view.log_end_offset;
         if first >= end {
@@ -398,7 +397,7 @@ impl TieringRound<'_> {
             .confirm(&spans)
             .await
             .1
-            .map_err(text)
+            .map_err(TieringError::from)
             .map(|()| true)
     }
 }

@@ -12,13 +12,13 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
 use super::{MAX_SEARCHES, Step, TieringRound};
-use crate::{MAX_SEGMENTS_PER_BATCH, text};
+use crate::{MAX_SEGMENTS_PER_BATCH, TieringError};
 
 /// Kafka's default interval between retention checks of remote segments.
 const MAX_EXPIRY_DELAY_MS: i64 = 30_000;
 
 impl TieringRound<'_> {
-    pub(super) async fn expire(&mut self) -> Result<(), String> {
+    pub(super) async fn expire(&mut self) -> Result<(), TieringError> {
         if self.retention_start_offset().await? > self.history.log_start_offset {
             // Refresh the metadata first: retention may have been increased while this broker was
             // paused.
@@ -36,7 +36,7 @@ impl TieringRound<'_> {
         Ok(())
     }
 
-    async fn retention_start_offset(&mut self) -> Result<i64, String> {
+    async fn retention_start_offset(&mut self) -> Result<i64, TieringError> {
         let config = self.log.config();
         if !config.cleanup_policy.delete {
             if config.cleanup_policy.compact
@@ -48,7 +48,7 @@ impl TieringRound<'_> {
                 return Err(
                     "the brokers' default cleanup.policy is compact, which tiering forbids; set \
                      delete on the topic"
-                        .to_owned(),
+                        .into(),
                 );
             }
             return Ok(self.history.log_start_offset);
@@ -85,7 +85,7 @@ impl TieringRound<'_> {
         &mut self,
         offset: i64,
         reason: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), TieringError> {
         let Some(leader_epoch) = self
             .role
             .leader_epoch
@@ -100,7 +100,7 @@ impl TieringRound<'_> {
             .on_disk(move || {
                 partition
                     .expire_before(leader_epoch, offset)
-                    .map_err(|code| text(code.message()))
+                    .map_err(TieringError::from)
             })
             .await?;
 
@@ -112,10 +112,10 @@ impl TieringRound<'_> {
     }
 
     /// Deletes a batch of obsolete remote segments whose grace period has passed.
-    pub(super) async fn delete(&mut self) -> Result<(), String> {
+    pub(super) async fn delete(&mut self) -> Result<(), TieringError> {
         let garbage = self.garbage()?;
         let mut ids = self.past_grace_time(&garbage)?;
-        let is_listed = |id: &Uuid| self.view(|view| view.list.state(*id).is_some()) != Ok(false);
+        let is_listed = |id: &Uuid| !matches!(self.view(|view| view.list.state(*id)), Ok(None));
         let [abandoned, missing]: [Vec<Uuid>; 2] = [&self.memory.abandoned, &self.memory.missing]
             .map(|ids| ids.iter().copied().filter(is_listed).collect());
         self.memory.abandoned = abandoned;
@@ -123,7 +123,8 @@ impl TieringRound<'_> {
 
         // Another leader may have found an abandoned upload complete, and marked it finished.
         let is_unfinished = |id: &Uuid| {
-            self.view(|view| view.list.state(*id)) == Ok(Some(SegmentState::CopyStarted))
+            let state = self.view(|view| view.list.state(*id));
+            matches!(state, Ok(Some(SegmentState::CopyStarted)))
         };
         ids.extend(self.memory.abandoned.iter().copied().filter(is_unfinished));
 
@@ -165,7 +166,7 @@ impl TieringRound<'_> {
 
     /// After tiering is disabled, fails while another replica still depends on remote segments.
     /// This includes out-of-sync replicas, which can join the ISR before they finish backfilling.
-    async fn check_no_replica_is_draining(&self) -> Result<(), String> {
+    async fn check_no_replica_is_draining(&self) -> Result<(), TieringError> {
         let tiering = self.tiering;
         let partition = &self.replica.partition;
         let replicas = if self.role.is_tiered {
@@ -185,14 +186,15 @@ impl TieringRound<'_> {
             {
                 return Err(format!(
                     "broker {id} needs the segments until it has copied their records"
-                ));
+                )
+                .into());
             }
         }
 
         Ok(())
     }
 
-    fn garbage(&self) -> Result<Vec<DeletableSegment>, String> {
+    fn garbage(&self) -> Result<Vec<DeletableSegment>, TieringError> {
         // With an incomplete epoch history, the log's segments cannot be distinguished from
         // diverged ones.
         let Some(leader_epoch) = self
@@ -211,12 +213,8 @@ impl TieringRound<'_> {
 
     /// Returns segments whose grace period has ended. It starts once the ISR's log start is past
     /// them.
-    fn past_grace_time(&mut self, garbage: &[DeletableSegment]) -> Result<Vec<Uuid>, String> {
-        let known_start = self
-            .replica
-            .partition
-            .isr_log_start_offset()
-            .map_err(|code| code.message())?;
+    fn past_grace_time(&mut self, garbage: &[DeletableSegment]) -> Result<Vec<Uuid>, TieringError> {
+        let known_start = self.replica.partition.isr_log_start_offset()?;
         let delay_ms = self.tiering.setting("remote.log.delete.delay.ms");
         let now_ms = self.now_ms();
         let mut since_ms = BTreeMap::new();
@@ -248,12 +246,8 @@ impl TieringRound<'_> {
     }
 
     /// Returns whether other remote segments cover everything that the log needs from this one.
-    async fn is_replaced(&self, segment: &SegmentMetadata) -> Result<bool, String> {
-        let known_start = self
-            .replica
-            .partition
-            .isr_log_start_offset()
-            .map_err(|code| code.message())?;
+    async fn is_replaced(&self, segment: &SegmentMetadata) -> Result<bool, TieringError> {
+        let known_start = self.replica.partition.isr_log_start_offset()?;
         let is_known = known_start >= self.history.log_start_offset.min(segment.end_offset + 1);
         let Some(others) = self
             .trusted(|view| view.replacements(segment))?
@@ -266,7 +260,10 @@ impl TieringRound<'_> {
 
     /// A truncated segment list may reference a segment that another leader deleted, but not its
     /// replacement `unlisted`. Marks the deleted segment missing, so the replacement fills the gap.
-    async fn note_missing_replacement(&mut self, unlisted: &SegmentMetadata) -> Result<(), String> {
+    async fn note_missing_replacement(
+        &mut self,
+        unlisted: &SegmentMetadata,
+    ) -> Result<(), TieringError> {
         let spans = self
             .trusted(|view| view.replacements(unlisted))?
             .unwrap_or_default();
@@ -279,7 +276,7 @@ impl TieringRound<'_> {
         Ok(())
     }
 
-    async fn relist_if_foreign(&self, segment: &SegmentMetadata) -> Result<(), String> {
+    async fn relist_if_foreign(&self, segment: &SegmentMetadata) -> Result<(), TieringError> {
         let Some(leader_epoch) = self
             .role
             .leader_epoch
@@ -293,7 +290,7 @@ impl TieringRound<'_> {
 
     /// Deletes orphaned objects that are not in the segment list, such as a former leader's late
     /// uploads.
-    pub(super) async fn sweep(&mut self) -> Result<(), String> {
+    pub(super) async fn sweep(&mut self) -> Result<(), TieringError> {
         let (abandoned_uploads, had_segments) =
             self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
 
@@ -354,8 +351,8 @@ impl TieringRound<'_> {
                     }
                     is_replaced
                 }
-                Some(Err(ottla_tiered_storage::RemoteError::Unavailable(cause))) => {
-                    return Err(cause);
+                Some(Err(error @ ottla_tiered_storage::RemoteError::Unavailable(_))) => {
+                    return Err(error.into());
                 }
                 Some(Err(_)) => listed.start_offset < self.history.log_start_offset,
                 None => true,

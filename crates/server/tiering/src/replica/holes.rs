@@ -10,10 +10,10 @@ use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{ListedSegment, RemoteError, SegmentMetadata};
 
 use super::{MAX_SEARCHES, TieringRound};
-use crate::{MAX_SEGMENTS_PER_BATCH, text};
+use crate::{MAX_SEGMENTS_PER_BATCH, TieringError};
 
 impl TieringRound<'_> {
-    pub(super) async fn repair_list(&mut self) -> Result<(), String> {
+    pub(super) async fn repair_list(&mut self) -> Result<(), TieringError> {
         if self.trusted(|view| view.holes().is_empty())? {
             return self.check_local_gaps().await;
         }
@@ -71,20 +71,21 @@ impl TieringRound<'_> {
             return Err(
                 "the log's old leader epochs are missing and not yet recovered from the remote \
                  store"
-                    .to_owned(),
+                    .into(),
             );
         }
 
         let first = hole.start;
         let end = hole.end;
         let store = tiering.storage().bucket();
-        Err(unreadable.map(text).unwrap_or_else(|| {
+        Err(unreadable.map(TieringError::from).unwrap_or_else(|| {
             format!(
                 "{store} lacks the offsets {first} to {} of {name}; check the bucket and prefix, \
                  bring the objects back, or give up all before offset {end} with \
                  kafka-delete-records",
                 end - 1
             )
+            .into()
         }))
     }
 
@@ -124,7 +125,7 @@ impl TieringRound<'_> {
 
     /// Checks local offset gaps, where readers wait because a lost segment looks like compaction.
     /// If the store has records in a gap, the local segments before it are dropped.
-    async fn check_local_gaps(&mut self) -> Result<(), String> {
+    async fn check_local_gaps(&mut self) -> Result<(), TieringError> {
         if !self.log.has_unchecked_gaps()
             || self.highest_remote_offset < self.history.local_log_start_offset
         {
@@ -136,7 +137,7 @@ impl TieringRound<'_> {
         let log = Arc::clone(&self.log);
         let mut gaps = tiering
             .limits
-            .on_disk(move || log.unexplained_gaps().map_err(text))
+            .on_disk(move || log.unexplained_gaps())
             .await?;
 
         while let Some(std::ops::Range { start, end }) = gaps.pop() {
@@ -150,16 +151,15 @@ impl TieringRound<'_> {
             let stored = tiering
                 .storage()
                 .read(&spans[at].segment, start, end, 1, true)
-                .await
-                .map_err(text)?;
+                .await?;
 
             if stored.is_some_and(|batches| !batches.records.is_empty()) {
                 tiering.check_store(false).await?;
-                tiering.confirm(&spans).await.1.map_err(text)?;
+                tiering.confirm(&spans).await.1?;
                 let log = Arc::clone(&self.log);
                 tiering
                     .limits
-                    .on_disk(move || log.delete_local_before(end).map_err(text))
+                    .on_disk(move || log.delete_local_before(end))
                     .await?;
 
                 let name = self.replica.partition.topic_partition();
@@ -176,13 +176,13 @@ impl TieringRound<'_> {
         self.look()
     }
 
-    pub(super) async fn list_store(&self) -> Result<Vec<ListedSegment>, String> {
+    pub(super) async fn list_store(&self) -> Result<Vec<ListedSegment>, TieringError> {
         let partition = &self.replica.partition;
         let name = self.replica.partition.topic_partition();
         self.tiering
             .storage()
             .list_partition(&name.topic, partition.topic_id(), name.partition)
             .await
-            .map_err(text)
+            .map_err(TieringError::from)
     }
 }

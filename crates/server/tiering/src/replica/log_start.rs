@@ -1,9 +1,10 @@
 //! Synchronizes a leader's log start offset with the one in the store. The higher one wins.
 
 use super::{MAX_SEARCHES, TieringRound};
+use crate::TieringError;
 
 impl TieringRound<'_> {
-    pub(super) async fn sync_log_start(&mut self) -> Result<(), String> {
+    pub(super) async fn sync_log_start(&mut self) -> Result<(), TieringError> {
         if !self.memory.has_learned_start {
             self.memory.has_learned_start = self.learn_log_start().await?;
             self.memory.may_be_rolled_back &= !self.memory.has_learned_start;
@@ -17,7 +18,7 @@ impl TieringRound<'_> {
     }
 
     /// Applies the deletions that an out-of-sync leader missed. Returns whether it has caught up.
-    async fn learn_log_start(&mut self) -> Result<bool, String> {
+    async fn learn_log_start(&mut self) -> Result<bool, TieringError> {
         let tiering = self.tiering;
         let replica = self.replica;
         if !self.memory.may_be_rolled_back
@@ -61,7 +62,7 @@ impl TieringRound<'_> {
         Ok(has_all)
     }
 
-    pub(super) async fn store_log_start(&mut self, offset: i64) -> Result<(), String> {
+    pub(super) async fn store_log_start(&mut self, offset: i64) -> Result<(), TieringError> {
         if offset > self.memory.stored_start {
             let tiering = self.tiering;
             let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;

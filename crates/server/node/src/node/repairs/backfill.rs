@@ -75,7 +75,7 @@ fn backfill_leader(
     let own_start = log.local_log_start_offset();
     let mut start = tiering
         .local_retention_start(partition, log)
-        .map_err(with_advice)?;
+        .map_err(|error| with_advice(error.to_string()))?;
 
     let oldest = peer_with_oldest_records(Peer::all(broker, partition), own_start);
     let peer = if has_led || start <= log.log_start_offset() {
@@ -108,7 +108,7 @@ fn backfill_leader(
     );
     let spans = spans
         .ok_or_else(|| repair_error("the broker stops"))?
-        .map_err(with_advice)?;
+        .map_err(|error| with_advice(error.to_string()))?;
     if spans.is_empty() {
         return Ok(());
     }
