@@ -403,3 +403,43 @@ async fn quickstart_runs_to_completion() {
         "{said}"
     );
 }
+
+/// A unit test of `ottla-tools` covers the commands that it defines.
+#[test]
+fn the_services_keep_their_released_abbreviations() {
+    const ABBREVIATIONS: &str =
+        include_str!("../../../crates/tools/cli/src/args/abbreviations.txt");
+
+    for command in [
+        ottla_connect_cli::command(),
+        ottla_connect_start::internal_topics::command(),
+        ottla_connect_start::mirror_maker::command(),
+        ottla_console::command(),
+        ottla_sql_cli::command(),
+    ] {
+        let name = command.get_name();
+        let flags = ABBREVIATIONS
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+            .expect(name);
+        let find = |long: &str| {
+            command.get_arguments().find(|arg| {
+                arg.get_long() == Some(long)
+                    || arg.get_all_aliases().unwrap_or_default().contains(&long)
+            })
+        };
+
+        for flag in flags.split(' ') {
+            let shortest = flag.find('[').unwrap();
+            let long = flag.replace(['[', ']'], "");
+            let released = find(&long).unwrap_or_else(|| panic!("{name} has lost --{long}"));
+
+            for typed in (shortest..long.len()).map(|length| &long[..length]) {
+                assert!(
+                    find(typed).is_none_or(|arg| arg.get_id() == released.get_id()),
+                    "{name} --{typed} was released as --{long}; give the new flag another name"
+                );
+            }
+        }
+    }
+}

@@ -12,14 +12,14 @@
 //! - words that belong to no flag are ignored (here: with a warning);
 //! - a single-valued flag that is given twice is an error only when the tool reads its value.
 //!
-//! Beyond Kafka: users may shorten a name as long as it stays unambiguous, and `--execute=false` is
-//! rejected instead of read as `--execute`. The parser also understands flags of earlier releases
-//! (`legacy_flags`), and the dashes and quotes of web pages (`pasted`). The short commands also
-//! have flags of one letter (`short_flags`).
+//! Beyond Kafka: users may shorten the names of older flags (`abbreviations`), and
+//! `--execute=false` is rejected instead of read as `--execute`. The parser also understands flags
+//! of earlier releases (`legacy_flags`), and the dashes and quotes of web pages (`pasted`). The
+//! short commands also have flags of one letter (`short_flags`).
 
+mod abbreviations;
 mod commands;
 mod connection;
-mod later;
 mod legacy_flags;
 mod misplaced;
 mod pasted;

@@ -229,49 +229,59 @@ mod tests {
     use super::*;
     use crate::TOOLS;
     use crate::built_in::BUILT_IN;
+    use crate::short::{SHORT_COMMANDS, ShortCommand};
 
-    /// The released flags, one tool per line. Brackets mark each flag's optional suffix.
-    const RELEASED_FLAGS: &str = include_str!("../../../../tests/released/abbreviations.txt");
+    const ABBREVIATIONS: &str = include_str!("../../cli/src/args/abbreviations.txt");
+
+    /// The commands of other crates, which `tests/it/tools/arguments.rs` checks.
+    const DEFINED_ELSEWHERE: [&str; 5] = [
+        "connect",
+        "create-connect-topics",
+        "mirror-maker",
+        "sql",
+        "ui",
+    ];
+
+    /// Returns whether `typed` was released as the full name of another flag. In the console
+    /// consumers, the value determines whether `--key` is an abbreviation.
+    fn is_other_flag(command: &str, typed: &str) -> bool {
+        (command.ends_with("console-consumer") && typed == "key")
+            || (command, typed) == ("ottla topics alter", "delete")
+    }
 
     #[test]
     fn a_released_abbreviation_keeps_its_meaning() {
-        for line in RELEASED_FLAGS.lines() {
-            let (name, flags) = line.split_once(' ').unwrap();
-            let command = match TOOLS.iter().find(|tool| tool.name == name) {
-                Some(tool) => (tool.command)(),
-                None => BUILT_IN
-                    .iter()
-                    .map(|(command, _)| command())
-                    .find(|command| command.get_name() == name)
-                    .unwrap(),
+        let commands: Vec<Command> = TOOLS
+            .iter()
+            .map(|tool| (tool.command)())
+            .chain(BUILT_IN.iter().map(|(command, _)| command()))
+            .chain(SHORT_COMMANDS.iter().map(ShortCommand::command))
+            .collect();
+
+        for line in ABBREVIATIONS.lines().filter(|line| !line.starts_with('#')) {
+            let (name, flags) = line.split_once(": ").unwrap();
+            if DEFINED_ELSEWHERE.contains(&name) {
+                continue;
+            }
+
+            let command = commands
+                .iter()
+                .find(|command| command.get_name() == name)
+                .expect(name);
+            let meaning = |typed: &str| {
+                args::resolve_flag(command, &format!("--{typed}")).map(|(arg, _)| arg.get_id())
             };
 
             for flag in flags.split(' ') {
                 let shortest = flag.find('[').unwrap();
                 let long = flag.replace(['[', ']'], "");
-
-                // Provoke a missing or unexpected value error, which names the resolved flag.
-                let is_bare = command.get_arguments().any(|arg| {
-                    arg.get_long() == Some(long.as_str()) && !arg.get_action().takes_values()
-                });
-                let meaning = |typed: &str| {
-                    let word = format!("--{typed}{}", if is_bare { "=x" } else { "" });
-                    Options::parse(command.clone(), &[word], false)
-                        .map(|options| options.occurrences(&[long.as_str()]).len())
-                };
                 let expected = meaning(&long);
+                assert!(expected.is_some(), "{name} has lost --{long}");
 
-                // In the console consumer, the value determines whether `--key` is an abbreviation.
-                let is_own_flag =
-                    |typed: &&str| (name, *typed) == ("kafka-console-consumer", "key");
-                for typed in (shortest..long.len())
-                    .map(|length| &long[..length])
-                    .filter(|typed| !is_own_flag(typed))
-                {
-                    assert_eq!(
-                        meaning(typed),
-                        expected,
-                        "{name} --{typed}: list the new flag in crates/tools/cli/src/args/later.rs"
+                for typed in (shortest..long.len()).map(|length| &long[..length]) {
+                    assert!(
+                        meaning(typed) == expected || is_other_flag(name, typed),
+                        "{name} --{typed} was released as --{long}; give the new flag another name"
                     );
                 }
             }

@@ -8,7 +8,7 @@ use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
 use super::legacy_flags::{self, Handling};
-use super::{Arity, OtherTools, arity, connection, later, misplaced, pasted, short_flags};
+use super::{Arity, OtherTools, abbreviations, arity, connection, misplaced, pasted, short_flags};
 use crate::exit::Usage;
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -37,7 +37,7 @@ fn find_exact<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
         .find(|arg| long_names(arg).any(|long| long == name))
 }
 
-/// Returns the argument whose name begins with `name`, if there is exactly one.
+/// Returns the argument that `name` abbreviates.
 fn find_by_prefix<'a>(
     command: &'a Command,
     name: &str,
@@ -46,45 +46,46 @@ fn find_by_prefix<'a>(
     if name.is_empty() {
         return Err(Usage::new("missing option name in '--='"));
     }
-    if let Some(servers) = find_exact(command, "bootstrap-server").filter(|_| name == "b") {
-        return Ok(servers);
-    }
 
-    let mut candidates: Vec<&Arg> = command
-        .get_arguments()
-        .filter(|arg| long_names(arg).any(|long| long.starts_with(name)))
-        .collect();
-
-    // `ottla` subcommands hide the underlying tool's flags that do not apply to them.
-    if command.get_arguments().any(|arg| arg.get_short().is_some()) {
-        candidates.retain(|arg| !arg.is_hide_set());
-    }
-
-    later::keep_oldest(command, &mut candidates);
-    match candidates[..] {
-        [arg] => Ok(arg),
-        // `-h` asks for help even if another flag begins with this letter.
-        [.., help] if name == "h" && help.get_id() == "help" => Ok(help),
-        [] => Err(
-            match suggest::closest(name, command.get_arguments().filter_map(Arg::get_long)) {
-                Some(near) => Usage(format!("unknown option --{name}; did you mean --{near}?")),
-                None => Usage(format!(
-                    "unknown option --{name}{}",
-                    misplaced::other_tools_hint(command, name, other_tools)
-                )),
-            },
-        ),
-        _ => {
-            let names = candidates
-                .iter()
-                .filter_map(|arg| arg.get_long())
-                .map(|long| format!("--{long}"));
-            Err(Usage(format!(
-                "--{name} is ambiguous; it could be {}",
-                super::join_names(names, "or")
-            )))
+    let long = match name {
+        // These two letters mean the same in every command that has the flag.
+        "b" if find_exact(command, "bootstrap-server").is_some() => {
+            Some("bootstrap-server".to_owned())
         }
+        "h" => Some("help".to_owned()),
+        _ => abbreviations::expand(command.get_name(), name),
+    };
+    long.and_then(|long| find_exact(command, &long))
+        .ok_or_else(|| unknown_flag_error(command, name, other_tools))
+}
+
+fn unknown_flag_error(command: &Command, name: &str, other_tools: OtherTools) -> Usage {
+    // The short commands hide the underlying tool's flags that do not apply to them.
+    let is_short_command = command.get_arguments().any(|arg| arg.get_short().is_some());
+    let completions: Vec<&str> = command
+        .get_arguments()
+        .filter(|arg| !(is_short_command && arg.is_hide_set()))
+        .filter(|arg| long_names(arg).any(|long| long.starts_with(name)))
+        .filter_map(Arg::get_long)
+        .collect();
+    if completions.len() > 1 {
+        let flags = completions.iter().map(|long| format!("--{long}"));
+        return Usage(format!(
+            "--{name} is ambiguous; it could be {}",
+            super::join_names(flags, "or")
+        ));
     }
+
+    let all = command.get_arguments().filter_map(Arg::get_long);
+    let hint = match completions
+        .first()
+        .copied()
+        .or_else(|| suggest::closest(name, all))
+    {
+        Some(near) => format!("; did you mean --{near}?"),
+        None => misplaced::other_tools_hint(command, name, other_tools),
+    };
+    Usage(format!("unknown option --{name}{hint}"))
 }
 
 /// Resolves an argument to its flag and attached value. For combined short flags, returns the last.

@@ -92,8 +92,39 @@ fn a_flag_of_many_values_takes_all_words_up_to_the_next_flag() {
 }
 
 #[test]
-fn flag_prefixes_work_except_in_strict_mode() {
-    assert_eq!(rewrite_line("--exe"), Ok("--execute".into()));
+fn only_released_flags_can_be_abbreviated() {
+    // The released `kafka-topics` has `--describe`, but no `--descending`.
+    let topics = with_general_args(
+        command("kafka-topics", "").args([flag("describe", ""), flag("descending", "")]),
+    );
+    let read = |line: &str, strict: bool| {
+        rewrite(&topics, &split_words(line), strict)
+            .map(|rewritten| rewritten.words.join(" "))
+            .map_err(|usage| usage.0)
+    };
+
+    assert_eq!(read("--desc", false), Ok("--describe".into()));
+    assert_eq!(read("--descending", false), Ok("--descending".into()));
+    assert_eq!(
+        read("--descend", false),
+        Err("unknown option --descend; did you mean --descending?".into())
+    );
+    assert_eq!(
+        read("--desc", true),
+        Err("desc is not a recognized option".into())
+    );
+}
+
+#[test]
+fn a_new_command_takes_full_names_aliases_and_the_common_letters() {
+    assert_eq!(
+        rewrite_line("-b h:1 -h"),
+        Ok("--bootstrap-server=h:1 --help".into())
+    );
+    assert_eq!(
+        rewrite_line("--exe"),
+        Err("unknown option --exe; did you mean --execute?".into())
+    );
     assert_eq!(rewrite_line("--topic t"), Ok("--topic=t".into()));
     assert_eq!(rewrite_line("--shift 3"), Ok("--shift-by=3".into()));
     assert_eq!(
@@ -104,8 +135,6 @@ fn flag_prefixes_work_except_in_strict_mode() {
         rewrite_line("--exekute"),
         Err("unknown option --exekute; did you mean --execute?".into())
     );
-    let strict = rewrite(&sample_command(), &split_words("--exe"), true);
-    assert_eq!(strict, Err(Usage("exe is not a recognized option".into())));
 }
 
 #[test]
