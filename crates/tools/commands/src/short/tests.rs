@@ -1,5 +1,7 @@
 //! Tests for translating short commands into Kafka-style flags.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use ottla_wire::common::random::Random;
 
 use super::*;
@@ -60,6 +62,121 @@ fn the_table_names_only_flags_that_exist() {
         );
         command.debug_assert();
     }
+}
+
+/// The flags that no short command of their tool takes: the tool, the flags, and the reason.
+const OMITTED_FLAGS: &[(&str, &[&str], &str)] = &[
+    ("kafka-acls", &["explain"], "an action that has no verb"),
+    (
+        "kafka-consumer-groups",
+        &["validate-regex"],
+        "an action that has no verb",
+    ),
+    (
+        "kafka-consumer-groups",
+        &["list", "type"],
+        "'groups list' runs kafka-groups, which lists all types of groups",
+    ),
+    (
+        "kafka-delete-records",
+        &["before-offset", "before-time", "offset-json-file"],
+        "'topics purge' deletes all records",
+    ),
+];
+
+/// The flags of a tool that a short command defines again: the tool, the flags, and the reason.
+const REDEFINED_FLAGS: &[(&str, &[&str], &str)] = &[
+    (
+        "kafka-acls",
+        &["host", "principal"],
+        "the tool's help describes their use with --explain",
+    ),
+    (
+        "kafka-console-consumer",
+        &["exit-at-end", "from-beginning"],
+        "they are the default, and so hidden",
+    ),
+    (
+        "kafka-console-consumer",
+        &["offset"],
+        "it also takes start, end and -N",
+    ),
+    (
+        "kafka-consumer-groups",
+        &["state"],
+        "its optional value would consume the name of a group",
+    ),
+    (
+        "kafka-consumer-groups",
+        &["topic"],
+        "it is a filter in 'lag'",
+    ),
+    (
+        "kafka-delete-records",
+        &["topic"],
+        "it is an alternative to the operand",
+    ),
+    (
+        "kafka-topics",
+        &["topic"],
+        "it is a filter in 'topics list', and elsewhere a name and never a pattern",
+    ),
+];
+
+/// Returns each flag of such a list with its tool.
+fn listed_flags(list: &[(&str, &[&str], &str)]) -> BTreeSet<String> {
+    list.iter()
+        .flat_map(|(tool, flags, _)| flags.iter().map(move |flag| format!("{tool} --{flag}")))
+        .collect()
+}
+
+fn defines_itself(short: &ShortCommand, arg: &Arg) -> bool {
+    (short.own_flags)()
+        .iter()
+        .any(|own| own.get_id() == arg.get_id())
+}
+
+#[test]
+fn each_flag_of_a_tool_is_in_a_short_command_or_has_a_reason() {
+    // `topics export` and `topics apply` have the name of `kafka-topics`, but their own flags. So
+    // the description is part of the key.
+    let mut is_taken = BTreeMap::<(String, String), bool>::new();
+    for short in SHORT_COMMANDS {
+        let tool = (short.tool.command)();
+        let about = tool.get_about().unwrap().to_string();
+        for arg in tool.get_arguments() {
+            let flag = format!("{} --{}", short.tool.name, arg.get_id());
+            let is_action = short.action == Some(arg.get_id().as_str());
+            *is_taken.entry((flag, about.clone())).or_default() |=
+                is_action || short.takes(arg) || defines_itself(short, arg);
+        }
+    }
+
+    is_taken.retain(|_, is_taken| !*is_taken);
+    let omitted: BTreeSet<String> = is_taken.into_keys().map(|(flag, _)| flag).collect();
+    assert_eq!(
+        omitted,
+        listed_flags(OMITTED_FLAGS),
+        "add a new flag to `flags` of each short command that it applies to, or to OMITTED_FLAGS"
+    );
+}
+
+#[test]
+fn a_short_command_redefines_a_flag_only_for_a_reason() {
+    let mut redefined = BTreeSet::new();
+    for short in SHORT_COMMANDS {
+        for arg in (short.tool.command)().get_arguments() {
+            if defines_itself(short, arg) {
+                redefined.insert(format!("{} --{}", short.tool.name, arg.get_id()));
+            }
+        }
+    }
+
+    assert_eq!(
+        redefined,
+        listed_flags(REDEFINED_FLAGS),
+        "use the tool's definition instead of one in `own_flags`, or add to REDEFINED_FLAGS"
+    );
 }
 
 #[test]
