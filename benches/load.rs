@@ -603,9 +603,9 @@ impl Load<'_> {
             .topics
             .iter()
             .flat_map(|topic| &topic.partitions)
-            .find(|it| it.partition_index == partition);
+            .find(|state| state.partition_index == partition);
         let found = found
-            .filter(|it| it.isr_nodes.len() == it.replica_nodes.len())
+            .filter(|state| state.isr_nodes.len() == state.replica_nodes.len())
             .context("not all replicas are in sync")?;
         let leader = metadata
             .brokers
@@ -618,7 +618,7 @@ impl Load<'_> {
             .responses
             .iter()
             .flat_map(|topic| &topic.partition_responses)
-            .try_for_each(|it| check_error_code(it.error_code))?;
+            .try_for_each(|response| check_error_code(response.error_code))?;
         Ok(connection)
     }
 

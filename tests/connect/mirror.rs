@@ -80,7 +80,7 @@ impl Mirror {
             let topics = connection.call(&all_topics, 12).topics;
             topics
                 .iter()
-                .any(|it| it.name.as_deref() == Some(topic))
+                .any(|listed| listed.name.as_deref() == Some(topic))
                 .then_some(())
         });
         self.b.consume(topic, count)
@@ -646,7 +646,7 @@ fn a_replication_loop_is_rejected() {
     ] {
         let mut command = ottla(&["mirror-maker", "mm2.properties"]);
         let output = command
-            .args(overrides.iter().flat_map(|it| ["--override", it]))
+            .args(overrides.iter().flat_map(|setting| ["--override", setting]))
             .current_dir(&mirror.dir)
             .output()
             .expect("it runs");
@@ -686,7 +686,7 @@ fn mirror_maker_exits_only_if_all_sources_reject_its_credentials() {
     command.args(
         ["clusters=A,B,C", other.as_str(), "C->B.enabled=true"]
             .iter()
-            .flat_map(|it| ["--override", it]),
+            .flat_map(|setting| ["--override", setting]),
     );
     command
         .current_dir(&mirror.dir)

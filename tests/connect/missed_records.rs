@@ -59,7 +59,8 @@ fn produce(broker: &Broker, values: &[(&str, Option<i64>)], in_transactions: boo
 /// Returns the kind and last location of each entry in a connector's ledger.
 fn ledger_entries(worker: &Worker, name: &str) -> Vec<String> {
     let ledger = worker.get(&format!("/connectors/{name}/status"))["connector"]["ledger"].take();
-    let line = |it: &Value| format!("{} {}", it["kind"], it["last"]["offset"]).replace('"', "");
+    let line =
+        |entry: &Value| format!("{} {}", entry["kind"], entry["last"]["offset"]).replace('"', "");
     let mut lines: Vec<String> = ledger.as_array().into_iter().flatten().map(line).collect();
     lines.sort();
     lines

@@ -150,7 +150,8 @@ fn each_worker_reports_the_progress_of_all_tasks() {
         };
 
         eventually("the numbers", || {
-            Some(numbers()).filter(|it| it["lag"] == 0 && it["last_commit_timestamp"].is_i64())
+            Some(numbers())
+                .filter(|numbers| numbers["lag"] == 0 && numbers["last_commit_timestamp"].is_i64())
         });
     }
 }

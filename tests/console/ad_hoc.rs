@@ -436,6 +436,6 @@ fn queries_queue_and_a_closed_page_releases_its_permit() {
     let mut after_waiting = waiting
         .enumerate()
         .skip_while(|(count, event)| *count < 12 && event["progress"] == WAITING)
-        .map(|(_, it)| it);
+        .map(|(_, event)| event);
     assert!(after_waiting.all(|event| event["progress"] != WAITING && event["problem"].is_null()));
 }

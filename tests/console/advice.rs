@@ -38,7 +38,7 @@ fn every_command_in_the_sources_of_advice_runs() {
         for file in std::fs::read_dir(crates.join(folder))
             .expect("a folder")
             .flatten()
-            .filter(|it| it.path().is_file() && it.file_name() != "tests.rs")
+            .filter(|entry| entry.path().is_file() && entry.file_name() != "tests.rs")
         {
             let source = std::fs::read_to_string(file.path()).expect("text");
             // Join the lines of wrapped string literals, as the compiler does.

@@ -86,8 +86,14 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
     });
 
     let facts = [&dev, &test, &view]
-        .map(|it| it.ask("session", json!({})))
-        .map(|it| json!([it["cluster"], it["isReadOnly"], it["services"]["registry"]]));
+        .map(|browser| browser.ask("session", json!({})))
+        .map(|session| {
+            json!([
+                session["cluster"],
+                session["isReadOnly"],
+                session["services"]["registry"]
+            ])
+        });
     assert_eq!(
         json!(facts),
         json!([
@@ -129,7 +135,7 @@ fn each_profile_has_its_own_cluster_services_guards_and_previews() {
     assert_eq!(
         servers
             .each_ref()
-            .map(|it| it.tool(&["topics", "--list", "--topic", "t|u"])),
+            .map(|server| server.tool(&["topics", "--list", "--topic", "t|u"])),
         ["t\n", "u\n"]
     );
     assert_eq!(

@@ -66,7 +66,11 @@ impl Process {
         ]);
         // A cluster keeps the defaults, so that each node leads some of the partitions.
         if !words.contains(&"--nodes") {
-            command.args(SMALL_INTERNAL_TOPICS.map(|it| ["--override", it]).concat());
+            command.args(
+                SMALL_INTERNAL_TOPICS
+                    .map(|setting| ["--override", setting])
+                    .concat(),
+            );
         }
         Process::start(command.args(words))
     }
@@ -350,9 +354,9 @@ impl Browser {
         let mut records: Vec<Value> = reply
             .events()
             .iter()
-            .flat_map(|it| it["records"].as_array().cloned().unwrap_or_default())
+            .flat_map(|event| event["records"].as_array().cloned().unwrap_or_default())
             .collect();
-        records.sort_by_key(|it| it["partition"].as_i64());
+        records.sort_by_key(|record| record["partition"].as_i64());
         records
     }
 
@@ -407,20 +411,20 @@ impl Ksql {
                 let _ = reader.take(length).read_to_string(&mut request);
 
                 let (status, body) = match &request {
-                    it if needs_login && !it.contains("authorization: ") => (401, ""),
-                    it if it.contains("/query-stream") => (
+                    text if needs_login && !text.contains("authorization: ") => (401, ""),
+                    text if text.contains("/query-stream") => (
                         200,
                         "{\"columnNames\":[\"N\",\"S\"],\"columnTypes\":[\"BIGINT\",\"STRING\"]}\n[9223372036854775807,null]\n",
                     ),
-                    it if it.contains("SHOW STREAMS") => (
+                    text if text.contains("SHOW STREAMS") => (
                         200,
                         r#"[{"@type":"streams","streams":[{"name":"S","topic":"s","valueFormat":"JSON"}]}]"#,
                     ),
-                    it if !needs_login && it.contains("SHOW QUERIES") => (
+                    text if !needs_login && text.contains("SHOW QUERIES") => (
                         200,
                         r#"[{"queries":[{"id":"CSAS_A_1","statusCount":{"ERROR":1}}]}]"#,
                     ),
-                    it if it.contains("EXPLAIN") => (
+                    text if text.contains("EXPLAIN") => (
                         200,
                         r#"[{"queryDescription":{"id":"Q","overriddenProperties":{"sasl.jaas.config":"hunter2"}}}]"#,
                     ),

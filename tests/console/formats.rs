@@ -37,7 +37,7 @@ fn each_format_is_written_shown_and_searched() {
         assert_eq!(
             found
                 .iter()
-                .map(|it| [&it["key"]["text"], &it["value"]["text"]])
+                .map(|record| [&record["key"]["text"], &record["value"]["text"]])
                 .collect::<Vec<_>>(),
             [[text, hex]],
             "{format}"
@@ -160,7 +160,7 @@ fn protobuf_needs_no_registry() {
         browser
             .records("t", request(proto))
             .iter()
-            .map(|it| it["value"]["text"].clone())
+            .map(|record| record["value"]["text"].clone())
             .collect::<Vec<_>>()
     };
     assert_eq!(

@@ -57,7 +57,7 @@ fn the_first_page_load_does_not_rule_out_stalled_groups() {
         member.read("out").contains('v').then_some(())
     });
     let overview = eventually("it is whole", || {
-        Some(browser.ask("overview", json!({}))).filter(|it| it["isPartial"] == false)
+        Some(browser.ask("overview", json!({}))).filter(|overview| overview["isPartial"] == false)
     });
     assert!(
         overview["checks"][8]["notChecked"]
@@ -92,7 +92,7 @@ fn a_group_is_not_ok_while_records_arrive_and_it_has_never_committed() {
         json!({"topic": "t", "lines": "{\"value\":\"v\"}\n"}),
     );
     let check = eventually("the record is noticed", || {
-        Some(check()).filter(|it| it["status"] != "ok")
+        Some(check()).filter(|check| check["status"] != "ok")
     });
     assert!(
         check["notChecked"].to_string().contains("No commit"),
@@ -118,7 +118,7 @@ fn a_group_has_the_same_status_as_in_ottla_lag() {
     serve.transaction("aborted", "g", "x", Some(false));
     let group = || browser.post("group", &json!({"group": "g"})).json();
     let idle = eventually("the marker is written", || {
-        Some(group()).filter(|it| it["offsets"][0]["end"] == "5" && it["group"]["lag"] == "0")
+        Some(group()).filter(|page| page["offsets"][0]["end"] == "5" && page["group"]["lag"] == "0")
     });
     assert_eq!(idle["group"]["status"], "caught-up");
 

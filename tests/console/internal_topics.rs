@@ -126,7 +126,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
                 preview["confirm"] == topic
                     && preview["warnings"][0]
                         .as_str()
-                        .is_some_and(|it| it.starts_with(keeper)),
+                        .is_some_and(|warning| warning.starts_with(keeper)),
                 "{preview}"
             );
         }
@@ -164,7 +164,7 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
     assert!(
         drop["warnings"][0]
             .as_str()
-            .is_some_and(|it| it.starts_with("The schema registry")),
+            .is_some_and(|warning| warning.starts_with("The schema registry")),
         "{drop}"
     );
 

@@ -32,7 +32,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 
     let complete = |route: &str, request: Value| {
         eventually("it is whole", || {
-            Some(browser.ask(route, request.clone())).filter(|it| it["isPartial"] == false)
+            Some(browser.ask(route, request.clone())).filter(|page| page["isPartial"] == false)
         })
     };
     let page = complete(
@@ -58,7 +58,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
     // Poll, because the console's lookup of a record's age has a short timeout.
     let group = eventually("the age is known", || {
         Some(complete("group", json!({"group": MARKUP})))
-            .filter(|it| it["offsets"][0]["lagSeconds"].is_number())
+            .filter(|page| page["offsets"][0]["lagSeconds"].is_number())
     });
     assert!(
         group["group"]["lag"] == "10" && group["offsets"][0]["lagSeconds"].as_f64() > Some(0.0),
@@ -75,7 +75,8 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
     );
 
     let lags = eventually("the lag is gone", || {
-        Some(browser.ask("group", json!({"group": MARKUP}))).filter(|it| it["group"]["lag"] == "0")
+        Some(browser.ask("group", json!({"group": MARKUP})))
+            .filter(|page| page["group"]["lag"] == "0")
     })["history"]["lags"]
         .clone();
     assert_eq!(
@@ -96,7 +97,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 
     let share = eventually("it reads", || {
         Some(browser.post("group", &json!({"group": "shared"})).json())
-            .filter(|it| it["members"][0].is_object())
+            .filter(|page| page["members"][0].is_object())
     });
     assert_eq!(share["group"]["type"], "share");
     assert_eq!(
@@ -108,8 +109,8 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 
     // Poll, because the overview waits only one second for Connect.
     let overview = eventually("Connect has answered", || {
-        Some(complete("overview", json!({}))).filter(|it| {
-            !it["checks"][9]["notChecked"]
+        Some(complete("overview", json!({}))).filter(|overview| {
+            !overview["checks"][9]["notChecked"]
                 .to_string()
                 .contains("not answered in time")
         })
@@ -125,7 +126,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
     // The share state topic is created in the background, and may appear between snapshots.
     let listed = eventually("the share group has its topic", || {
         Some(complete("topics", json!({"internal": true})))
-            .filter(|it| names(it).contains(&"__share_group_state"))
+            .filter(|page| names(page).contains(&"__share_group_state"))
     });
     let overview = complete("overview", json!({}));
     let all = overview["partitions"]
@@ -144,7 +145,8 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 
     // Poll, because the search waits only one second for the registry.
     let found = eventually("it has a hit", || {
-        Some(browser.ask("find", json!({"text": "TYPED"}))).filter(|it| it["hits"][0].is_object())
+        Some(browser.ask("find", json!({"text": "TYPED"})))
+            .filter(|found| found["hits"][0].is_object())
     });
     assert_eq!(
         found["hits"],
@@ -408,7 +410,7 @@ fn refreshes_do_not_repeat_denied_requests() {
 
         let list = eventually("it is listed", || {
             Some(ann.ask("topics", json!({})))
-                .filter(|it| it["isPartial"] == false && names(it).contains(&topic))
+                .filter(|page| page["isPartial"] == false && names(page).contains(&topic))
         });
         assert!(
             ["Sizes are missing", "lack their retention"]
@@ -529,16 +531,20 @@ fn a_running_connector_whose_server_is_down_is_not_healthy() {
     let task =
         || browser.ask("connector", json!({"connector": "hook"}))["connector"]["tasks"][0].clone();
     eventually("it has the error", || {
-        Some(task()).filter(|it| it["state"] == "RUNNING" && it["lastError"]["message"].is_string())
+        Some(task())
+            .filter(|task| task["state"] == "RUNNING" && task["lastError"]["message"].is_string())
     });
 
     let overview = eventually("Connect has answered", || {
-        Some(browser.ask("overview", json!({})))
-            .filter(|it| !it.to_string().contains("Connect has not answered in time"))
+        Some(browser.ask("overview", json!({}))).filter(|overview| {
+            !overview
+                .to_string()
+                .contains("Connect has not answered in time")
+        })
     });
     let check = overview["checks"]
         .as_array()
-        .and_then(|checks| checks.iter().find(|it| it["name"] == "connectors"))
+        .and_then(|checks| checks.iter().find(|check| check["name"] == "connectors"))
         .expect("a check");
     assert_eq!(
         (&check["status"], &check["findings"][0]["links"][0]["name"]),

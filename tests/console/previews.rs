@@ -325,7 +325,8 @@ fn a_preview_lists_dependents_or_warns_that_it_cannot() {
         ),
     ] {
         let warnings = eventually("the groups are read", || {
-            Some(browser.warnings(route, request.clone())).filter(|it| it.contains("'audit'"))
+            Some(browser.warnings(route, request.clone()))
+                .filter(|warnings| warnings.contains("'audit'"))
         });
         for part in [
             "written by the connector 'importer'",

@@ -37,7 +37,7 @@ fn partitions_of(browser: &Browser, topic: &str, key: &str) -> Vec<Value> {
     browser
         .records(topic, json!({"filter": {"key": key}}))
         .iter()
-        .map(|it| it["partition"].clone())
+        .map(|record| record["partition"].clone())
         .collect()
 }
 
@@ -411,7 +411,7 @@ fn every_produce_route_uses_the_schema_or_warns() {
     let values: Vec<Value> = browser
         .records("typed", json!({}))
         .iter()
-        .map(|it| json!([it["value"]["schema"], it["value"]["text"]]))
+        .map(|record| json!([record["value"]["schema"], record["value"]["text"]]))
         .collect();
     assert_eq!(
         values,
@@ -481,12 +481,12 @@ fn an_edit_changes_only_what_was_edited() {
     assert!(
         records
             .iter()
-            .all(|it| it["key"]["text"] == draft["key"]["text"])
+            .all(|record| record["key"]["text"] == draft["key"]["text"])
     );
 
     let values: Vec<Value> = records
         .iter()
-        .map(|it| json!([it["value"]["schema"], it["value"]["text"]]))
+        .map(|record| json!([record["value"]["schema"], record["value"]["text"]]))
         .collect();
     assert_eq!(
         json!(values[1..]),

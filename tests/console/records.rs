@@ -135,8 +135,9 @@ fn resumed_scans_neither_skip_nor_repeat_records() {
             .as_array()
             .expect("a list")
             .iter()
-            .map(|it| {
-                [&it["from"], &it["to"]].map(|it| it.as_str().and_then(|it| it.parse::<i64>().ok()))
+            .map(|range| {
+                [&range["from"], &range["to"]]
+                    .map(|bound| bound.as_str().and_then(|text| text.parse::<i64>().ok()))
             });
         assert_eq!(
             covered
@@ -541,7 +542,7 @@ fn an_election_keeps_to_the_partitions_of_its_preview() {
     let idle = json!({"type": "preferred", "pinned": preview()["pinned"]});
     unsettle("a");
     let first = eventually("a needs an election", || {
-        Some(preview()).filter(|it| names(it, "a"))
+        Some(preview()).filter(|preview| names(preview, "a"))
     });
     eventually("an empty preview elects nothing", || {
         (browser.post("brokers/elect", &idle).problem() == "notFound").then_some(())
@@ -591,7 +592,7 @@ fn the_brokers_show_each_move_of_the_balancer_with_its_reason() {
 
     let advised = || {
         Some(browser.ask("brokers", json!({}))["balancer"].take())
-            .filter(|it| it["state"] == "advising")
+            .filter(|balancer| balancer["state"] == "advising")
     };
     assert_eq!(
         eventually("the balancer advises a move", advised)["planned"][0]["message"],

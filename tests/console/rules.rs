@@ -435,7 +435,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
         acls[0]["operation"] = operation.into();
         admin.change("acls/create", json!({"acls": acls}));
         let reply = eventually("the ACL holds", || {
-            Some(ann.post("sql/query", &query)).filter(|it| it.problem() == problem)
+            Some(ann.post("sql/query", &query)).filter(|reply| reply.problem() == problem)
         });
         assert_eq!(
             reply.body.contains(&record),
@@ -751,7 +751,7 @@ fn rule_8_each_change_has_a_preview_and_a_line_in_the_log_and_no_secret_is_shown
         assert!(
             ["kafka-", "ottla "].iter().any(|tool| preview["command"]
                 .as_str()
-                .is_some_and(|it| it.contains(tool))),
+                .is_some_and(|command| command.contains(tool))),
             "{preview}"
         );
 

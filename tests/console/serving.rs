@@ -68,7 +68,8 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
     let unvisited = start();
     let browser = Browser::open(&console, None);
     let overview = eventually("it is checked", || {
-        Some(browser.post("overview", &json!({})).json()).filter(|it| it["isPartial"] == false)
+        Some(browser.post("overview", &json!({})).json())
+            .filter(|overview| overview["isPartial"] == false)
     });
     assert_eq!(
         (&overview["topics"], &overview["brokers"]),
@@ -80,11 +81,11 @@ fn an_empty_cluster_a_missing_service_and_a_lost_broker_are_explained() {
         problem("subjects")["kind"] == "absent"
             && problem("subjects")["advice"]
                 .as_str()
-                .is_some_and(|it| it.contains("--schema-registry"))
+                .is_some_and(|advice| advice.contains("--schema-registry"))
     );
 
     let acls = eventually("the broker answers in time", || {
-        Some(problem("acls")).filter(|it| it["kind"] != "unreachable")
+        Some(problem("acls")).filter(|problem| problem["kind"] != "unreachable")
     });
     assert_eq!(acls["kind"], "unsupported");
 

@@ -240,7 +240,7 @@ async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, 
     options.extend(
         overrides
             .iter()
-            .flat_map(|it| ["--override".to_owned(), (*it).to_owned()]),
+            .flat_map(|setting| ["--override".to_owned(), (*setting).to_owned()]),
     );
 
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
@@ -307,10 +307,12 @@ pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>)
             .expect("offsets");
         let done = inputs.iter().all(|partition| {
             let end = ends[partition].as_ref().expect("an end").offset;
-            offsets.get(partition).is_some_and(|it| {
-                it.as_ref()
-                    .is_ok_and(|it| it.as_ref().is_some_and(|it| it.offset == end))
-                    || end == 0
+            offsets.get(partition).is_some_and(|result| {
+                result.as_ref().is_ok_and(|committed| {
+                    committed
+                        .as_ref()
+                        .is_some_and(|committed| committed.offset == end)
+                }) || end == 0
             })
         });
 

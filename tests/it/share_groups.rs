@@ -140,7 +140,7 @@ impl Member {
             if let Some(topic) = response
                 .assignment
                 .as_ref()
-                .and_then(|it| it.topic_partitions.first())
+                .and_then(|assignment| assignment.topic_partitions.first())
             {
                 member.topic_id = topic.topic_id;
             }
@@ -317,7 +317,7 @@ impl Member {
             .responses
             .iter()
             .flat_map(|topic| &topic.partitions)
-            .map(|it| ErrorCode::from_code(it.error_code))
+            .map(|partition| ErrorCode::from_code(partition.error_code))
             .collect()
     }
 }
@@ -325,7 +325,7 @@ impl Member {
 fn acquired_ranges(data: &PartitionData) -> Vec<(i64, i64, i16)> {
     data.acquired_records
         .iter()
-        .map(|it| (it.first_offset, it.last_offset, it.delivery_count))
+        .map(|range| (range.first_offset, range.last_offset, range.delivery_count))
         .collect()
 }
 
@@ -436,8 +436,8 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
             .into_iter()
             .flat_map(|topic| topic.partitions);
         partitions
-            .filter(|it| !it.acquired_records.is_empty())
-            .map(|it| it.partition_index)
+            .filter(|partition| !partition.acquired_records.is_empty())
+            .map(|partition| partition.partition_index)
             .next()
     };
 
@@ -504,7 +504,7 @@ fn a_group_that_begins_at_the_end_keeps_that_place_without_an_acknowledgement() 
 
     let mut a = Member::join(&broker, "a");
     let deadline = Instant::now() + Duration::from_secs(60);
-    while describe(&mut connection).is_none_or(|it| it.start_offset != 2) {
+    while describe(&mut connection).is_none_or(|state| state.start_offset != 2) {
         assert!(Instant::now() < deadline, "the start is not stored");
         let request = ShareFetchRequest {
             max_wait_ms: 20,

@@ -231,12 +231,12 @@ async fn the_backup_of_14e39628_keeps_its_records_until_retention_is_set_again()
     let (_keep, folder) = copy_of("14e39628/tiered");
     let (report, node) = restore(&folder, "").await;
     let partitions = report["partitions"].as_array().expect("a list").iter();
-    let rows = Value::from_iter(partitions.map(|it| {
+    let rows = Value::from_iter(partitions.map(|row| {
         json!([
-            it["topic"],
-            it["startOffset"],
-            it["endOffset"],
-            it["lostOffsets"]
+            row["topic"],
+            row["startOffset"],
+            row["endOffset"],
+            row["lostOffsets"]
         ])
     }));
     assert_eq!(
@@ -371,13 +371,13 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
                 format!("rows-0@{count}")
             ]]);
 
-            let fields = |it: &Value| {
+            let fields = |entry: &Value| {
                 json!([
-                    it["table"],
-                    it["column"],
-                    it["count"],
-                    it["first"]["offset"],
-                    it["last"]["offset"]
+                    entry["table"],
+                    entry["column"],
+                    entry["count"],
+                    entry["first"]["offset"],
+                    entry["last"]["offset"]
                 ])
             };
 
@@ -454,8 +454,10 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
         await_output(
             &on(&cluster, "cluster balancer status --output json"),
             |text| {
-                serde_json::from_str::<Value>(text).is_ok_and(|it| {
-                    it["mode"] == "balance" && it["paused"] == true && it["moving"] == json!([])
+                serde_json::from_str::<Value>(text).is_ok_and(|status| {
+                    status["mode"] == "balance"
+                        && status["paused"] == true
+                        && status["moving"] == json!([])
                 })
             },
         )

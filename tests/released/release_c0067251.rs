@@ -52,12 +52,12 @@ async fn the_backup_of_c0067251_restores_what_only_its_checkpoint_has() {
     ))
     .await;
     let partitions = report["partitions"].as_array().expect("a list").iter();
-    let rows = Value::from_iter(partitions.map(|it| {
+    let rows = Value::from_iter(partitions.map(|row| {
         json!([
-            it["topic"],
-            it["startOffset"],
-            it["endOffset"],
-            it["lostOffsets"]
+            row["topic"],
+            row["startOffset"],
+            row["endOffset"],
+            row["lostOffsets"]
         ])
     }));
     assert_eq!(rows, json!([["archive", 5, 20, 0], ["state", 0, 8, 0]]));
@@ -98,7 +98,12 @@ async fn quarantine(cluster: &Broker) -> BTreeMap<String, Value> {
         .as_array()
         .expect("a list")
         .iter()
-        .map(|it| (it["kind"].as_str().expect("a kind").to_owned(), it.clone()))
+        .map(|entry| {
+            (
+                entry["kind"].as_str().expect("a kind").to_owned(),
+                entry.clone(),
+            )
+        })
         .collect()
 }
 
@@ -129,11 +134,10 @@ async fn the_quarantine_of_c0067251_keeps_its_entries_until_they_are_purged() {
 
         // An entry has an expiry only if its marker file was understood.
         let entries = quarantine(&cluster).await;
-        let rows = Value::from_iter(
-            entries
-                .values()
-                .map(|it| json!([it["kind"], it["topic"], it["expiresAtMs"].is_i64()])),
-        );
+        let rows =
+            Value::from_iter(entries.values().map(|entry| {
+                json!([entry["kind"], entry["topic"], entry["expiresAtMs"].is_i64()])
+            }));
         assert_eq!(
             rows,
             json!([

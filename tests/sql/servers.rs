@@ -70,7 +70,7 @@ fn a_pull_query_gives_all_rows_or_an_error_while_a_server_dies() {
             .as_object()
             .unwrap()
             .values()
-            .filter(|it| it["hostAlive"] == true)
+            .filter(|host| host["hostAlive"] == true)
             .count()
     };
 

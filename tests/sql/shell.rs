@@ -37,7 +37,11 @@ impl TestEnv {
         let mut command = program("ottla");
         command
             .args(["serve", "--ephemeral", "--listen", "127.0.0.1:0"])
-            .args(SMALL_INTERNAL_TOPICS.map(|it| ["--override", it]).concat())
+            .args(
+                SMALL_INTERNAL_TOPICS
+                    .map(|setting| ["--override", setting])
+                    .concat(),
+            )
             .env("KAFKA_LOG", "error")
             .env("HOME", home.path());
         command

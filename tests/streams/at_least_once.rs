@@ -120,7 +120,7 @@ async fn a_standby_keeps_a_window_until_its_end_is_committed() {
     let has_followed = |app: &RunningStreams| {
         app.tasks()
             .iter()
-            .any(|it| it.role == TaskRole::Standby && it.inputs[0].offset == 3)
+            .any(|task| task.role == TaskRole::Standby && task.inputs[0].offset == 3)
     };
     wait_until_async("the standby", async || has_followed(&second)).await;
     first.stop().await.expect("stopped");

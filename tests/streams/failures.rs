@@ -37,7 +37,7 @@ async fn a_commit_whose_outcome_is_unknown_counts_once_either_way() {
         kafka.say("a").await;
         wait_until_async("the count", async || {
             app.store::<String, i64>("counts")
-                .and_then(|it| it.get(&"a".into()))
+                .and_then(|store| store.get(&"a".into()))
                 == Ok(Some(2 * round))
         })
         .await;
@@ -458,7 +458,7 @@ async fn tls_and_a_login_work_and_a_wrong_password_or_a_missing_right_is_an_erro
             "config.providers",
         ]
         .iter()
-        .any(|it| key.starts_with(it))
+        .any(|prefix| key.starts_with(prefix))
     });
 
     let secured = free_address().port();

@@ -73,7 +73,7 @@ async fn two_instances_tell_where_a_key_is_and_a_standby_takes_over() {
         wait_until_async("the endpoints", async || {
             owners()
                 .iter()
-                .all(|it| it.active.is_some() && it.standbys.len() == 1)
+                .all(|owner| owner.active.is_some() && owner.standbys.len() == 1)
         })
         .await;
         let [owner, other] = owners();

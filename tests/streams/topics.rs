@@ -239,7 +239,9 @@ async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
     };
 
     wait_until_async("the commit", async || {
-        committed().await.is_some_and(|it| it.offset == 1)
+        committed()
+            .await
+            .is_some_and(|committed| committed.offset == 1)
     })
     .await;
     app.stop().await.expect("stopped");

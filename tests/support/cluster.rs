@@ -272,7 +272,12 @@ impl Cluster {
             leaders = found
                 .partitions
                 .iter()
-                .map(|it| Some((it.partition, it.leader.filter(|_| it.isr.len() == 3)?)))
+                .map(|partition| {
+                    Some((
+                        partition.partition,
+                        partition.leader.filter(|_| partition.isr.len() == 3)?,
+                    ))
+                })
                 .collect();
             leaders.is_some()
         })

@@ -130,7 +130,7 @@ fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
     } else {
         0
     };
-    json!({"error": error, "master": leader.map(|it| it.0), "master_identity": leader.map(|it| it.1.to_json()), "version": 1})
+    json!({"error": error, "master": leader.map(|leader| leader.0), "master_identity": leader.map(|leader| leader.1.to_json()), "version": 1})
 }
 
 /// This instance's membership in the leader election group.
@@ -273,7 +273,7 @@ impl GroupProtocol for Candidate {
         let members: Vec<_> = response
             .members
             .iter()
-            .filter_map(|it| Some((it.member_id.as_str(), identity(&it.metadata)?)))
+            .filter_map(|member| Some((member.member_id.as_str(), identity(&member.metadata)?)))
             .collect();
         let assignment = Bytes::from(elect(&members, self.is_sticky).to_string());
         let assigned = response

@@ -75,7 +75,9 @@ fn command() -> Command {
                 .value_parser(|name: &str| {
                     let all = [FAULTS, TIER_FAULTS, &[Fault::LongAbsence]].concat();
                     let names = || all.iter().map(|fault| format!("{fault:?}"));
-                    let found = names().position(|it| it == name).map(|index| all[index]);
+                    let found = names()
+                        .position(|known| known == name)
+                        .map(|index| all[index]);
                     found.ok_or_else(|| {
                         format!("the faults are {}", names().collect::<Vec<_>>().join(", "))
                     })

@@ -31,7 +31,7 @@ pub(crate) fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         world
             .machines
             .iter()
-            .flat_map(|it| &it.life)
+            .flat_map(|machine| &machine.life)
             .all(|life| life.wakes_at_ns.is_none())
     })?;
 
@@ -143,7 +143,7 @@ fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, Stri
     let mut damage = world.machines.iter().flat_map(|machine| &machine.damage);
     let left = damage
         .find(|damage| damage.part.is_segment() && damage.is_still_on_disk())
-        .map(|it| format!("{} is still damaged", it.path.display()));
+        .map(|damage| format!("{} is still damaged", damage.path.display()));
     Ok(why_not_converged(world)
         .map(|detail| ("a_healed_cluster_serves", detail))
         .or(left.map(|detail| ("damage_is_mended", detail))))
@@ -163,7 +163,7 @@ fn retire_duplicate_nodes(world: &mut World<'_>) {
     let image = world.checker.image();
     for index in active_machines(world) {
         if find_registered_machine(&world.machines, &image, world.machines[index].id())
-            .is_some_and(|it| it != index && !world.machines[it].is_retired)
+            .is_some_and(|registered| registered != index && !world.machines[registered].is_retired)
         {
             world.kill(index);
             world.machines[index].is_retired = true;

@@ -21,7 +21,7 @@ const ATTEMPTS: usize = 8;
 
 fn has_extension(path: &Path, extensions: &[&str]) -> bool {
     path.extension()
-        .is_some_and(|extension| extensions.iter().any(|it| extension == *it))
+        .is_some_and(|extension| extensions.iter().any(|wanted| extension == *wanted))
 }
 
 /// Returns the files with these extensions in a log, except those of its last segment.
@@ -64,7 +64,7 @@ impl World<'_> {
         let directory = if part == FileKind::Metadata {
             Some(machine.metadata_log())
         } else {
-            replicas.find(|it| it.exists())
+            replicas.find(|replica| replica.exists())
         };
         let Some(directory) = directory else {
             return Ok(false);
@@ -105,7 +105,7 @@ impl World<'_> {
         };
 
         files.retain(|path| {
-            path.metadata().is_ok_and(|it| it.len() > 0)
+            path.metadata().is_ok_and(|metadata| metadata.len() > 0)
                 && machine.damage.iter().all(|damage| damage.path != *path)
         });
 
@@ -226,7 +226,7 @@ impl World<'_> {
             path,
             sound: Vec::new(),
             damaged: Vec::new(),
-            offsets: offsets.map(|it| (key, it)),
+            offsets: offsets.map(|offsets| (key, offsets)),
             bad_block,
         }))
     }
@@ -245,11 +245,13 @@ impl World<'_> {
             .machines
             .iter()
             .enumerate()
-            .flat_map(|(index, machine)| machine.damage.iter().map(move |it| (index, &**it)));
-        all.filter(|(_, it)| {
-            it.part.is_segment() && it.offsets.as_ref().is_some_and(|(of, _)| *of == key)
+            .flat_map(|(index, machine)| {
+                machine.damage.iter().map(move |damage| (index, &**damage))
+            });
+        all.filter(|(_, damage)| {
+            damage.part.is_segment() && damage.offsets.as_ref().is_some_and(|(of, _)| *of == key)
         })
-        .find(|(_, it)| it.is_still_on_disk())
+        .find(|(_, damage)| damage.is_still_on_disk())
     }
 
     /// Returns whether a machine can repair its corrupt segment from one of the `sources`.
@@ -286,7 +288,7 @@ impl World<'_> {
         is_served
             && !machine.is_retired
             && partition.replicas.contains(&machine.id())
-            && replicas.any(|it| self.checker.has(&it, *key, offsets))
+            && replicas.any(|replica| self.checker.has(&replica, *key, offsets))
     }
 
     /// Restores the original bytes of each corruption that `is_chosen` selects.
@@ -299,7 +301,7 @@ impl World<'_> {
                 .damage
                 .iter()
                 .cloned()
-                .partition(|it| is_chosen(self, index, it));
+                .partition(|damage| is_chosen(self, index, damage));
             self.machines[index].damage = left;
 
             for damage in chosen.iter().filter(|damage| damage.is_still_on_disk()) {

@@ -67,7 +67,7 @@ impl Damage {
             .flatten()
             .map(|entry| entry.path());
         let last = files
-            .filter(|path| path.extension().is_some_and(|it| it == "log"))
+            .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
             .max();
         let content = std::fs::read(&self.path).unwrap_or_default();
         let intact = Batches::new(&content)

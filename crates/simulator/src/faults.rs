@@ -415,7 +415,7 @@ impl FaultRound {
             Fault::OneWayCut if world.random.one_in(3) => self.cut(
                 world,
                 host,
-                world.clients.iter().map(|it| it.host).collect(),
+                world.clients.iter().map(|client| client.host).collect(),
                 false,
             ),
             Fault::OneWayCut => {
@@ -473,8 +473,8 @@ impl FaultRound {
                 world.run_until(2 * SECOND, |world| !world.kernel.is_running(tool))?;
                 TOPICS
                     .iter()
-                    .filter(|it| it.name == topic)
-                    .try_for_each(|it| world.create(it).map(drop))?;
+                    .filter(|spec| spec.name == topic)
+                    .try_for_each(|spec| world.create(spec).map(drop))?;
             }
             Fault::Churn => drop(world.toggle_large_topic()?),
             Fault::Crowd => self.crowd(world, index)?,
@@ -514,8 +514,8 @@ impl FaultRound {
                 let readers: Vec<_> = world
                     .clients
                     .iter()
-                    .filter(|it| it.role != Role::Writer)
-                    .map(|it| it.process)
+                    .filter(|client| client.role != Role::Writer)
+                    .map(|client| client.process)
                     .collect();
                 readers
                     .into_iter()
@@ -700,7 +700,7 @@ impl FaultRound {
         let Some(state) = image
             .topics
             .topic(topic)
-            .and_then(|it| it.partition(partition))
+            .and_then(|topic| topic.partition(partition))
         else {
             return Ok(());
         };
@@ -891,7 +891,7 @@ impl FaultRound {
             !world.plan.controllers.contains(&id)
                 && active_machines(world)
                     .iter()
-                    .filter(|&&it| world.machines[it].node_id == id)
+                    .filter(|&&index| world.machines[index].node_id == id)
                     .count()
                     == 1
         };
@@ -1270,7 +1270,7 @@ fn await_offload(world: &mut World<'_>, (topic, partition): (&str, i32)) -> Resu
         .image()
         .topics
         .topic(topic)
-        .map(|it| (it.id, partition))
+        .map(|topic| (topic.id, partition))
     else {
         return Ok(());
     };

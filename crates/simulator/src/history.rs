@@ -186,9 +186,9 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
             for disk in world.machines[index].disks.clone() {
                 let log_dir = world.kernel.disks[disk].root.join("data");
                 for (topic, partitions) in topics() {
-                    (0..partitions).try_for_each(|it| {
+                    (0..partitions).try_for_each(|partition| {
                         set_log_start(
-                            &log_dir.join(format!("{topic}-{it}")),
+                            &log_dir.join(format!("{topic}-{partition}")),
                             world.plan.first_offset,
                         )
                     })?;
@@ -341,7 +341,7 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
             && world
                 .checker
                 .ever_compacted()
-                .any(|it| line.contains(&format!("/{it}-")))
+                .any(|topic| line.contains(&format!("/{topic}-")))
     };
 
     // A node that was killed while it waited for a controller may list a replica on its former

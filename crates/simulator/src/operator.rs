@@ -150,7 +150,7 @@ impl World<'_> {
             .plan
             .tiering
             .as_ref()
-            .filter(|it| it.topics.contains(name))
+            .filter(|tiering| tiering.topics.contains(name))
             && !(tiering.has_backlog && self.clients.is_empty())
         {
             let (limit, value) = tiering.local_retention;
@@ -288,7 +288,7 @@ impl World<'_> {
             .image()
             .topics
             .topic(topic)
-            .map(|it| (it.id, partition))
+            .map(|topic| (topic.id, partition))
         else {
             return Ok(());
         };

@@ -212,11 +212,11 @@ fn summarize(outcomes: &BTreeMap<u64, Outcome>, elapsed: Duration) -> Result<boo
         out,
         "{} minutes simulated in {} s: {} system calls, {} committed records, {} partitions with a \
          permitted loss",
-        sum(|it| it.simulated_ns) / SECOND / 60,
+        sum(|report| report.simulated_ns) / SECOND / 60,
         elapsed.as_secs(),
-        sum(|it| it.calls),
-        sum(|it| it.records as u64),
-        sum(|it| it.permitted_losses as u64),
+        sum(|report| report.calls),
+        sum(|report| report.records as u64),
+        sum(|report| report.permitted_losses as u64),
     )?;
 
     let mut reached: BTreeMap<&str, u64> = BTreeMap::new();

@@ -316,7 +316,7 @@ impl<'a> World<'a> {
         let saw_full_disk = self
             .machines
             .iter()
-            .flat_map(|it| &it.disks)
+            .flat_map(|machine| &machine.disks)
             .any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
         let machine = &self.machines[index];
         let mut bad_disks = self.bad_disks(index);
@@ -335,7 +335,7 @@ impl<'a> World<'a> {
         let fails_recovery = |place: &usize| {
             let root = &self.kernel.disks[machine.disks[*place]].root;
             let mut damage = machine.damage.iter();
-            damage.any(|it| it.path.starts_with(root) && it.is_unreadable_log_end())
+            damage.any(|damage| damage.path.starts_with(root) && damage.is_unreadable_log_end())
         };
         let mut failed_disks: BTreeSet<_> = bad_disks.iter().copied().filter(has_failed).collect();
         failed_disks.extend((0..machine.disks.len()).filter(fails_recovery));
@@ -507,13 +507,17 @@ impl<'a> World<'a> {
             let on_node_start = self
                 .machines
                 .iter()
-                .map(|it| it.starts_at_ns)
-                .chain(self.clients.iter().map(|it| it.starts_at_ns));
+                .map(|machine| machine.starts_at_ns)
+                .chain(self.clients.iter().map(|client| client.starts_at_ns));
             let blows = self
                 .triggers
                 .iter()
-                .map(|it| it.strikes_at_ns)
-                .chain(self.machines.iter().map(|it| it.life.as_ref()?.wakes_at_ns));
+                .map(|trigger| trigger.strikes_at_ns)
+                .chain(
+                    self.machines
+                        .iter()
+                        .map(|machine| machine.life.as_ref()?.wakes_at_ns),
+                );
             let due_ns = on_node_start
                 .chain(blows)
                 .chain([self.store.next_due_ns()])
@@ -648,7 +652,7 @@ impl<'a> World<'a> {
         } else if let Some(life) = self
             .machines
             .iter_mut()
-            .filter_map(|it| it.life.as_mut())
+            .filter_map(|machine| machine.life.as_mut())
             .find(|life| is_due(life.wakes_at_ns))
         {
             life.wakes_at_ns = None;
@@ -709,8 +713,8 @@ impl<'a> World<'a> {
             .for_each(|work| self.on_activity_start(index, work));
         self.triggers
             .iter_mut()
-            .filter(|it| it.machine == index)
-            .for_each(|it| it.count_operation(self.kernel.now_ns));
+            .filter(|trigger| trigger.machine == index)
+            .for_each(|trigger| trigger.count_operation(self.kernel.now_ns));
     }
 
     fn machine_of(&self, process: ProcessId) -> Option<usize> {
@@ -747,7 +751,7 @@ impl<'a> World<'a> {
                 let machines = &self.machines;
                 let running = |image: &MetadataImage, id| {
                     Some(&machines[find_registered_machine(machines, image, id)?])
-                        .filter(|it| it.is_ready())?
+                        .filter(|machine| machine.is_ready())?
                         .node()
                 };
                 self.checker.check_new_isr_members(running);
@@ -867,7 +871,7 @@ impl<'a> World<'a> {
             who.as_deref().unwrap_or("tool"),
             line.split_once("Z ")
                 .filter(|_| line.starts_with("20"))
-                .map_or(&line, |it| it.1),
+                .map_or(&line, |parts| parts.1),
         );
         require!(
             !line.contains("panicked at"),

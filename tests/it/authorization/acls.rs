@@ -28,7 +28,9 @@ fn matching_resources(
         }
     };
     resources
-        .flat_map(|it| vec![it.resource_name + sign(it.pattern_type); it.acls.len()])
+        .flat_map(|resource| {
+            vec![resource.resource_name + sign(resource.pattern_type); resource.acls.len()]
+        })
         .collect()
 }
 
@@ -105,7 +107,7 @@ fn filters_find_and_delete_acls() {
     assert_eq!(
         results
             .iter()
-            .map(|it| it.matching_acls.len())
+            .map(|result| result.matching_acls.len())
             .collect::<Vec<_>>(),
         [1, 2, 0, 0, 0, 0, 0]
     );

@@ -21,7 +21,7 @@ fn lists_leave_out_hidden_groups_and_offsets() {
             )
             .topics
             .into_iter()
-            .map(|it| it.name)
+            .map(|topic| topic.name)
             .collect()
     };
 
@@ -37,7 +37,13 @@ fn lists_leave_out_hidden_groups_and_offsets() {
     let groups = alice.call(&request!(DescribeGroupsRequest { groups: "g h", include_authorized_operations = true }), 6).groups;
     let groups: Vec<_> = groups
         .iter()
-        .map(|it| (&*it.group_id, it.error_code, it.authorized_operations))
+        .map(|group| {
+            (
+                &*group.group_id,
+                group.error_code,
+                group.authorized_operations,
+            )
+        })
         .collect();
     assert_eq!(
         groups,
@@ -51,7 +57,7 @@ fn lists_leave_out_hidden_groups_and_offsets() {
             .call(&ListGroupsRequest::default(), 5)
             .groups
             .iter()
-            .map(|it| &it.group_id)
+            .map(|group| &group.group_id)
             .collect::<Vec<_>>(),
         ["g"]
     );
@@ -75,8 +81,8 @@ fn a_regular_expression_matches_only_visible_topics() {
             response
                 .assignment
                 .iter()
-                .flat_map(|it| &it.topic_partitions)
-                .map(|it| it.topic_id),
+                .flat_map(|assignment| &assignment.topic_partitions)
+                .map(|topic| topic.topic_id),
         );
         !assigned.is_empty()
     });
@@ -112,7 +118,7 @@ fn revoking_an_acl_affects_an_open_share_session() {
         beat.member_epoch = response.member_epoch;
         response
             .assignment
-            .is_some_and(|it| !it.topic_partitions.is_empty())
+            .is_some_and(|assignment| !assignment.topic_partitions.is_empty())
     });
 
     let open = request!(ShareFetchRequest { group_id: "g", member_id: "m", max_records = 1, topics[{ topic_id = id, partitions[{}] }] });
@@ -171,7 +177,7 @@ fn a_topology_cannot_give_its_topic_the_id_of_a_deleted_one() {
     });
     let status = alice.call(&join, 0).status.expect("a status");
     assert!(
-        status.iter().any(|it| it
+        status.iter().any(|entry| entry
             .status_detail
             .ends_with("; Unauthorized to CREATE on topics store.")),
         "{status:?}"
@@ -195,7 +201,7 @@ fn streams_internal_topics_need_the_members_permission() {
     });
     let status = alice.call(&join, 0).status.expect("a status");
     assert!(
-        status.iter().any(|it| it
+        status.iter().any(|entry| entry
             .status_detail
             .ends_with("; Unauthorized to CREATE on topics store.")),
         "{status:?}"

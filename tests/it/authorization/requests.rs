@@ -7,21 +7,21 @@ macro_rules! request {
         request!(@set request; $($fields)*);
         request.clone()
     }};
-    (@set $it:ident;) => { let _ = &$it; };
-    (@set $it:ident; $field:ident: $text:expr $(, $($rest:tt)*)?) => {
-        $crate::authorization::requests::StringField::set(&mut $it.$field, $text);
-        request!(@set $it; $($($rest)*)?);
+    (@set $request:ident;) => { let _ = &$request; };
+    (@set $request:ident; $field:ident: $text:expr $(, $($rest:tt)*)?) => {
+        $crate::authorization::requests::StringField::set(&mut $request.$field, $text);
+        request!(@set $request; $($($rest)*)?);
     };
-    (@set $it:ident; $field:ident = $value:expr $(, $($rest:tt)*)?) => {
-        $it.$field = $value;
-        request!(@set $it; $($($rest)*)?);
+    (@set $request:ident; $field:ident = $value:expr $(, $($rest:tt)*)?) => {
+        $request.$field = $value;
+        request!(@set $request; $($($rest)*)?);
     };
-    (@set $it:ident; $field:ident[$({ $($item:tt)* }),*] $(, $($rest:tt)*)?) => {
+    (@set $request:ident; $field:ident[$({ $($item:tt)* }),*] $(, $($rest:tt)*)?) => {
         $(
-            let item = $crate::authorization::requests::ListField::add(&mut $it.$field);
+            let item = $crate::authorization::requests::ListField::add(&mut $request.$field);
             request!(@set item; $($item)*);
         )*
-        request!(@set $it; $($($rest)*)?);
+        request!(@set $request; $($($rest)*)?);
     };
 }
 

@@ -25,7 +25,7 @@ fn records_go_only_to_and_from_allowed_topics() {
     assert_eq!(
         produced
             .iter()
-            .map(|it| it.partition_responses[0].error_code)
+            .map(|topic| topic.partition_responses[0].error_code)
             .collect::<Vec<_>>(),
         [0, DENIED, DENIED, 0]
     );
@@ -39,8 +39,14 @@ fn records_go_only_to_and_from_allowed_topics() {
         .responses;
     let fetched = fetched
         .iter()
-        .map(|it| &it.partitions[0])
-        .map(|it| (it.error_code, it.high_watermark, values(it).len()));
+        .map(|topic| &topic.partitions[0])
+        .map(|partition| {
+            (
+                partition.error_code,
+                partition.high_watermark,
+                values(partition).len(),
+            )
+        });
     assert_eq!(
         fetched.collect::<Vec<_>>(),
         [(DENIED, -1, 0), (0, 1, 1), (DENIED, -1, 0)]
@@ -100,13 +106,13 @@ fn metadata_tells_nothing_about_hidden_topics() {
 
         topics
             .into_iter()
-            .map(|it| {
+            .map(|topic| {
                 (
-                    it.name,
-                    it.topic_id,
-                    it.error_code,
-                    it.partitions.len(),
-                    it.topic_authorized_operations,
+                    topic.name,
+                    topic.topic_id,
+                    topic.error_code,
+                    topic.partitions.len(),
+                    topic.topic_authorized_operations,
                 )
             })
             .collect()
@@ -119,7 +125,7 @@ fn metadata_tells_nothing_about_hidden_topics() {
     );
     assert_eq!(
         ask(request!(MetadataRequest { topics[{ name: "u" }, { name: "v" }] })),
-        ["u", "v"].map(|it| hidden(Some(it), Uuid::ZERO))
+        ["u", "v"].map(|name| hidden(Some(name), Uuid::ZERO))
     );
     assert_eq!(
         ask(request!(MetadataRequest { topics[{ topic_id = u }] })),
@@ -133,7 +139,7 @@ fn metadata_tells_nothing_about_hidden_topics() {
     assert_eq!(
         page.topics
             .iter()
-            .map(|it| (it.topic_id, it.topic_authorized_operations))
+            .map(|topic| (topic.topic_id, topic.topic_authorized_operations))
             .collect::<Vec<_>>(),
         [(t, read_and_describe)]
     );
@@ -174,12 +180,12 @@ fn each_new_topic_is_authorized_separately() {
         .call(&request!(CreateTopicsRequest { topics = topics }), 7)
         .topics;
 
-    let found = results.iter().map(|it| {
+    let found = results.iter().map(|topic| {
         (
-            &*it.name,
-            it.error_code,
-            it.topic_config_error_code,
-            it.configs != Some(Vec::new()),
+            &*topic.name,
+            topic.error_code,
+            topic.topic_config_error_code,
+            topic.configs != Some(Vec::new()),
         )
     });
 
@@ -220,7 +226,7 @@ fn no_form_of_deletion_reaches_a_denied_topic() {
     assert_eq!(
         results
             .iter()
-            .map(|it| (it.name.as_deref(), it.error_code))
+            .map(|result| (result.name.as_deref(), result.error_code))
             .collect::<Vec<_>>(),
         expected
     );

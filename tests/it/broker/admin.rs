@@ -713,7 +713,7 @@ fn the_cluster_and_its_resources_are_described() {
     let resources = connection.call(&request, 1).config_resources;
     let resources: Vec<_> = resources
         .iter()
-        .map(|it| (it.resource_type, it.resource_name.as_str()))
+        .map(|resource| (resource.resource_type, resource.resource_name.as_str()))
         .collect();
     assert_eq!(resources, [(BROKER, "1"), (TOPIC, "t")]);
 

@@ -959,7 +959,7 @@ fn delete_records_stores_the_log_starts_before_it_responds() {
     let results = connection.call(&request, 2).topics.remove(0).partitions;
     broker.kill();
     assert!(
-        results.iter().all(|it| it.low_watermark == 2),
+        results.iter().all(|result| result.low_watermark == 2),
         "{results:?}"
     );
 

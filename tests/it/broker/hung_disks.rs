@@ -469,7 +469,7 @@ fn no_batch_overtakes_one_that_a_full_disk_rejected() {
         client.send(&produce_request("t", 0, batch(&["second"]), 1), 9);
         let code = client
             .receive::<ProduceRequest>(9)
-            .map(|it| it.responses[0].partition_responses[0].error_code);
+            .map(|response| response.responses[0].partition_responses[0].error_code);
         code.inspect(|&code| assert_eq!(code, ErrorCode::KafkaStorageError.code()))
             .is_none()
     });

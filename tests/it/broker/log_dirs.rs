@@ -36,7 +36,7 @@ fn move_to(connection: &mut Connection, path: &str, partitions: &[i32]) -> Vec<E
     response.results[0]
         .partitions
         .iter()
-        .map(|it| ErrorCode::from_code(it.error_code))
+        .map(|partition| ErrorCode::from_code(partition.error_code))
         .collect()
 }
 
@@ -52,12 +52,13 @@ fn replica_locations(connection: &mut Connection) -> Vec<(String, i32, bool)> {
     let mut found = Vec::new();
     for dir in response.results {
         for topic in dir.topics.iter().filter(|topic| topic.name == "t") {
-            found.extend(
-                topic
-                    .partitions
-                    .iter()
-                    .map(|it| (dir.log_dir.clone(), it.partition_index, it.is_future_key)),
-            );
+            found.extend(topic.partitions.iter().map(|partition| {
+                (
+                    dir.log_dir.clone(),
+                    partition.partition_index,
+                    partition.is_future_key,
+                )
+            }));
         }
     }
     found
@@ -297,7 +298,7 @@ fn the_move_throttle_applies_to_large_records() {
             .iter()
             .filter(|dir| dir.log_dir == *to)
             .flat_map(|dir| &dir.topics)
-            .any(|it| it.partitions[0].partition_size > 0)
+            .any(|topic| topic.partitions[0].partition_size > 0)
     });
 
     // The controller handles requests in order, so it would know the new directory by now.

@@ -298,8 +298,16 @@ fn records_that_need_verification_count_once_towards_a_quota() {
     let broker = Broker::start_in(dir.path());
     let fetch = || broker.connect().call(&fetch_request("t", 0, 0), 12);
     let has_records = |response: &FetchResponse| {
-        let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
-        partitions.any(|it| it.records.as_ref().is_some_and(|it| it.len() > 4000))
+        let mut partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
+        partitions.any(|partition| {
+            partition
+                .records
+                .as_ref()
+                .is_some_and(|records| records.len() > 4000)
+        })
     };
     test_support::wait::wait_until("the broker leads", || has_records(&fetch()));
     set(
@@ -311,7 +319,7 @@ fn records_that_need_verification_count_once_towards_a_quota() {
 
     let outcomes = [(); 3]
         .map(|()| fetch())
-        .map(|it| (has_records(&it), it.throttle_time_ms > 0));
+        .map(|response| (has_records(&response), response.throttle_time_ms > 0));
     assert_eq!(outcomes, [(true, false), (true, false), (false, true)]);
 }
 

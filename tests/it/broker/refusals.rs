@@ -115,7 +115,7 @@ impl Node {
                 .iter()
                 .zip(&after)
                 .find(|(before, after)| before != after)
-                .map(|(it, _)| it.0)
+                .map(|(changed, _)| changed.0)
         );
 
         let said = said

@@ -235,8 +235,8 @@ fn several_problems_are_found_at_once() {
 
     let findings = report["findings"].as_array().expect("a list").iter();
     let areas: Vec<&str> = findings
-        .filter(|it| it["severity"] == "problem")
-        .filter_map(|it| it["area"].as_str())
+        .filter(|finding| finding["severity"] == "problem")
+        .filter_map(|finding| finding["area"].as_str())
         .collect();
     assert_eq!(areas, ["settings", "settings", "directories"], "{said}");
 }

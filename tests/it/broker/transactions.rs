@@ -121,7 +121,7 @@ impl<'a> Producer<'a> {
         results
             .iter()
             .flat_map(|topic| &topic.results_by_partition)
-            .map(|it| ErrorCode::from_code(it.partition_error_code))
+            .map(|result| ErrorCode::from_code(result.partition_error_code))
             .collect()
     }
 
@@ -241,7 +241,7 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
     request.isolation_level = isolation_level;
     let data = only_partition(connection.call(&request, 12));
     let mut aborted = data.aborted_transactions.clone().unwrap_or_default();
-    aborted.sort_by_key(|it| it.first_offset);
+    aborted.sort_by_key(|transaction| transaction.first_offset);
 
     let bytes = data
         .records
@@ -257,7 +257,7 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
         let header = batch.header();
         while aborted
             .first()
-            .is_some_and(|it| it.first_offset <= header.last_offset())
+            .is_some_and(|transaction| transaction.first_offset <= header.last_offset())
         {
             skipping.insert(aborted.remove(0).producer_id);
         }
@@ -265,8 +265,8 @@ fn read(connection: &mut Connection, topic: &str, isolation_level: i8) -> (Vec<S
         if header.is_control() {
             skipping.remove(&header.producer_id);
         } else if !skipping.contains(&header.producer_id) {
-            values.extend(batch.records().map(|it| {
-                String::from_utf8_lossy(&it.expect("a record").value.unwrap_or_default())
+            values.extend(batch.records().map(|record| {
+                String::from_utf8_lossy(&record.expect("a record").value.unwrap_or_default())
                     .into_owned()
             }));
         }
@@ -474,7 +474,7 @@ fn records_outside_of_any_transaction_are_kept_out() {
     let errors: Vec<i16> = results
         .results_by_partition
         .iter()
-        .map(|it| it.partition_error_code)
+        .map(|result| result.partition_error_code)
         .collect();
     assert_eq!(errors, [0, ErrorCode::TransactionAbortable.code()]);
 
@@ -632,7 +632,7 @@ fn prepared_transactions_complete_after_a_crash() {
         listed
             .transaction_states
             .iter()
-            .map(|it| it.transactional_id.as_str())
+            .map(|state| state.transactional_id.as_str())
             .collect::<Vec<_>>(),
         ["open"]
     );

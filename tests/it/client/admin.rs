@@ -430,7 +430,7 @@ async fn topics_are_described_page_by_page() {
             topic
                 .partitions
                 .iter()
-                .map(|it| it.partition)
+                .map(|partition| partition.partition)
                 .collect::<Vec<_>>()
         })
     };

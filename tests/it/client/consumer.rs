@@ -83,9 +83,9 @@ pub(super) fn fetch_response(
         partitions: topic
             .partitions
             .iter()
-            .map(|it| PartitionData {
-                partition_index: it.partition,
-                ..data(it.fetch_offset)
+            .map(|partition| PartitionData {
+                partition_index: partition.partition,
+                ..data(partition.fetch_offset)
             })
             .collect(),
         ..Default::default()
@@ -119,9 +119,9 @@ pub(super) fn list_offsets_response(
         partitions: topic
             .partitions
             .iter()
-            .map(|it| ListOffsetsPartitionResponse {
-                partition_index: it.partition_index,
-                offset: offset(it.timestamp),
+            .map(|partition| ListOffsetsPartitionResponse {
+                partition_index: partition.partition_index,
+                offset: offset(partition.timestamp),
                 ..Default::default()
             })
             .collect(),
@@ -467,8 +467,8 @@ pub(super) async fn coordinator(
     let bound = bound.on::<LeaveGroupRequest>(|_, _| Action::Answer(LeaveGroupResponse::default()));
 
     let bound = bound.on::<OffsetFetchRequest>(|request, _| {
-        let groups = request.groups.iter().map(|it| OffsetFetchResponseGroup {
-            group_id: it.group_id.clone(),
+        let groups = request.groups.iter().map(|group| OffsetFetchResponseGroup {
+            group_id: group.group_id.clone(),
             ..Default::default()
         });
         Action::Answer(OffsetFetchResponse {
@@ -498,7 +498,7 @@ pub(super) fn commit_response(
             partitions: topic
                 .partitions
                 .iter()
-                .map(|it| partition(it.partition_index))
+                .map(|wanted| partition(wanted.partition_index))
                 .collect(),
             ..Default::default()
         });

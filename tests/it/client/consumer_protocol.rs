@@ -80,8 +80,8 @@ async fn coordinator(
     let bound = bound
         .on::<ConsumerGroupHeartbeatRequest>(move |request, _| Action::Answer(heartbeat(&request)));
     let bound = bound.on::<OffsetFetchRequest>(|request, _| {
-        let groups = request.groups.iter().map(|it| OffsetFetchResponseGroup {
-            group_id: it.group_id.clone(),
+        let groups = request.groups.iter().map(|group| OffsetFetchResponseGroup {
+            group_id: group.group_id.clone(),
             ..Default::default()
         });
         Action::Answer(OffsetFetchResponse {
@@ -101,7 +101,7 @@ async fn coordinator(
             let partitions = topic
                 .partitions
                 .iter()
-                .map(|it| answer(it.partition_index))
+                .map(|wanted| answer(wanted.partition_index))
                 .collect();
             ListOffsetsTopicResponse {
                 name: topic.name.clone(),
@@ -129,7 +129,7 @@ async fn coordinator(
                 partitions: topic
                     .partitions
                     .iter()
-                    .map(|it| partition(it.partition_index))
+                    .map(|wanted| partition(wanted.partition_index))
                     .collect(),
                 ..Default::default()
             });
@@ -149,8 +149,8 @@ fn ok_response(epoch: i32, partitions: Option<&[i32]>) -> ConsumerGroupHeartbeat
         partitions: partitions.to_vec(),
         ..Default::default()
     };
-    let assignment = partitions.map(|it| Assignment {
-        topic_partitions: vec![topic(it)],
+    let assignment = partitions.map(|partitions| Assignment {
+        topic_partitions: vec![topic(partitions)],
         ..Default::default()
     });
     ConsumerGroupHeartbeatResponse {
@@ -258,7 +258,7 @@ async fn partitions_are_committed_and_given_up_before_the_coordinator_hears_of_i
     let heartbeats = broker.requests::<ConsumerGroupHeartbeatRequest>();
     let gave_up = heartbeats
         .iter()
-        .position(|(_, it)| owned_partitions(it) == Some(vec![1]))
+        .position(|(_, heartbeat)| owned_partitions(heartbeat) == Some(vec![1]))
         .expect("acknowledged");
     let at = order
         .iter()

@@ -339,15 +339,15 @@ async fn a_config_of_another_kind_is_an_error() {
         Consumer::new(&of_producer)
             .await
             .err()
-            .map(|it| it.to_string()),
+            .map(|error| error.to_string()),
         ShareConsumer::new(&of_producer)
             .await
             .err()
-            .map(|it| it.to_string()),
+            .map(|error| error.to_string()),
         Producer::connect(&of_consumer)
             .await
             .err()
-            .map(|it| it.to_string()),
+            .map(|error| error.to_string()),
     ];
 
     for message in messages {

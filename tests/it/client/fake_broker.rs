@@ -315,7 +315,7 @@ fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
         api_keys: state
             .versions
             .iter()
-            .map(|(key, it)| range(key, it))
+            .map(|(key, versions)| range(key, versions))
             .collect(),
         finalized_features_epoch: if state.features.is_empty() || version < 3 {
             -1

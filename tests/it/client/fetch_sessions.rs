@@ -47,7 +47,7 @@ async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
                 topic
                     .partitions
                     .iter()
-                    .map(|it| (it.partition, it.fetch_offset))
+                    .map(|partition| (partition.partition, partition.fetch_offset))
             })
             .collect();
 
@@ -130,7 +130,7 @@ async fn fetches(broker: &FakeBroker) -> Vec<(i32, i32, Vec<(i32, i64)>)> {
                     topic
                         .partitions
                         .iter()
-                        .map(|it| (it.partition, it.fetch_offset))
+                        .map(|partition| (partition.partition, partition.fetch_offset))
                 })
                 .collect();
             (request.session_id, request.session_epoch, asked)

@@ -114,8 +114,9 @@ fn produce(
             .expect("a whole batch");
         batch.verify_crc().expect("a good checksum");
 
-        let values = batch.records().map(|it| {
-            String::from_utf8(it.expect("a record").value.expect("a value").to_vec()).expect("text")
+        let values = batch.records().map(|record| {
+            String::from_utf8(record.expect("a record").value.expect("a value").to_vec())
+                .expect("text")
         });
         let mut answer = match refusal(number, batch.header()) {
             Some(answer) => answer,

@@ -273,7 +273,7 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
     ];
     let options: Vec<&str> = ["--ephemeral"]
         .into_iter()
-        .chain(overrides.iter().flat_map(|it| ["--override", it]))
+        .chain(overrides.iter().flat_map(|setting| ["--override", setting]))
         .collect();
     let broker = Broker::start_with(&options);
     let servers = broker.address.to_string();

@@ -74,7 +74,7 @@ const EXPLICIT: (&str, &str) = ("share.acknowledgement.mode", "explicit");
 fn delivery_counts(records: &[ShareRecord]) -> Vec<(i64, i16)> {
     records
         .iter()
-        .map(|it| (it.record.offset, it.delivery_count))
+        .map(|shared| (shared.record.offset, shared.delivery_count))
         .collect()
 }
 

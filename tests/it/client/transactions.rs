@@ -140,8 +140,8 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
         let error_code = commit();
         let topics = request.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter();
-            let partitions = partitions.map(|it| TxnOffsetCommitResponsePartition {
-                partition_index: it.partition_index,
+            let partitions = partitions.map(|partition| TxnOffsetCommitResponsePartition {
+                partition_index: partition.partition_index,
                 error_code,
                 ..Default::default()
             });
@@ -183,8 +183,8 @@ async fn broker(level: i16, script: Script) -> FakeBroker {
 
         let topics = request.topic_data.into_iter().map(|topic| {
             let partitions = topic.partition_data.into_iter();
-            let partitions = partitions.map(|it| PartitionProduceResponse {
-                index: it.index,
+            let partitions = partitions.map(|partition| PartitionProduceResponse {
+                index: partition.index,
                 error_code,
                 ..Default::default()
             });

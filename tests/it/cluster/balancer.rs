@@ -46,11 +46,11 @@ fn the_balancer_moves_replicas_only_when_enabled_and_not_paused() {
     create(&cluster, "all", "1:2:3");
     create(&cluster, "two", "3:1");
     cluster.take(3).kill();
-    wait_for_status(&cluster, |it| {
-        it["state"] == "waiting" && it["mode"] == "advise"
+    wait_for_status(&cluster, |status| {
+        status["state"] == "waiting" && status["mode"] == "advise"
     });
     set(&cluster, "balancer.broker.failure.ms=1000");
-    let advised = wait_for_status(&cluster, |it| it["state"] == "advising");
+    let advised = wait_for_status(&cluster, |status| status["state"] == "advising");
     assert_eq!(
         (
             &advised["planned"][0]["topic"],
@@ -62,14 +62,14 @@ fn the_balancer_moves_replicas_only_when_enabled_and_not_paused() {
 
     assert!(run_ok(&cluster, "ottla cluster balancer pause").starts_with("The balancer is paused"));
     set(&cluster, "balancer.mode=heal");
-    wait_for_status(&cluster, |it| {
-        it["state"] == "paused" && it["mode"] == "heal" && it["plannedMoves"] != 0
+    wait_for_status(&cluster, |status| {
+        status["state"] == "paused" && status["mode"] == "heal" && status["plannedMoves"] != 0
     });
     assert!(run_ok(&cluster, "kafka-topics --describe --topic two").contains("Replicas: 3,1\t"));
 
     run_ok(&cluster, "ottla cluster balancer resume");
-    wait_for_status(&cluster, |it| {
-        it["state"] == "blocked" && it["moving"] == json!([])
+    wait_for_status(&cluster, |status| {
+        status["state"] == "blocked" && status["moving"] == json!([])
     });
     await_output(&cluster, "kafka-topics --describe --topic two", |said| {
         said.contains("Replicas: 2,1\t")
@@ -111,24 +111,26 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
         "balancer.mode=balance,balancer.skew.ms=1000,balancer.throttle.bytes.per.second=1024,balancer.exclude.topics=[x,pin.*]",
     );
 
-    let copies = |it: &Value| {
-        it["moving"]
+    let copies = |status: &Value| {
+        status["moving"]
             .as_array()
-            .is_some_and(|moves| moves.iter().any(|it| it["bytes"] != 0))
+            .is_some_and(|moves| moves.iter().any(|entry| entry["bytes"] != 0))
     };
-    let moving = wait_for_status(&cluster, |it| copies(it) && it["notes"] != json!([]));
+    let moving = wait_for_status(&cluster, |status| {
+        copies(status) && status["notes"] != json!([])
+    });
     assert!(
         moving["notes"][0]
             .as_str()
-            .is_some_and(|it| it.starts_with("broker 1 has its own leader.")),
+            .is_some_and(|note| note.starts_with("broker 1 has its own leader.")),
         "{moving}"
     );
     await_output(&cluster, "kafka-configs --describe --broker 3", |said| {
         said.contains("follower.replication.throttled.rate=0001024")
     });
     wait_until("a controller has the move in its metrics", || {
-        endpoints.iter().any(|it| {
-            get(it, "GET /metrics")
+        endpoints.iter().any(|endpoint| {
+            get(endpoint, "GET /metrics")
                 .1
                 .contains("ottla_balancer_move_bytes{topic=\"large\"")
         })
@@ -142,8 +144,8 @@ async fn the_next_controller_finishes_its_moves_and_leaves_the_operators_throttl
         &cluster,
         "ottla cluster rebalance --dry-run --output json",
         |said| {
-            serde_json::from_str::<Value>(said).is_ok_and(|it| {
-                it["plan"]["brokers"][2]["before"]["bytes"].as_u64() > Some(20_000_000)
+            serde_json::from_str::<Value>(said).is_ok_and(|preview| {
+                preview["plan"]["brokers"][2]["before"]["bytes"].as_u64() > Some(20_000_000)
             })
         },
     );
@@ -302,7 +304,7 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
         let names = std::fs::read_dir(cluster.dir.path().join("data-3"))
             .expect("listed")
             .flatten()
-            .map(|it| it.file_name());
+            .map(|entry| entry.file_name());
         let names = names
             .map(|name| name.to_string_lossy().into_owned())
             .filter(|name| name.ends_with("-stray"));
@@ -315,12 +317,14 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
     let all = |note: &str| {
         note.starts_with("broker 3 has 14.") && note.ends_with("see balancer.delete.strays")
     };
-    wait_for_status(&cluster, |it| it["notes"][0].as_str().is_some_and(all));
+    wait_for_status(&cluster, |status| {
+        status["notes"][0].as_str().is_some_and(all)
+    });
     assert_eq!(strays().len(), 5);
 
     set(&cluster, "balancer.delete.strays=true");
-    wait_for_status(&cluster, |it| {
-        it["notes"][0]
+    wait_for_status(&cluster, |status| {
+        status["notes"][0]
             .as_str()
             .is_some_and(|note| note.starts_with("broker 3 has 5."))
     });
@@ -360,8 +364,8 @@ async fn a_frozen_broker_keeps_the_last_copy_of_what_was_replaced_after_an_uncle
         said.contains("Replicas: 1,2\t") || said.contains("Replicas: 2,1\t")
     });
     frozen.signal(Signal::CONT);
-    wait_for_status(&cluster, |it| {
-        it["notes"][0]
+    wait_for_status(&cluster, |status| {
+        status["notes"][0]
             .as_str()
             .is_some_and(|note| note.starts_with("broker 3 has 2."))
     });

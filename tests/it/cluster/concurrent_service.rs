@@ -34,7 +34,10 @@ struct Instance {
 impl Instance {
     fn start(servers: &str, (group, properties): (&str, &[&str])) -> Instance {
         let fixed = [servers, "in", group, group, "auto.commit.interval.ms=10"];
-        let arguments = fixed.iter().chain(properties).map(|it| it.to_string());
+        let arguments = fixed
+            .iter()
+            .chain(properties)
+            .map(|property| property.to_string());
         let arguments: Vec<String> = arguments.collect();
         let (shutdown, on_shutdown) = oneshot::channel::<()>();
         let (_alive, on_crash) = oneshot::channel::<()>();

@@ -211,12 +211,12 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
                 "{} records in round {round}",
                 seen.len()
             );
-            for it in consumer
+            for record in consumer
                 .poll(Duration::from_millis(200))
                 .await
                 .expect("records")
             {
-                let value = it.record.value.expect("a value");
+                let value = record.record.value.expect("a value");
                 seen.insert(String::from_utf8(value.to_vec()).expect("text"));
             }
         }

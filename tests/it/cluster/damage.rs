@@ -25,7 +25,7 @@ fn segment_paths(dir: &Path) -> Vec<PathBuf> {
         .expect("listed")
         .map(|entry| entry.expect("an entry").path());
     let mut paths: Vec<PathBuf> = files
-        .filter(|path| path.extension().is_some_and(|it| it == "log"))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
         .collect();
     paths.sort();
     paths

@@ -318,7 +318,12 @@ async fn a_fetch_response_names_only_the_leaders_that_exist() {
             .into_iter()
             .flat_map(|topic| topic.partitions);
         leaders = partitions
-            .map(|it| (it.current_leader.leader_id, it.current_leader.leader_epoch))
+            .map(|partition| {
+                (
+                    partition.current_leader.leader_id,
+                    partition.current_leader.leader_epoch,
+                )
+            })
             .collect();
         matches!(leaders[..], [(2, _), (-1, _)])
     });

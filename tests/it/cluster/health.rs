@@ -29,8 +29,8 @@ async fn health_at(servers: &str, options: &str) -> (Option<i32>, Vec<String>) {
         .iter()
         .flat_map(|check| check["findings"].as_array().expect("findings"));
     let kinds = findings
-        .filter(|it| it["severity"] == "problem")
-        .map(|it| it["kind"].as_str().expect("a kind").to_owned())
+        .filter(|finding| finding["severity"] == "problem")
+        .map(|finding| finding["kind"].as_str().expect("a kind").to_owned())
         .collect();
     (output.status.code(), kinds)
 }
@@ -246,7 +246,7 @@ async fn a_stored_config_that_overrides_the_file_is_a_warning_only_for_a_lower_m
             && !said.contains("log.segment.bytes")
     });
     let (_, kinds) = health(&cluster, "--fail-on-warning").await;
-    let has = |kind: &str| kinds.iter().any(|it| it == kind);
+    let has = |kind: &str| kinds.iter().any(|found| found == kind);
     assert!(
         has("minIsrOverridden") && !has("configOverridden"),
         "{kinds:?}"

@@ -46,7 +46,12 @@ fn leaders_and_isrs(broker: &Broker) -> BTreeMap<i32, (i32, Vec<i32>)> {
             .collect()
     };
     partitions
-        .map(|it| (it.partition_index, (it.leader_id, sorted(it.isr_nodes))))
+        .map(|partition| {
+            (
+                partition.partition_index,
+                (partition.leader_id, sorted(partition.isr_nodes)),
+            )
+        })
         .collect()
 }
 
@@ -77,7 +82,7 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     wait_until("the replicas take turns on the disks", || {
         [("a", 0), ("b", 1), ("a", 2), ("b", 3)]
             .iter()
-            .all(|it| on(it.0, it.1).exists())
+            .all(|place| on(place.0, place.1).exists())
     });
     wait_until("all brokers copy", || {
         is_acknowledged(&first, 1) && is_acknowledged(&second, 3)
@@ -115,7 +120,10 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     );
 
     wait_until("all partitions work", || {
-        is_acknowledged(&first, 1) && [0, 2, 3].iter().all(|&it| is_acknowledged(&second, it))
+        is_acknowledged(&first, 1)
+            && [0, 2, 3]
+                .iter()
+                .all(|&partition| is_acknowledged(&second, partition))
     });
     assert_eq!(
         (&leaders_and_isrs(&first)[&1], &leaders_and_isrs(&first)[&3]),
@@ -192,7 +200,8 @@ fn a_stalled_leader_stays_until_every_in_sync_follower_has_its_records() {
 
     // The first record answers a fetch that broker 3 may have sent before its pause.
     third.signal(Signal::STOP);
-    let [_, last] = ["first", "last"].map(|it| first.connect().produce("t", 0, batch(&[it]), 1));
+    let [_, last] =
+        ["first", "last"].map(|value| first.connect().produce("t", 0, batch(&[value]), 1));
     assert_eq!(last.error_code, 0);
 
     make_pipe(&epoch_file(&blocking_dir));

@@ -575,7 +575,7 @@ async fn in_sync_replicas_are_not_throttled() {
 
         if directories
             .values()
-            .flat_map(|it| it.replicas.values())
+            .flat_map(|directory| directory.replicas.values())
             .any(|replica| replica.size > 0)
         {
             break;
@@ -637,6 +637,6 @@ async fn in_sync_replicas_are_not_throttled() {
     );
     await_output(&cluster, "kafka-topics --describe --topic large", |said| {
         said.lines()
-            .any(|it| it.contains("Partition: 1") && !it.contains(','))
+            .any(|line| line.contains("Partition: 1") && !line.contains(','))
     });
 }

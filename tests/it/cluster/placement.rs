@@ -66,7 +66,7 @@ fn proposal(cluster: &Cluster, flags: &str) -> Value {
         .as_array()
         .expect("partitions")
         .iter()
-        .map(|it| it["replicas"].clone())
+        .map(|partition| partition["replicas"].clone())
         .collect()
 }
 

@@ -14,7 +14,9 @@ fn entries(cluster: &Cluster) -> Vec<String> {
         serde_json::from_str(&run_ok(cluster, "ottla cluster quarantine --output json"))
             .expect("JSON");
     all.iter()
-        .map(|it| format!("{} {}: {}", it["topic"], it["kind"], it["note"]).replace('"', ""))
+        .map(|entry| {
+            format!("{} {}: {}", entry["topic"], entry["kind"], entry["note"]).replace('"', "")
+        })
         .collect()
 }
 
@@ -52,7 +54,7 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
     // The subdirectory determines the kind of an entry.
     let mut paths = std::fs::read_dir(&data).expect("listed").flatten();
     let truncated = paths
-        .find(|it| it.file_name().to_string_lossy().starts_with("u-0."))
+        .find(|entry| entry.file_name().to_string_lossy().starts_with("u-0."))
         .expect("an entry")
         .path();
     std::fs::rename(truncated.join("damaged"), truncated.join("cut")).expect("renamed");
@@ -115,6 +117,6 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
         std::fs::read_dir(&data)
             .expect("listed")
             .flatten()
-            .all(|it| !it.path().join("damaged").exists())
+            .all(|entry| !entry.path().join("damaged").exists())
     });
 }

@@ -17,7 +17,7 @@ fn balance_findings(report: &str) -> Vec<String> {
         .as_array()
         .expect("findings")
         .iter()
-        .map(|it| it["kind"].as_str().expect("a kind").to_owned());
+        .map(|finding| finding["kind"].as_str().expect("a kind").to_owned());
     kinds
         .chain(
             (check["status"] != "warning")
@@ -61,9 +61,9 @@ async fn skew_is_detected_and_rebalanced_despite_an_interruption() {
         .as_array()
         .expect("moves")
         .iter()
-        .filter(|it| it["bytes"] != 0);
+        .filter(|planned| planned["bytes"] != 0);
     assert_eq!(
-        copies.map(|it| &it["reason"]).collect::<Vec<_>>(),
+        copies.map(|planned| &planned["reason"]).collect::<Vec<_>>(),
         ["bytes"; 2],
         "{shown}"
     );

@@ -80,7 +80,9 @@ fn partitions_that_another_broker_leads_are_refused_together() {
         .responses
         .iter()
         .flat_map(|topic| &topic.partition_responses);
-    assert!(partitions.all(|it| it.error_code == ErrorCode::NotLeaderOrFollower.code()));
+    assert!(
+        partitions.all(|partition| partition.error_code == ErrorCode::NotLeaderOrFollower.code())
+    );
 }
 
 #[test]
@@ -125,7 +127,8 @@ fn no_request_of_a_producer_or_consumer_waits_for_an_absent_controller() {
                 .call(&request, 6)
                 .coordinators
                 .iter()
-                .all(|it| it.error_code == ErrorCode::CoordinatorNotAvailable.code())
+                .all(|coordinator| coordinator.error_code
+                    == ErrorCode::CoordinatorNotAvailable.code())
         );
     }
     assert_eq!(
@@ -323,10 +326,10 @@ fn coordinators_serve_committed_state_while_a_replica_is_stalled() {
             .call(&stable, 8)
             .groups
             .iter()
-            .all(|it| it.error_code == ErrorCode::NotCoordinator.code())
+            .all(|group| group.error_code == ErrorCode::NotCoordinator.code())
     );
     let delete = DeleteGroupsRequest {
-        groups_names: (0..100).map(|it| it.to_string()).collect(),
+        groups_names: (0..100).map(|number| number.to_string()).collect(),
         ..Default::default()
     };
     assert!(
@@ -334,14 +337,14 @@ fn coordinators_serve_committed_state_while_a_replica_is_stalled() {
             .call(&delete, 2)
             .results
             .iter()
-            .all(|it| it.error_code == unavailable)
+            .all(|result| result.error_code == unavailable)
     );
     let initialized = connection.call(&initialize_share_state(topic_id, 2, 100), 0);
     assert!(
         initialized.results[0]
             .partitions
             .iter()
-            .all(|it| it.error_code == unavailable)
+            .all(|partition| partition.error_code == unavailable)
     );
 
     follower.signal(Signal::CONT);

@@ -60,7 +60,11 @@ fn a_node_needs_no_writable_directory_and_its_arguments_override_variables() {
             .with_image()
             .with("TMPDIR={dir}/none KAFKA_BROKER_RACK=a");
         let mut run = container.entry_point(&["run", "KAFKA_BROKER_RACK=b", "HOME"]);
-        if !container.variables.iter().any(|it| it.0 == "KAFKA_NODE_ID") {
+        if !container
+            .variables
+            .iter()
+            .any(|variable| variable.0 == "KAFKA_NODE_ID")
+        {
             run.arg(container.filled("KAFKA_LISTENERS=PLAINTEXT://{clients}"));
         }
         assert!(!container.succeeds(&["health"]));

@@ -48,7 +48,7 @@ impl Container {
     fn with(self, assignments: &str) -> Container {
         assignments
             .split_whitespace()
-            .map(|it| it.split_once('=').expect("NAME=VALUE"))
+            .map(|assignment| assignment.split_once('=').expect("NAME=VALUE"))
             .fold(self, |all, (name, value)| all.set(name, value))
     }
 

@@ -27,7 +27,7 @@ fn the_port_list_covers_every_http_server() {
             .unwrap()
             .map(|entry| entry.unwrap().path())
         {
-            let text = if path.extension().is_some_and(|it| it == "rs") {
+            let text = if path.extension().is_some_and(|extension| extension == "rs") {
                 std::fs::read_to_string(&path).unwrap()
             } else {
                 String::new()

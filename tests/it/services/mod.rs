@@ -109,7 +109,7 @@ impl Node {
         eventually(format!("the log has {parts:?}"), || {
             self.log()
                 .lines()
-                .find(|line| parts.iter().all(|it| line.contains(it)))
+                .find(|line| parts.iter().all(|part| line.contains(part)))
                 .map(drop)
         });
     }

@@ -60,7 +60,10 @@ impl Node {
             check["findings"]
                 .as_array()?
                 .iter()
-                .find(|it| it["kind"] == kind && it["message"].as_str().unwrap().starts_with(name))
+                .find(|finding| {
+                    finding["kind"] == kind
+                        && finding["message"].as_str().unwrap().starts_with(name)
+                })
                 .map(drop)
         });
     }
@@ -76,7 +79,10 @@ impl Node {
     fn has_metric(&self, line: &str) {
         eventually(line, || {
             self.ask("metrics", "GET /metrics", &[])
-                .filter(|(_, text)| text.lines().any(|it| it.strip_suffix(".0") == Some(line)))
+                .filter(|(_, text)| {
+                    text.lines()
+                        .any(|sample| sample.strip_suffix(".0") == Some(line))
+                })
                 .map(drop)
         });
     }

@@ -56,15 +56,15 @@ impl Fixture {
         let dir = tempfile::tempdir().expect("a directory");
         let metrics = free_address().to_string();
         let broker = launch(dir.path(), &metrics);
-        let mut it = Fixture {
+        let mut fixture = Fixture {
             connection: create_topic_and_group(&broker, records),
             broker,
             metrics,
             dir,
         };
-        it.run("kafka-features", "upgrade --feature share.version=2");
-        it.set(NAME, "dlq.g");
-        it
+        fixture.run("kafka-features", "upgrade --feature share.version=2");
+        fixture.set(NAME, "dlq.g");
+        fixture
     }
 
     fn kill_and_restart(self) -> Fixture {
@@ -140,11 +140,11 @@ impl Fixture {
                 .flat_map(|batch| batch.records())
             {
                 let record = record.expect("a record");
-                let headers = record.headers.iter().map(|it| {
+                let headers = record.headers.iter().map(|header| {
                     format!(
                         "{}={}",
-                        text(&it.key),
-                        text(it.value.as_deref().expect("a value"))
+                        text(&header.key),
+                        text(header.value.as_deref().expect("a value"))
                     )
                 });
                 letters.push((
@@ -183,10 +183,10 @@ fn uncopied_dlq_record(offset: usize, reason: &str) -> (Option<String>, String) 
 
 #[test]
 fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
-    let mut it = Fixture::new(5);
-    it.run("kafka-configs", "--alter --broker-defaults --add-config errors.deadletterqueue.auto.create.topics.enable=true");
-    it.set("share.delivery.count.limit", "2");
-    let mut a = Member::join(&it.broker, "a");
+    let mut fixture = Fixture::new(5);
+    fixture.run("kafka-configs", "--alter --broker-defaults --add-config errors.deadletterqueue.auto.create.topics.enable=true");
+    fixture.set("share.delivery.count.limit", "2");
+    let mut a = Member::join(&fixture.broker, "a");
     assert_eq!(a.fetch(5), [(0, 4, 1)]);
 
     for (first, last, kind) in [(0, 0, ACCEPT), (1, 1, REJECT), (2, 4, RELEASE)] {
@@ -196,10 +196,10 @@ fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
     assert_eq!(a.fetch(2), [(2, 3, 2)]);
     assert_eq!(a.acknowledge(2, 2, RELEASE), ErrorCode::None);
     a.leave();
-    wait_until("one record is left", || it.lag() == 1);
-    it.set("share.record.lock.duration.ms", "1000");
+    wait_until("one record is left", || fixture.lag() == 1);
+    fixture.set("share.record.lock.duration.ms", "1000");
 
-    let mut b = Member::join(&it.broker, "b");
+    let mut b = Member::join(&fixture.broker, "b");
     assert_eq!(b.fetch(1), [(4, 4, 2)]);
     let exceeded = |offset| {
         (
@@ -208,7 +208,7 @@ fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
         )
     };
     assert_eq!(
-        it.letters(),
+        fixture.letters(),
         [
             rejected_dlq_record(1, None),
             exceeded(2),
@@ -217,7 +217,7 @@ fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
         ]
     );
 
-    it.assert_metric(
+    fixture.assert_metric(
         "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total",
         4,
     );
@@ -225,14 +225,16 @@ fn rejected_released_abandoned_and_expired_records_are_dead_lettered() {
 
 #[test]
 fn copies_that_need_several_rounds_are_complete_and_in_order() {
-    let mut it = Fixture::new(1);
-    it.connection
+    let mut fixture = Fixture::new(1);
+    fixture
+        .connection
         .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
-    it.set(COPY, "true");
+    fixture.set(COPY, "true");
     let values: Vec<String> = (1..1500).map(|number| format!("{number:2000}")).collect();
     let values: Vec<&str> = values.iter().map(String::as_str).collect();
     assert_eq!(
-        it.connection
+        fixture
+            .connection
             .produce(
                 "t",
                 0,
@@ -243,87 +245,90 @@ fn copies_that_need_several_rounds_are_complete_and_in_order() {
         0
     );
 
-    it.reject(1499);
+    fixture.reject(1499);
     let expected = ["value 0"]
         .into_iter()
         .chain(values)
         .enumerate()
         .map(|(offset, value)| rejected_dlq_record(offset, Some(value)));
-    assert!(it.letters().into_iter().eq(expected));
+    assert!(fixture.letters().into_iter().eq(expected));
 }
 
 #[test]
 fn records_wait_until_their_queue_is_usable() {
-    let mut it = Fixture::new(2);
-    it.set(NAME, "t");
-    it.reject(1);
-    it.await_log("the name of queue t must begin with 'dlq.'");
-    it.connection
+    let mut fixture = Fixture::new(2);
+    fixture.set(NAME, "t");
+    fixture.reject(1);
+    fixture.await_log("the name of queue t must begin with 'dlq.'");
+    fixture
+        .connection
         .create_topic_with("dlq.g", 1, &[("cleanup.policy", "compact")]);
-    it.set(NAME, "dlq.g");
-    it.await_log("topic dlq.g is not a dead letter queue");
-    it.run(
+    fixture.set(NAME, "dlq.g");
+    fixture.await_log("topic dlq.g is not a dead letter queue");
+    fixture.run(
         "kafka-configs",
         "--alter --topic dlq.g --add-config errors.deadletterqueue.group.enable=true",
     );
-    it.await_log("writing to topic dlq.g fails with INVALID_RECORD");
-    it.assert_metric("ottla_share_dead_letters_waiting", 2);
-    assert_eq!(it.lag(), 2);
+    fixture.await_log("writing to topic dlq.g fails with INVALID_RECORD");
+    fixture.assert_metric("ottla_share_dead_letters_waiting", 2);
+    assert_eq!(fixture.lag(), 2);
 
-    let address = it.broker.address.to_string();
+    let address = fixture.broker.address.to_string();
     let is_reported = || {
         let health =
             test_support::programs::run("ottla", &["health", "--bootstrap-server", &address]);
         String::from_utf8_lossy(&health.stdout).contains("1 group unable to write dead letters: g")
     };
     wait_until("health names the group", is_reported);
-    it.run(
+    fixture.run(
         "kafka-configs",
         "--alter --topic dlq.g --delete-config cleanup.policy",
     );
     assert_eq!(
-        it.letters(),
+        fixture.letters(),
         [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]
     );
 
-    it.assert_metric("ottla_share_dead_letters_waiting", 0);
+    fixture.assert_metric("ottla_share_dead_letters_waiting", 0);
     wait_until("health no longer names the group", || !is_reported());
 }
 
 #[test]
 fn waiting_records_survive_a_kill_and_their_deletion() {
-    let mut it = Fixture::new(3);
-    it.set(COPY, "true");
-    it.reject(2);
-    it.await_log("topic dlq.g does not exist");
-    let mut it = it.kill_and_restart();
+    let mut fixture = Fixture::new(3);
+    fixture.set(COPY, "true");
+    fixture.reject(2);
+    fixture.await_log("topic dlq.g does not exist");
+    let mut fixture = fixture.kill_and_restart();
     assert_eq!(
-        it.connection
+        fixture
+            .connection
             .produce("t", 0, batch(&["deleted", "kept"]), -1)
             .error_code,
         0
     );
 
-    let plan = it.dir.path().join("plan.json");
+    let plan = fixture.dir.path().join("plan.json");
     std::fs::write(
         &plan,
         r#"{"partitions": [{"topic": "t", "partition": 0, "offset": 4}], "version": 1}"#,
     )
     .expect("written");
-    it.run(
+    fixture.run(
         "kafka-delete-records",
         &format!("--offset-json-file {}", plan.display()),
     );
 
-    let mut b = Member::join(&it.broker, "b");
+    let mut b = Member::join(&fixture.broker, "b");
     assert_eq!(b.fetch(10), [(4, 4, 1)]);
     assert_eq!(b.acknowledge(4, 4, REJECT), ErrorCode::None);
-    it.connection
+    fixture
+        .connection
         .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
 
     let deleted = |offset| uncopied_dlq_record(offset, "the record was deleted from its topic");
     assert_eq!(
-        it.letters(),
+        fixture.letters(),
         [
             deleted(0),
             deleted(1),
@@ -335,15 +340,16 @@ fn waiting_records_survive_a_kill_and_their_deletion() {
 
 #[test]
 fn an_oversized_record_gets_an_explanatory_dead_letter() {
-    let mut it = Fixture::new(1);
-    it.connection.create_topic_with(
+    let mut fixture = Fixture::new(1);
+    fixture.connection.create_topic_with(
         "dlq.g",
         1,
         &[DLQ_TOPIC_CONFIG, ("max.message.bytes", "1000")],
     );
-    it.set(COPY, "true");
+    fixture.set(COPY, "true");
     assert_eq!(
-        it.connection
+        fixture
+            .connection
             .produce(
                 "t",
                 0,
@@ -354,11 +360,11 @@ fn an_oversized_record_gets_an_explanatory_dead_letter() {
         0
     );
 
-    it.reject(3);
+    fixture.reject(3);
     let alone = uncopied_dlq_record(1, "its 2000 bytes exceed the queue's max.message.bytes");
     let with_headers = uncopied_dlq_record(2, "the queue refused the copy with MESSAGE_TOO_LARGE");
     assert_eq!(
-        it.letters(),
+        fixture.letters(),
         [
             rejected_dlq_record(0, Some("value 0")),
             alone,
@@ -366,13 +372,13 @@ fn an_oversized_record_gets_an_explanatory_dead_letter() {
             rejected_dlq_record(3, Some("small"))
         ]
     );
-    it.assert_metric("ottla_share_dead_letters_uncopied_total", 2);
+    fixture.assert_metric("ottla_share_dead_letters_uncopied_total", 2);
 }
 
 #[test]
 fn a_queue_validates_the_schemas_of_copies() {
-    let mut it = Fixture::new(3);
-    it.connection.create_topic_with(
+    let mut fixture = Fixture::new(3);
+    fixture.connection.create_topic_with(
         "dlq.g",
         1,
         &[
@@ -380,10 +386,10 @@ fn a_queue_validates_the_schemas_of_copies() {
             ("confluent.value.schema.validation", "true"),
         ],
     );
-    it.set(COPY, "true");
-    it.reject(2);
+    fixture.set(COPY, "true");
+    fixture.reject(2);
     assert_eq!(
-        it.letters(),
+        fixture.letters(),
         [0, 1, 2].map(|offset| uncopied_dlq_record(
             offset,
             "the queue refused the copy with INVALID_RECORD"
@@ -393,25 +399,25 @@ fn a_queue_validates_the_schemas_of_copies() {
 
 #[test]
 fn an_operator_can_discard_pending_dead_letters() {
-    let mut it = Fixture::new(2);
-    it.reject(1);
-    it.run(
+    let mut fixture = Fixture::new(2);
+    fixture.reject(1);
+    fixture.run(
         "kafka-share-groups",
         "--group g --reset-offsets --topic t --to-earliest --execute",
     );
-    it.await_log("are dropped, because its offsets were reset or deleted");
-    it.reject(1);
-    it.set(NAME, "");
-    it.await_log("2 dead letters of share group g from t-0 are dropped");
-    wait_until("the group has no lag", || it.lag() == 0);
+    fixture.await_log("are dropped, because its offsets were reset or deleted");
+    fixture.reject(1);
+    fixture.set(NAME, "");
+    fixture.await_log("2 dead letters of share group g from t-0 are dropped");
+    wait_until("the group has no lag", || fixture.lag() == 0);
 }
 
 #[tokio::test]
 async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
-    let mut it = Fixture::new(1);
-    it.run("kafka-features", "downgrade --feature share.version=1");
-    it.await_log("its dead letter queue dlq.g needs share.version 2");
-    it.set(COPY, "true");
+    let mut fixture = Fixture::new(1);
+    fixture.run("kafka-features", "downgrade --feature share.version=1");
+    fixture.await_log("its dead letter queue dlq.g needs share.version 2");
+    fixture.set(COPY, "true");
 
     for (name, reason) in [
         ("dlq.other", "--feature share.version=2"),
@@ -420,7 +426,7 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
     ] {
         let line = format!(
             "kafka-configs --bootstrap-server {} --alter --group g --add-config {NAME}={name}",
-            it.broker.address
+            fixture.broker.address
         );
         let output = test_support::call::call(&line).output().await;
         assert!(
@@ -430,20 +436,21 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
     }
 
     // A Kafka 4.3 node would leave a record in the archiving state forever.
-    it.reject(0);
-    assert_eq!(it.lag(), 0);
+    fixture.reject(0);
+    assert_eq!(fixture.lag(), 0);
 }
 
 #[tokio::test]
 async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
-    let mut it = Fixture::new(3);
-    it.connection
+    let mut fixture = Fixture::new(3);
+    fixture
+        .connection
         .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
     let words = "--topic t --group-id g --max-messages 4 --acknowledgement-mode sync --ack-pattern \
                  accept,renew,reject";
     let line = format!(
         "kafka-verifiable-share-consumer --bootstrap-server {} {words}",
-        it.broker.address
+        fixture.broker.address
     );
     let events =
         String::from_utf8(test_support::call::call(&line).output().await.stdout).expect("text");
@@ -452,7 +459,7 @@ async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
         "{events}"
     );
 
-    let mut letters = it.letters();
+    let mut letters = fixture.letters();
     letters.sort();
     assert_eq!(
         letters,
@@ -462,32 +469,34 @@ async fn the_verifiable_consumer_acknowledges_by_a_pattern() {
 
 #[test]
 fn pending_dead_letters_do_not_advance_a_recreated_group() {
-    let mut it = Fixture::new(3);
+    let mut fixture = Fixture::new(3);
     let reset = "--group g --reset-offsets --topic t --to-earliest --execute";
-    it.run("kafka-share-groups", reset);
-    it.reject(2);
-    it.await_log("topic dlq.g does not exist");
-    it.run("kafka-share-groups", "--group g --delete");
-    it.run("kafka-share-groups", reset);
-    it.connection
+    fixture.run("kafka-share-groups", reset);
+    fixture.reject(2);
+    fixture.await_log("topic dlq.g does not exist");
+    fixture.run("kafka-share-groups", "--group g --delete");
+    fixture.run("kafka-share-groups", reset);
+    fixture
+        .connection
         .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
-    it.await_log("are dropped, because its offsets were reset or deleted");
-    assert_eq!(Member::join(&it.broker, "b").fetch(3), [(0, 2, 1)]);
+    fixture.await_log("are dropped, because its offsets were reset or deleted");
+    assert_eq!(Member::join(&fixture.broker, "b").fetch(3), [(0, 2, 1)]);
 }
 
 #[test]
 fn a_transaction_marker_is_not_dead_lettered() {
-    let mut it = Fixture::new(1);
-    it.connection
+    let mut fixture = Fixture::new(1);
+    fixture
+        .connection
         .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
-    let mut producer = Producer::new(&mut it.connection, "a-transaction", true);
+    let mut producer = Producer::new(&mut fixture.connection, "a-transaction", true);
     assert_eq!(producer.send("t", 0, "committed"), ErrorCode::None);
     producer.finish(true);
     wait_until("the marker is written", || {
-        it.connection.fetch("t", 0, 0).high_watermark == 3
+        fixture.connection.fetch("t", 0, 0).high_watermark == 3
     });
 
-    let mut member = Member::join(&it.broker, "a");
+    let mut member = Member::join(&fixture.broker, "a");
     let rejected = StateBatch {
         first_offset: 0,
         last_offset: 2,
@@ -498,22 +507,24 @@ fn a_transaction_marker_is_not_dead_lettered() {
     member.write_state_as_kafka(0, vec![rejected]);
     assert_eq!(member.poll(), []);
     assert_eq!(
-        it.letters(),
+        fixture.letters(),
         [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]
     );
 }
 
 #[test]
 fn a_record_deleted_while_acquired_is_dead_lettered() {
-    let mut it = Fixture::new(2);
-    it.connection
+    let mut fixture = Fixture::new(2);
+    fixture
+        .connection
         .create_topic_with("dlq.g", 1, &[DLQ_TOPIC_CONFIG]);
-    let mut a = Member::join(&it.broker, "a");
+    let mut a = Member::join(&fixture.broker, "a");
     assert_eq!(a.fetch(1), [(0, 0, 1)]);
 
-    it.run("kafka-delete-records", "--topic t --all --yes");
+    fixture.run("kafka-delete-records", "--topic t --all --yes");
     assert_eq!(
-        it.connection
+        fixture
+            .connection
             .produce("t", 0, batch(&["kept"]), -1)
             .error_code,
         0
@@ -525,35 +536,35 @@ fn a_record_deleted_while_acquired_is_dead_lettered() {
     }
 
     assert_eq!(
-        it.letters(),
+        fixture.letters(),
         [rejected_dlq_record(0, None), rejected_dlq_record(2, None)]
     );
 }
 
 #[test]
 fn a_stale_session_does_not_advance_a_recreated_group() {
-    let it = Fixture::new(3);
+    let fixture = Fixture::new(3);
     let reset = "--group g --reset-offsets --topic t --to-earliest --execute";
-    it.run("kafka-share-groups", reset);
-    let mut a = Member::join(&it.broker, "a");
+    fixture.run("kafka-share-groups", reset);
+    let mut a = Member::join(&fixture.broker, "a");
     assert_eq!(a.fetch(2), [(0, 1, 1)]);
     assert_eq!(a.acknowledge(0, 1, ACCEPT), ErrorCode::None);
     assert_eq!(a.send_heartbeat(-1, None).error_code, 0);
-    it.run("kafka-share-groups", "--group g --delete");
-    it.run("kafka-share-groups", reset);
+    fixture.run("kafka-share-groups", "--group g --delete");
+    fixture.run("kafka-share-groups", reset);
     assert_eq!(a.fetch(1), [(2, 2, 1)]);
     assert_eq!(a.acknowledge(2, 2, ACCEPT), ErrorCode::NotLeaderOrFollower);
-    assert_eq!(Member::join(&it.broker, "b").fetch(3), [(0, 2, 1)]);
+    assert_eq!(Member::join(&fixture.broker, "b").fetch(3), [(0, 2, 1)]);
 }
 
 #[test]
 fn a_session_that_outlives_its_member_keeps_no_records_from_a_group_that_was_reset() {
-    let it = Fixture::new(3);
+    let fixture = Fixture::new(3);
     let reset = "--group g --reset-offsets --topic t --to-earliest --execute";
     let mut left = Vec::new();
     for (name, deletes) in [("a", true), ("b", false), ("c", false)] {
-        it.run("kafka-share-groups", reset);
-        let mut member = Member::join(&it.broker, name);
+        fixture.run("kafka-share-groups", reset);
+        let mut member = Member::join(&fixture.broker, name);
         assert_eq!(member.fetch(2), [(0, 1, 1)]);
         assert_eq!(member.acknowledge(0, 1, ACCEPT), ErrorCode::None);
         assert_eq!(member.fetch(1), [(2, 2, 1)]);
@@ -561,22 +572,22 @@ fn a_session_that_outlives_its_member_keeps_no_records_from_a_group_that_was_res
         assert_eq!(member.send_heartbeat(-1, None).error_code, 0);
         left.push(member);
         if deletes {
-            it.run("kafka-share-groups", "--group g --delete");
+            fixture.run("kafka-share-groups", "--group g --delete");
         }
     }
 }
 
 #[test]
 fn a_reset_is_noticed_at_the_stored_start_offset_and_by_a_session_that_gains_the_partition() {
-    let it = Fixture::new(3);
+    let fixture = Fixture::new(3);
     let mut left = Vec::new();
     for (name, gains_it_later) in [("a", false), ("b", false), ("c", true)] {
-        it.run(
+        fixture.run(
             "kafka-share-groups",
             "--group g --reset-offsets --topic t --to-earliest --execute",
         );
 
-        let mut member = Member::join(&it.broker, name);
+        let mut member = Member::join(&fixture.broker, name);
         let mut request = member.fetch_request(3);
         if gains_it_later {
             let topics = std::mem::take(&mut request.topics);
@@ -597,6 +608,6 @@ fn a_reset_is_noticed_at_the_stored_start_offset_and_by_a_session_that_gains_the
         assert_eq!(member.acknowledge(0, 2, ACCEPT), ErrorCode::None);
         assert_eq!(member.send_heartbeat(-1, None).error_code, 0);
         left.push(member);
-        it.run("kafka-share-groups", "--group g --delete");
+        fixture.run("kafka-share-groups", "--group g --delete");
     }
 }

@@ -60,7 +60,7 @@ fn a_group_begins_by_time_in_the_bucket_skips_aborted_records_and_copies_dead_le
     });
     wait_until("the group has no lag", || {
         assert_eq!(member.poll(), []);
-        describe(&mut connection).is_some_and(|it| it.lag == 0)
+        describe(&mut connection).is_some_and(|state| state.lag == 0)
     });
 
     let letters: Vec<i64> = values(&connection.fetch("dlq.g", 0, 0))

@@ -148,7 +148,9 @@ fn each_part_stays_within_its_budget() {
     for line in prose(&index) {
         if let Some(heading) = line.strip_prefix("## ") {
             part = heading.to_owned();
-        } else if let Some((_, rest)) = line.strip_prefix("- [").and_then(|it| it.split_once("]("))
+        } else if let Some((_, rest)) = line
+            .strip_prefix("- [")
+            .and_then(|link| link.split_once("]("))
         {
             let (path, _) = rest.split_once(')').expect("a link");
             let page = std::fs::read_to_string(index.with_file_name(path)).expect("a page");
@@ -183,9 +185,11 @@ fn only_the_changelog_names_earlier_releases() {
             .iter()
             .filter(|line| !line.starts_with("Machine: "))
         {
-            let names_release = release
-                .captures_iter(line)
-                .any(|it| it.get(1).is_none_or(|version| version.as_str() != current));
+            let names_release = release.captures_iter(line).any(|captures| {
+                captures
+                    .get(1)
+                    .is_none_or(|version| version.as_str() != current)
+            });
             found.extend(names_release.then(|| format!("{}: {line}", page.display())));
         }
     }

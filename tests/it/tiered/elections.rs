@@ -415,7 +415,7 @@ fn a_leader_that_waits_for_a_lost_replica_can_be_tiered_again_and_replace_it() {
     wait_until("the lost replica is replaced", || {
         tiered
             .partition("t")
-            .is_some_and(|it| it.replica_nodes == [2, 3])
+            .is_some_and(|partition| partition.replica_nodes == [2, 3])
     });
     tiered.assert_has("t", 0..35);
     tiered.alter("t", DISABLE_TIERING);
@@ -529,7 +529,7 @@ fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_ba
         report["partitions"]
             .as_array()?
             .iter()
-            .find(|it| it["topic"] == "t")
+            .find(|row| row["topic"] == "t")
             .cloned()
     });
     assert_eq!(
@@ -552,7 +552,11 @@ fn a_follower_with_a_kafka_log_backfills_after_the_disable_flag_is_removed() {
     // Kafka's logs have neither the tiering marker nor the sync marker.
     for entry in std::fs::read_dir(tiered.data(2).join("t-0")).expect("listed") {
         let path = entry.expect("an entry").path();
-        if path.ends_with("tiered") || path.extension().is_some_and(|it| it == "deleted") {
+        if path.ends_with("tiered")
+            || path
+                .extension()
+                .is_some_and(|extension| extension == "deleted")
+        {
             std::fs::remove_file(path).expect("removed");
         }
     }

@@ -281,10 +281,10 @@ impl TieredCluster {
             .topics;
         topics
             .into_iter()
-            .find(|it| it.name.as_deref() == Some(topic))?
+            .find(|listed| listed.name.as_deref() == Some(topic))?
             .partitions
             .into_iter()
-            .find(|it| it.partition_index == 0)
+            .find(|partition| partition.partition_index == 0)
     }
 
     /// Waits until a running broker leads partition 0, and connects to it.

@@ -41,7 +41,7 @@ fn readers_wait_at_a_lost_segment_until_the_store_answers() {
     tiered.take(1).terminate();
     for file in files(&tiered.data(1).join("t-0"))
         .iter()
-        .filter(|it| it.to_string_lossy().contains("/00000000000000000010."))
+        .filter(|path| path.to_string_lossy().contains("/00000000000000000010."))
     {
         std::fs::remove_file(file).expect("removed");
     }

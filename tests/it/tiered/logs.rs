@@ -197,7 +197,7 @@ fn kafka_20732_nothing_is_deleted_while_the_uploads_are_unknown_or_unconfirmed()
     let at = |timestamp| {
         log.offset_for_timestamp(timestamp)
             .expect("read")
-            .map(|it| (it.offset, it.leader_epoch))
+            .map(|found| (found.offset, found.leader_epoch))
     };
     assert_eq!(
         [-2, -4, -5, -6].map(at),
@@ -209,7 +209,7 @@ fn kafka_20732_nothing_is_deleted_while_the_uploads_are_unknown_or_unconfirmed()
 fn kafka_15351_and_16146_no_restart_raises_the_log_start() {
     for (is_clean, checkpoint) in [true, false]
         .into_iter()
-        .flat_map(|is_clean| [None, Some(""), Some("rubbish")].map(|it| (is_clean, it)))
+        .flat_map(|is_clean| [None, Some(""), Some("rubbish")].map(|content| (is_clean, content)))
     {
         let (disks, dirs, log) = Disks::with_records(6);
         if is_clean {
@@ -609,7 +609,7 @@ fn downloaded_leader_epochs_must_be_in_order() {
     proptest!(|(text in "0\n[0-3]\n(-?[0-9] -?[0-9]\n){0,3}")| {
         let end = RemoteEndState { leader_epoch_checkpoint: text.into(), ..sound.clone() };
         match end.epochs() {
-            Ok(epochs) => assert!(epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1) && epochs.iter().all(|it| (0..6).contains(&it.1))),
+            Ok(epochs) => assert!(epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1) && epochs.iter().all(|epoch| (0..6).contains(&epoch.1))),
             Err(_) => assert!(log.continue_after(0, &end).is_err()),
         }
     });

@@ -93,7 +93,7 @@ fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
     std::fs::rename(tiered.data(1), &original).expect("renamed");
     copy_dir(&original, &tiered.data(1));
 
-    let created = |dir: &Path| dir.metadata().and_then(|it| it.created()).ok();
+    let created = |dir: &Path| dir.metadata().and_then(|metadata| metadata.created()).ok();
     if created(&original) == created(&tiered.data(1)) {
         // This file system has no creation times, so only a different path reveals the copy.
         let elsewhere = tiered.dir.path().join("elsewhere");
@@ -191,10 +191,10 @@ fn an_idle_cluster_moves_one_broker_at_a_time_without_the_operator() {
             places(&tiered) > before
         });
         wait_until("both are in sync", || {
-            ["t", "__remote_log_owner"].iter().all(|it| {
+            ["t", "__remote_log_owner"].iter().all(|topic| {
                 tiered
-                    .partition(it)
-                    .is_some_and(|it| it.isr_nodes.len() == 2)
+                    .partition(topic)
+                    .is_some_and(|partition| partition.isr_nodes.len() == 2)
             })
         });
     }
@@ -363,7 +363,9 @@ fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
         tiered.create("state", "1", &COMPACTED);
         let write = |tiered: &TieredCluster, numbers, end| {
             Clients::new(tiered.bootstrap()).write("state", numbers, true);
-            await_backup(tiered, "", |it| reported_range(it, "state").end == end);
+            await_backup(tiered, "", |report| {
+                reported_range(report, "state").end == end
+            });
         };
         write(&tiered, 0..5, 6);
         start_old_copy(&mut tiered, |tiered| {
@@ -481,7 +483,7 @@ fn wiped_brokers_do_not_overwrite_the_group_backup() {
     wait_until("the groups' backup", || {
         files(&tiered.store().join("ottla/backup/logs"))
             .iter()
-            .any(|it| it.to_string_lossy().contains("-index-"))
+            .any(|path| path.to_string_lossy().contains("-index-"))
     });
     lose_all_logs(&mut tiered, |_| {});
     take_over(&tiered);

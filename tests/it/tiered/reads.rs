@@ -171,11 +171,10 @@ fn an_abort_stays_known_when_the_disk_has_lost_its_snapshots_and_indexes() {
 fn with_aiven_manifests_the_marker_decides_a_transactions_outcome() {
     for ends_in_commit in [false, true] {
         assert_outcome_survives(ends_in_commit, |tiered| {
-            for path in tiered
-                .objects("t")
-                .iter()
-                .filter(|path| path.extension().is_some_and(|it| it == "rsm-manifest"))
-            {
+            for path in tiered.objects("t").iter().filter(|path| {
+                path.extension()
+                    .is_some_and(|extension| extension == "rsm-manifest")
+            }) {
                 let text = std::fs::read_to_string(path).expect("read");
                 std::fs::write(
                     path,
@@ -198,7 +197,7 @@ fn await_complete_transactions(tiered: &TieredCluster, count: usize) {
             .transaction_states;
         listed
             .iter()
-            .filter(|it| it.transaction_state.starts_with("Complete"))
+            .filter(|state| state.transaction_state.starts_with("Complete"))
             .count()
             == count
     });
@@ -222,10 +221,9 @@ fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tier
     change_store(&tiered);
 
     for lost in super::fixture::files(&tiered.data(1).join("t-0")) {
-        if lost
-            .extension()
-            .is_some_and(|it| it == "snapshot" || it == "txnindex" || it == "index")
-        {
+        if lost.extension().is_some_and(|extension| {
+            extension == "snapshot" || extension == "txnindex" || extension == "index"
+        }) {
             std::fs::remove_file(lost).expect("removed");
         }
     }
@@ -238,7 +236,7 @@ fn assert_outcome_survives(ends_in_commit: bool, change_store: impl FnOnce(&Tier
         };
         let data = eventually("records", || {
             Some(only_partition(tiered.leader("t").call(&request, 12)))
-                .filter(|it| !bytes_of(it).is_empty())
+                .filter(|data| !bytes_of(data).is_empty())
         });
         batches(&data)
             .into_iter()
@@ -278,7 +276,7 @@ fn an_empty_leader_restores_the_outcomes_of_open_transactions() {
     };
     let data = eventually("records", || {
         Some(only_partition(tiered.leader("t").call(&request, 12)))
-            .filter(|it| !bytes_of(it).is_empty())
+            .filter(|data| !bytes_of(data).is_empty())
     });
     assert_eq!((data.last_stable_offset, data.high_watermark), (12, 12));
     assert_eq!(
@@ -455,7 +453,7 @@ fn wait_for_fetch_result(
 ) -> Result<Vec<(i64, String)>, ErrorCode> {
     let data = eventually("an outcome", || {
         Some(connection.fetch("t", 0, offset))
-            .filter(|it| it.error_code != 0 || !values(it).is_empty())
+            .filter(|data| data.error_code != 0 || !values(data).is_empty())
     });
     ErrorCode::from_code(data.error_code)
         .into_result()
@@ -662,7 +660,7 @@ fn kafka_14915_one_request_reads_many_remote_partitions() {
         response.responses[0]
             .partitions
             .iter()
-            .map(|it| values(it).len())
+            .map(|data| values(data).len())
             .collect::<Vec<_>>(),
         [10, 5, 10, 1].repeat(3)
     );
@@ -704,9 +702,9 @@ fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_n
                 .iter()
                 .flat_map(|topic| &topic.partitions)
         };
-        assert!(partitions().map(|it| bytes_of(it).len()).sum::<usize>() <= 5000);
+        assert!(partitions().map(|data| bytes_of(data).len()).sum::<usize>() <= 5000);
 
-        for data in partitions().filter(|it| it.partition_index > 1) {
+        for data in partitions().filter(|data| data.partition_index > 1) {
             let next = &mut offsets[data.partition_index as usize];
             for record in values(data) {
                 assert_eq!(record, (*next, value(*next)));
@@ -776,7 +774,7 @@ fn records_on_the_disk_do_not_wait_for_a_store_that_hangs() {
         let found: Vec<_> = response.responses[0]
             .partitions
             .iter()
-            .map(|it| (it.error_code, it.high_watermark, values(it).len()))
+            .map(|data| (data.error_code, data.high_watermark, values(data).len()))
             .collect();
         assert_eq!(found, [(0, 35, 0), (0, 36, 1)]);
     }

@@ -16,7 +16,7 @@ pub(crate) fn await_isr(tiered: &TieredCluster, topic: &str, isr: &[i32]) {
     wait_until(format!("the ISR of {topic} is {isr:?}"), || {
         tiered
             .partition(topic)
-            .is_some_and(|it| is_it(it.isr_nodes))
+            .is_some_and(|partition| is_it(partition.isr_nodes))
     });
 }
 
@@ -24,7 +24,7 @@ fn await_offline(tiered: &TieredCluster, topic: &str, offline: &[i32]) {
     wait_until(format!("{offline:?} of {topic} are offline"), || {
         tiered
             .partition(topic)
-            .is_some_and(|it| it.offline_replicas == offline)
+            .is_some_and(|partition| partition.offline_replicas == offline)
     });
 }
 

@@ -148,7 +148,7 @@ fn an_idle_partition_causes_no_request_not_even_at_a_start() {
 
     produce(&mut broker, 0..35);
     wait_until("all is done", || {
-        [EARLIEST_LOCAL, LATEST_TIERED].map(|it| list_offset(&mut broker, "t", it))
+        [EARLIEST_LOCAL, LATEST_TIERED].map(|timestamp| list_offset(&mut broker, "t", timestamp))
             == [Some(20), Some(29)]
     });
     drop(node);
@@ -161,7 +161,7 @@ fn an_idle_partition_causes_no_request_not_even_at_a_start() {
             Operation::List,
             Operation::Delete,
         ]
-        .map(|it| store.requests(it))
+        .map(|operation| store.requests(operation))
     };
 
     let before = requests();

@@ -69,7 +69,7 @@ fn failed_uploads_are_reported_with_their_cause_until_they_recover() {
     assert!(
         healthy["summary"]
             .as_str()
-            .is_some_and(|it| it.starts_with("5 records of 1 partition not uploaded yet")),
+            .is_some_and(|summary| summary.starts_with("5 records of 1 partition not uploaded yet")),
         "{healthy}"
     );
 
@@ -163,7 +163,7 @@ fn a_backup_that_fails_shows_with_its_age() {
     wait_until("the backup has an age", || {
         row(&node)["summary"]
             .as_str()
-            .is_some_and(|it| it.contains("the backup is"))
+            .is_some_and(|summary| summary.contains("the backup is"))
     });
     node.inject_fault(Operation::Put, "backup", Fault::Fail(ErrorKind::Denied));
     node.connect().create_topic("new", 1);
@@ -212,7 +212,7 @@ fn topics_that_a_restore_would_lose_are_named_without_changing_the_exit_code() {
         .as_array()
         .expect("a list")
         .iter()
-        .map(|it| json!([it["severity"], it["items"]]))
+        .map(|finding| json!([finding["severity"], finding["items"]]))
         .collect();
     assert_eq!(
         named,
@@ -307,7 +307,11 @@ fn a_peek_returns_records_of_a_remote_and_a_local_partition_together() {
     assert_eq!(
         peeked
             .into_iter()
-            .map(|mut it| it.next_record().expect("sound").expect("a record").offset)
+            .map(|mut records| records
+                .next_record()
+                .expect("sound")
+                .expect("a record")
+                .offset)
             .collect::<Vec<_>>(),
         [5, 32]
     );

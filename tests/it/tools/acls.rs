@@ -48,10 +48,10 @@ async fn broker() -> FakeBroker {
         .on::<MetadataRequest>(move |request, _| {
             metadata_for(&request, metadata(&[(1, port)], &[], 0))
         })
-        .on::<DescribeAclsRequest>(move |it, _| {
+        .on::<DescribeAclsRequest>(move |request, _| {
             let kept = described.lock().expect("unharmed");
-            let resource = (it.resource_type_filter, &it.resource_name_filter);
-            let entry = (&it.principal_filter, it.operation);
+            let resource = (request.resource_type_filter, &request.resource_name_filter);
+            let entry = (&request.principal_filter, request.operation);
             let resources = kept
                 .iter()
                 .filter(|binding| filter_matches(resource, entry, binding))
@@ -81,14 +81,14 @@ async fn broker() -> FakeBroker {
             created
                 .lock()
                 .expect("unharmed")
-                .extend(request.creations.into_iter().map(|it| Binding {
-                    resource_type: it.resource_type,
-                    resource_name: it.resource_name,
-                    pattern_type: it.resource_pattern_type,
-                    principal: it.principal,
-                    host: it.host,
-                    operation: it.operation,
-                    permission_type: it.permission_type,
+                .extend(request.creations.into_iter().map(|creation| Binding {
+                    resource_type: creation.resource_type,
+                    resource_name: creation.resource_name,
+                    pattern_type: creation.resource_pattern_type,
+                    principal: creation.principal,
+                    host: creation.host,
+                    operation: creation.operation,
+                    permission_type: creation.permission_type,
                     ..Default::default()
                 }));
 
@@ -99,9 +99,9 @@ async fn broker() -> FakeBroker {
         })
         .on::<DeleteAclsRequest>(move |request, _| {
             let mut kept = deleted.lock().expect("unharmed");
-            let filter_results = request.filters.iter().map(|it| {
-                let resource = (it.resource_type_filter, &it.resource_name_filter);
-                let entry = (&it.principal_filter, it.operation);
+            let filter_results = request.filters.iter().map(|filter| {
+                let resource = (filter.resource_type_filter, &filter.resource_name_filter);
+                let entry = (&filter.principal_filter, filter.operation);
                 let matching_acls = kept
                     .extract_if(.., |binding| filter_matches(resource, entry, binding))
                     .collect();

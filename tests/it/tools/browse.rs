@@ -129,7 +129,7 @@ async fn navigates_from_the_topic_list_to_a_record() {
         (0..24).any(|row| {
             screen
                 .cell(row, 5)
-                .is_some_and(|it| it.fgcolor() != vt100::Color::Default)
+                .is_some_and(|cell| cell.fgcolor() != vt100::Color::Default)
         })
     };
     screen.until("colours", has_color).await;
@@ -820,7 +820,7 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
         (0..80).find(|at| {
             screen
                 .cell(row, *at)
-                .is_some_and(|it| it.contents() == first)
+                .is_some_and(|cell| cell.contents() == first)
         })
     };
 

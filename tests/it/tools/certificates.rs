@@ -187,7 +187,7 @@ async fn three_hosts_give_three_replicas_without_the_lines_for_a_single_node() {
     let text = fs::read_to_string(&file).expect("readable");
     let paragraphs = text.split_inclusive("\n\n");
     let kept: String = paragraphs
-        .filter(|it| !it.contains("remove these lines"))
+        .filter(|paragraph| !paragraph.contains("remove these lines"))
         .collect();
     fs::write(&file, kept).expect("written");
     assert_eq!(replicas().as_deref(), Some("3"));

@@ -404,8 +404,9 @@ async fn logs_are_checked_against_the_metadata() {
 
     let names: Vec<String> = fs::read_dir(&data)
         .expect("readable")
-        .map(|it| {
-            it.expect("readable")
+        .map(|entry| {
+            entry
+                .expect("readable")
                 .file_name()
                 .to_string_lossy()
                 .into_owned()
@@ -416,7 +417,7 @@ async fn logs_are_checked_against_the_metadata() {
         assert!(
             names
                 .iter()
-                .any(|it| it.starts_with(&format!("{name}.")) && it.ends_with("-stray")),
+                .any(|listed| listed.starts_with(&format!("{name}.")) && listed.ends_with("-stray")),
             "{name}: {names:?}"
         );
         assert!(!names.contains(&name.to_owned()), "{names:?}");

@@ -172,7 +172,7 @@ async fn every_argument_has_its_completion() {
             "ottla consume"
         ]
         .iter()
-        .all(|it| commands.contains(it)),
+        .all(|command| commands.contains(command)),
         "{commands:?}"
     );
 

@@ -59,7 +59,7 @@ async fn the_tool_creates_the_internal_topics_when_automatic_creation_is_disable
             "segment.ms=12345"
         ]
         .iter()
-        .all(|it| described.contains(it)),
+        .all(|part| described.contains(part)),
         "{described}"
     );
     let again: serde_json::Value =

@@ -136,7 +136,7 @@ async fn several_consumers_are_measured_together() {
         .as_array()
         .expect("a list")
         .iter()
-        .filter_map(|it| it["clientId"].as_str())
+        .filter_map(|consumer| consumer["clientId"].as_str())
         .collect();
     assert_eq!(
         ids,

@@ -469,8 +469,8 @@ async fn no_tools_dry_run_sends_a_change() {
         assert!(!requests.is_empty(), "{line} asks the cluster");
         let sent: Vec<&str> = requests
             .iter()
-            .filter(|it| is_mutation(it))
-            .map(|it| Api::from_code(it.api_key).map_or("", Api::name))
+            .filter(|request| is_mutation(request))
+            .map(|request| Api::from_code(request.api_key).map_or("", Api::name))
             .collect();
         assert!(sent.is_empty(), "{line} sends {sent:?}");
     }

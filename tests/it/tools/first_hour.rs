@@ -173,7 +173,7 @@ async fn run_examples(page: &str, has_default_ports: bool) -> (User, Child) {
     let addresses: Vec<&str> = Regex::new(r"localhost:\d+")
         .expect("a pattern")
         .find_iter(&ready)
-        .map(|it| it.as_str())
+        .map(|address| address.as_str())
         .collect();
 
     let here = |text: &str| {

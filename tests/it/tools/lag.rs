@@ -607,7 +607,7 @@ async fn a_named_group_is_found_without_a_listing() {
         )))
         .await;
         let requests = proxy.take_requests();
-        let lists = |it: &&RecordedRequest| it.api_key == ApiKey::ListGroups.code();
+        let lists = |request: &&RecordedRequest| request.api_key == ApiKey::ListGroups.code();
         assert_eq!(requests.iter().filter(lists).count(), 0, "{line}");
     }
 }
@@ -621,7 +621,10 @@ async fn groups_are_selected_by_pattern_but_a_name_is_literal() {
     let names = async |words: &str| {
         let text = run_ok(call_at(&broker, &format!("ottla {words}|--output|json"))).await;
         let rows: Vec<Value> = serde_json::from_str(&text).expect("JSON");
-        let names: Vec<_> = rows.iter().filter_map(|it| it["group"].as_str()).collect();
+        let names: Vec<_> = rows
+            .iter()
+            .filter_map(|row| row["group"].as_str())
+            .collect();
         names.join(" ")
     };
 
@@ -704,9 +707,12 @@ async fn no_request_is_sent_that_the_broker_would_deny() {
         run_ok(call(&format!("ottla lag g --max 1 -b {}", proxy.address))).await;
 
         let requests = proxy.take_requests();
-        let names_offsets_topic =
-            |it: &RecordedRequest| String::from_utf8_lossy(&it.body).contains("__consumer_offsets");
-        let fetches = requests.iter().any(|it| it.api_key == ApiKey::Fetch.code());
+        let names_offsets_topic = |request: &RecordedRequest| {
+            String::from_utf8_lossy(&request.body).contains("__consumer_offsets")
+        };
+        let fetches = requests
+            .iter()
+            .any(|request| request.api_key == ApiKey::Fetch.code());
         (fetches, requests.iter().any(names_offsets_topic))
     };
     assert_eq!(requests().await, (true, true));

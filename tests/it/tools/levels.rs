@@ -23,8 +23,9 @@ async fn levels(broker: &Broker) -> [i64; 2] {
         &run_ok(call_on(broker, "kafka-features describe --output json")).await,
     )
     .expect("JSON");
-    let level =
-        |name: &str| all.iter().find(|it| it["feature"] == name)?["finalizedVersionLevel"].as_i64();
+    let level = |name: &str| {
+        all.iter().find(|row| row["feature"] == name)?["finalizedVersionLevel"].as_i64()
+    };
     ["metadata.version", "share.version"].map(|name| level(name).expect("a level"))
 }
 

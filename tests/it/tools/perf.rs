@@ -292,7 +292,7 @@ async fn arguments_that_kafka_refuses_are_refused() {
         let start = "! kafka-producer-perf-test: ";
         printed
             .strip_suffix(end)
-            .and_then(|it| it.strip_prefix(start))
+            .and_then(|rest| rest.strip_prefix(start))
             .unwrap_or_else(|| panic!("{transcript}"))
             .to_owned()
     };

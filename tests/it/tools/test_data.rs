@@ -66,7 +66,7 @@ async fn records_follow_a_quickstart_a_sample_or_a_subject() {
         imitations.len() == 3
             && imitations
                 .iter()
-                .all(|(key, it)| key.starts_with("A-") && it["id"] == **key),
+                .all(|(key, value)| key.starts_with("A-") && value["id"] == **key),
         "{imitations:?}"
     );
 

@@ -181,7 +181,7 @@ fn the_changes_of_one_request_are_judged_together() {
         let codes: Vec<_> = altered
             .responses
             .iter()
-            .map(|it| ErrorCode::from_code(it.error_code))
+            .map(|response| ErrorCode::from_code(response.error_code))
             .collect();
         assert_eq!(codes, [ErrorCode::None, ErrorCode::PolicyViolation]);
     }

@@ -99,11 +99,13 @@ pub(crate) async fn run(
         report_table(session, &verdicts).print(session)?;
     }
 
-    Ok(if verdicts.iter().any(|it| it.runs == RunMode::Not) {
-        Exit::FAILURE
-    } else {
-        Exit::SUCCESS
-    })
+    Ok(
+        if verdicts.iter().any(|verdict| verdict.runs == RunMode::Not) {
+            Exit::FAILURE
+        } else {
+            Exit::SUCCESS
+        },
+    )
 }
 
 async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<Properties>)> {
@@ -129,7 +131,7 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
     let mut configs = Vec::new();
     for name in &names {
         let info = match expanded.get(name) {
-            Some(it) => it["info"].clone(),
+            Some(connector) => connector["info"].clone(),
             None => client.connector(name).await?,
         };
         let fields = info["config"].as_object().into_iter().flatten();
@@ -244,23 +246,23 @@ fn report_table(session: &Session, verdicts: &[CompatReport<'_>]) -> DetailTable
     ];
     let mut table = DetailTable::new(session, &columns, "NOTES");
 
-    for it in verdicts {
-        let page = it
+    for verdict in verdicts {
+        let page = verdict
             .page
             .as_ref()
             .map(|page| format!("See {page} and docs/reference/differences.md."));
-        let notes: Vec<&str> = it
+        let notes: Vec<&str> = verdict
             .reasons
             .iter()
-            .chain(&it.differences)
+            .chain(&verdict.differences)
             .chain(&page)
             .map(String::as_str)
             .collect();
 
         let cells = vec![
-            it.name.into(),
-            it.class.into(),
-            TableCell::with_tone(it.runs.name(), it.runs.tone()),
+            verdict.name.into(),
+            verdict.class.into(),
+            TableCell::with_tone(verdict.runs.name(), verdict.runs.tone()),
         ];
         table.row(cells, (!notes.is_empty()).then(|| notes.join(" ")));
     }

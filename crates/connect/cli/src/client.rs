@@ -101,14 +101,21 @@ impl Client {
             "--password-file",
         )?;
 
-        if !tls.is_empty() && !split_urls(&url).iter().all(|it| it.starts_with("https://")) {
+        if !tls.is_empty()
+            && !split_urls(&url)
+                .iter()
+                .all(|url| url.starts_with("https://"))
+        {
             return Err(
                 Usage::new("--ca and --tls-config need a URL that begins with https://").into(),
             );
         }
 
         let mut address = profile::service_flag(session, of_profile.as_ref(), "url", &url);
-        if of_profile.as_ref().is_some_and(|it| it.profile.is_none()) {
+        if of_profile
+            .as_ref()
+            .is_some_and(|service| service.profile.is_none())
+        {
             address += &ottla_cli::suggestion::repeat(options, &["command-config"]);
         }
 

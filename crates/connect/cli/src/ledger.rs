@@ -38,23 +38,23 @@ pub(crate) fn table<'a>(
     ];
     let mut table = DetailTable::new(session, &[names, cases].concat(), "PROBLEM");
 
-    for (connector, it) in entries {
-        let column = or_dash(&it["column"].as_str());
-        let count = or_dash(&it["count"].as_u64());
+    for (connector, entry) in entries {
+        let column = or_dash(&entry["column"].as_str());
+        let count = or_dash(&entry["count"].as_u64());
         let mut cells = vec![
             connector.into(),
-            json_str(&it["table"]).into(),
+            json_str(&entry["table"]).into(),
             column.into(),
             count.into(),
         ];
-        cells.extend(["first", "last"].map(|end| format_occurrence(&it[end]).into()));
+        cells.extend(["first", "last"].map(|end| format_occurrence(&entry[end]).into()));
 
         table.row(
             cells,
             Some(format!(
                 "{}; {}",
-                json_str(&it["problem"]),
-                json_str(&it["cure"])
+                json_str(&entry["problem"]),
+                json_str(&entry["cure"])
             )),
         );
     }

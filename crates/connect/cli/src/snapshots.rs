@@ -40,14 +40,14 @@ pub(crate) fn table<'a>(
         "ERROR",
     );
 
-    for (connector, it) in snapshots {
+    for (connector, snapshot) in snapshots {
         let cells = vec![
             connector.into(),
-            json_str(&it["table"]).into(),
-            json_str(&it["state"]).into(),
-            or_dash(&it["rows"].as_u64()).into(),
+            json_str(&snapshot["table"]).into(),
+            json_str(&snapshot["state"]).into(),
+            or_dash(&snapshot["rows"].as_u64()).into(),
         ];
-        table.row(cells, it["error"].as_str().map(str::to_owned));
+        table.row(cells, snapshot["error"].as_str().map(str::to_owned));
     }
 
     table
@@ -134,7 +134,7 @@ pub(crate) async fn run(
         let status = client.get(&connector_path(name, "/status")).await?;
         let all = snapshots_of(&status);
         for request in &mut requests {
-            if let Some(latest) = all.iter().find(|it| it["id"] == request["id"]) {
+            if let Some(latest) = all.iter().find(|snapshot| snapshot["id"] == request["id"]) {
                 request.clone_from(latest);
             }
         }
@@ -142,8 +142,8 @@ pub(crate) async fn run(
         let is_running = json_array(&status["tasks"])
             .iter()
             .any(|task| task["state"] == "RUNNING");
-        let is_taken = requests.iter().all(|it| it["state"] != "WAITING")
-            || all.iter().any(|it| it["state"] == "RUNNING");
+        let is_taken = requests.iter().all(|request| request["state"] != "WAITING")
+            || all.iter().any(|snapshot| snapshot["state"] == "RUNNING");
         if is_taken || !is_running || began.elapsed() >= START_TIMEOUT {
             break is_running;
         }
@@ -195,7 +195,7 @@ fn report(
         return Err(Failure::new(failures.join("; ")).into());
     }
 
-    if !session.quiet() && requests.iter().any(|it| it["state"] != "DONE") {
+    if !session.quiet() && requests.iter().any(|request| request["state"] != "DONE") {
         session.warn(format_args!(
             "to follow it: 'ottla connect status {}'",
             escape::shell_word(name)

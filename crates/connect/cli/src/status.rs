@@ -178,7 +178,7 @@ pub(crate) async fn run(
     let connectors = fetch(client, names).await?;
     let sinks: Vec<&Value> = connectors
         .iter()
-        .map(|it| &it.info)
+        .map(|connector| &connector.info)
         .filter(|info| info["type"] == "sink" && info["config"].is_object())
         .collect();
     let mut lags = BTreeMap::new();
@@ -192,11 +192,11 @@ pub(crate) async fn run(
     }
 
     if session.format() == Format::Json {
-        let row = |it: &Connector| {
-            json!({"name": it.name(), "type": it.info["type"], "state": it.state(), "lag": lags.get(it.name()),
-                   "last_error": it.last_error(), "connector": it.status["connector"], "tasks": it.tasks(),
-                   "snapshots": snapshots::snapshots_of(&it.status), "progress": it.progress,
-                   "next_attempt": it.next_attempt()})
+        let row = |connector: &Connector| {
+            json!({"name": connector.name(), "type": connector.info["type"], "state": connector.state(), "lag": lags.get(connector.name()),
+                   "last_error": connector.last_error(), "connector": connector.status["connector"], "tasks": connector.tasks(),
+                   "snapshots": snapshots::snapshots_of(&connector.status), "progress": connector.progress,
+                   "next_attempt": connector.next_attempt()})
         };
         print_json(session, &connectors.iter().map(row).collect::<Value>())?;
     } else if connectors.is_empty() {
@@ -213,16 +213,18 @@ pub(crate) async fn run(
 
         if !names.is_empty()
             && session.width().is_some()
-            && connectors.iter().any(|it| it.progress.is_object())
+            && connectors
+                .iter()
+                .any(|connector| connector.progress.is_object())
         {
             writeln!(session.out)?;
             progress_table(&connectors).print(session)?;
         }
 
         show_ledgers(session, &connectors, !names.is_empty())?;
-        for it in &connectors {
-            if let Some(time) = it.next_attempt() {
-                let name = it.name();
+        for connector in &connectors {
+            if let Some(time) = connector.next_attempt() {
+                let name = connector.name();
                 session.warn(format_args!("'{name}' restarts by itself at {time}"));
             }
         }
@@ -238,9 +240,11 @@ fn show_ledgers(
     are_named: bool,
 ) -> std::io::Result<()> {
     let of_all = |part: fn(&Value) -> &[Value]| {
-        connectors
-            .iter()
-            .flat_map(move |it| part(&it.status).iter().map(|item| (it.name(), item)))
+        connectors.iter().flat_map(move |connector| {
+            part(&connector.status)
+                .iter()
+                .map(|item| (connector.name(), item))
+        })
     };
 
     if are_named && session.width().is_some() {
@@ -255,12 +259,12 @@ fn show_ledgers(
         return Ok(());
     }
 
-    for it in connectors
+    for connector in connectors
         .iter()
-        .filter(|it| !ledger::ledger_entries(&it.status).is_empty())
+        .filter(|connector| !ledger::ledger_entries(&connector.status).is_empty())
     {
-        let name = it.name();
-        let entries = ledger::ledger_entries(&it.status);
+        let name = connector.name();
+        let entries = ledger::ledger_entries(&connector.status);
         let place = |entry: &Value| {
             [&entry["table"], &entry["column"]]
                 .into_iter()
@@ -282,8 +286,8 @@ fn show_ledgers(
         ));
     }
 
-    for (name, snapshot) in
-        of_all(snapshots::snapshots_of).filter(|(_, it)| are_named || it["state"] == "RUNNING")
+    for (name, snapshot) in of_all(snapshots::snapshots_of)
+        .filter(|(_, snapshot)| are_named || snapshot["state"] == "RUNNING")
     {
         let table = json_str(&snapshot["table"]);
         let state = json_str(&snapshot["state"]);
@@ -311,20 +315,23 @@ fn overview_table(
     ];
 
     let mut table = DetailTable::new(session, &columns, "LAST ERROR");
-    for it in connectors {
-        let running = it
+    for connector in connectors {
+        let running = connector
             .tasks()
             .iter()
             .filter(|task| task["state"] == "RUNNING")
             .count();
         let tasks = format!(
             "{running}/{}",
-            it.tasks().len().max(json_array(&it.info["tasks"]).len())
+            connector
+                .tasks()
+                .len()
+                .max(json_array(&connector.info["tasks"]).len())
         );
 
-        let lag = lags.get(it.name()).map_or_else(
+        let lag = lags.get(connector.name()).map_or_else(
             || {
-                if it.info["type"] == "sink" {
+                if connector.info["type"] == "sink" {
                     "?"
                 } else {
                     MISSING
@@ -336,13 +343,13 @@ fn overview_table(
 
         table.row(
             vec![
-                it.name().into(),
-                json_str(&it.info["type"]).into(),
-                state_cell(it.state()),
+                connector.name().into(),
+                json_str(&connector.info["type"]).into(),
+                state_cell(connector.state()),
                 tasks.into(),
                 lag.into(),
             ],
-            it.last_error(),
+            connector.last_error(),
         );
     }
 
@@ -358,11 +365,11 @@ fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
     ];
     let mut table = DetailTable::new(session, &columns, "LAST ERROR");
 
-    for it in connectors {
-        for part in it.parts().filter(|part| !part.is_null()) {
+    for connector in connectors {
+        for part in connector.parts().filter(|part| !part.is_null()) {
             let task = or_dash(&part["id"].as_i64());
             let state = state_cell(json_str(&part["state"]));
-            let runtime = if it.status["connector"]["runtime"] == "java" {
+            let runtime = if connector.status["connector"]["runtime"] == "java" {
                 "/java"
             } else {
                 ""
@@ -370,7 +377,7 @@ fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
 
             table.row(
                 vec![
-                    it.name().into(),
+                    connector.name().into(),
                     task.into(),
                     state,
                     format!("{}{runtime}", json_str(&part["worker_id"])).into(),
@@ -393,9 +400,9 @@ fn progress_table(connectors: &[Connector]) -> Table {
         output::text("LAST COMMIT"),
     ]);
 
-    for it in connectors {
-        for task in it.tasks().iter().map(|task| task["id"].to_string()) {
-            let number = |name: &str| it.progress[&task][name].as_i64();
+    for connector in connectors {
+        for task in connector.tasks().iter().map(|task| task["id"].to_string()) {
+            let number = |name: &str| connector.progress[&task][name].as_i64();
             let behind = || {
                 number("staleness_ms")
                     .or_else(|| number("milliseconds_behind_source"))
@@ -405,7 +412,7 @@ fn progress_table(connectors: &[Connector]) -> Table {
             let [record, commit] = ["last_record_timestamp", "last_commit_timestamp"]
                 .map(|name| or_dash(&number(name).map(local_text)));
             table.row(Vec::from(
-                [it.name().to_owned(), task, lag, record, commit].map(TableCell::from),
+                [connector.name().to_owned(), task, lag, record, commit].map(TableCell::from),
             ));
         }
     }

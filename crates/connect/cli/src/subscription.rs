@@ -30,7 +30,7 @@ impl Subscription {
             has_references: ["topics", "topics.regex", "consumer.override.group.id"]
                 .into_iter()
                 .filter_map(config)
-                .any(|it| it.contains("${")),
+                .any(|value| value.contains("${")),
             names: config("topics")
                 .into_iter()
                 .flat_map(|names| names.split(','))
@@ -45,7 +45,7 @@ impl Subscription {
             || self
                 .pattern
                 .as_ref()
-                .is_some_and(|it| it.is_match(topic).unwrap_or(false))
+                .is_some_and(|pattern| pattern.is_match(topic).unwrap_or(false))
     }
 }
 

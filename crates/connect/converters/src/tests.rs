@@ -20,7 +20,7 @@ fn converter(class: &str, config: &serde_json::Value) -> Result<Box<dyn HeaderCo
             Factory::HeaderConverter(make) if facts.class.ends_with(class) => Some(
                 (facts.config_def)()
                     .parse(&properties)
-                    .and_then(|it| make(&it)),
+                    .and_then(|config| make(&config)),
             ),
             _ => None,
         });
@@ -188,7 +188,9 @@ fn records_with_the_same_schema_share_it() {
     };
     let schemas = ["int8", "int8", "int8", "int16", "int8"].map(&mut schema);
     assert_eq!(
-        schemas.each_ref().map(|it| Arc::ptr_eq(it, &schemas[0])),
+        schemas
+            .each_ref()
+            .map(|schema| Arc::ptr_eq(schema, &schemas[0])),
         [true, true, true, false, true]
     );
 }
@@ -279,14 +281,14 @@ fn a_struct_may_have_a_default_and_a_decimal_a_smaller_scale() {
 fn any_json() -> impl Strategy<Value = serde_json::Value> {
     let leaf = prop_oneof![
         Just(json!(null)),
-        any::<i64>().prop_map(|it| json!(it)),
-        "(?s).{0,8}".prop_map(|it| json!(it))
+        any::<i64>().prop_map(|number| json!(number)),
+        "(?s).{0,8}".prop_map(|text| json!(text))
     ];
     leaf.prop_recursive(3, 20, 4, |inner| {
-        let object =
-            prop::collection::btree_map("(?s).{0,3}", inner.clone(), 0..4).prop_map(|it| json!(it));
+        let object = prop::collection::btree_map("(?s).{0,3}", inner.clone(), 0..4)
+            .prop_map(|members| json!(members));
         prop_oneof![
-            prop::collection::vec(inner, 0..4).prop_map(|it| json!(it)),
+            prop::collection::vec(inner, 0..4).prop_map(|items| json!(items)),
             object
         ]
     })
@@ -368,7 +370,7 @@ async fn a_lost_negative_zero_is_recorded_in_the_ledger() {
             converter
                 .take_discrepancies()
                 .into_iter()
-                .filter_map(|it| it.column)
+                .filter_map(|discrepancy| discrepancy.column)
                 .collect::<String>(),
             columns,
             "{row}"

@@ -115,7 +115,7 @@ impl Plugins {
     }
 
     pub(crate) fn find(&self, ty: PluginType, name: &str) -> Result<&PluginSpec> {
-        self.search(name, &|it| it == ty, ty.suffix())
+        self.search(name, &|candidate| candidate == ty, ty.suffix())
     }
 
     /// Returns whether a name is neither a built-in connector nor a likely typo of one.
@@ -184,7 +184,7 @@ impl Plugins {
 
     fn not_found_reason(&self, name: &str, accepts: &dyn Fn(PluginType) -> bool) -> NotFoundReason {
         let is_built = |feature: &str| {
-            let mut beginnings = FEATURES.iter().filter(|(_, it)| *it == feature);
+            let mut beginnings = FEATURES.iter().filter(|(_, needed)| *needed == feature);
             beginnings.any(|(beginning, _)| {
                 self.iter()
                     .flat_map(classes)

@@ -249,7 +249,7 @@ pub fn parse_tables(json: &[u8]) -> Result<Vec<String>, String> {
 pub fn is_blank(json: &[u8]) -> bool {
     json.trim_ascii().is_empty()
         || serde_json::from_slice::<Option<JsonMap>>(json)
-            .is_ok_and(|it| it.is_none_or(|it| it.is_empty()))
+            .is_ok_and(|object| object.is_none_or(|object| object.is_empty()))
 }
 
 #[cfg(test)]

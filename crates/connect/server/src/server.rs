@@ -83,7 +83,7 @@ impl Server {
             let is_read = |key: &str| rest::is_rest_key(key) || java::is_java_key(key);
             let config = Arc::new(WorkerConfig::new(mode, own, &is_read, settings.like_kafka)?);
             let java = JavaSettings::new(&config, &settings.properties, rest::is_rest_key)?
-                .map(|it| Arc::new(JavaWorkers::new(it)));
+                .map(|java_settings| Arc::new(JavaWorkers::new(java_settings)));
             config
                 .warnings()
                 .iter()
@@ -194,7 +194,11 @@ impl Server {
             loop {
                 let mut failed = Vec::new();
                 for info in backend.herder.known_statuses() {
-                    let parts = info.tasks.iter().map(|it| &it.1).chain([&info.connector]);
+                    let parts = info
+                        .tasks
+                        .iter()
+                        .map(|task| &task.1)
+                        .chain([&info.connector]);
                     // A part that needs a manual restart has no time, and so comes first.
                     let earliest = parts
                         .filter(|part| part.state == State::Failed)
@@ -209,9 +213,9 @@ impl Server {
                 if let Some(java) = &backend.java
                     && let Ok((_, all)) = java.read("/connectors?expand=status").await
                 {
-                    for (name, it) in all.as_object().into_iter().flatten() {
-                        let tasks = it["status"]["tasks"].as_array().into_iter().flatten();
-                        let mut parts = tasks.chain([&it["status"]["connector"]]);
+                    for (name, expanded) in all.as_object().into_iter().flatten() {
+                        let tasks = expanded["status"]["tasks"].as_array().into_iter().flatten();
+                        let mut parts = tasks.chain([&expanded["status"]["connector"]]);
                         if parts.any(|part| part["state"] == "FAILED") {
                             failed.push(name.clone());
                         }

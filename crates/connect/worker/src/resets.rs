@@ -97,10 +97,11 @@ impl OffsetResets {
         match error {
             error if self.policy == ResetPolicy::None => return Err(error),
             ConsumerError::NoOffsetForPartition(partitions) => {
-                let known = partitions
-                    .iter()
-                    .filter(|it| self.placed.contains(*it) || self.stored.contains(*it));
-                self.replaced.extend(known.map(|it| it.topic.to_string()));
+                let known = partitions.iter().filter(|partition| {
+                    self.placed.contains(*partition) || self.stored.contains(*partition)
+                });
+                self.replaced
+                    .extend(known.map(|partition| partition.topic.to_string()));
                 for partition in partitions.chunks(1) {
                     // Ignore errors: a partition that was revoked in the meantime needs no
                     // position.

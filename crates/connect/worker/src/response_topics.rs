@@ -64,7 +64,7 @@ impl ResponseTopics {
             .properties(ClientKind::Producer, &run.client_id("reporter-producer"))?;
         if let Some(servers) = properties
             .get("bootstrap.servers")
-            .filter(|it| !it.contains(own.string("reporter.bootstrap.servers")))
+            .filter(|servers| !servers.contains(own.string("reporter.bootstrap.servers")))
         {
             run.reporter.warn(&format!(
                 "responses are written to the cluster at {servers}; remove \

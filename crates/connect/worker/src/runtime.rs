@@ -117,10 +117,10 @@ impl Worker {
         let running = self.running.lock();
         running
             .iter()
-            .filter_map(|(subject, it)| {
+            .filter_map(|(subject, instance)| {
                 Some((
                     subject.connector().to_owned(),
-                    Arc::clone(it.reporter.counts.gauges.get()?),
+                    Arc::clone(instance.reporter.counts.gauges.get()?),
                 ))
             })
             .collect()

@@ -634,7 +634,7 @@ impl RebalanceHook for Member<'_> {
         self.run.reporter.counts.progress.lock().partitions.extend(
             partitions
                 .iter()
-                .map(|it| (it.clone(), LagOffsets::default())),
+                .map(|partition| (partition.clone(), LagOffsets::default())),
         );
         if self.is_holding {
             pause(consumer, partitions);

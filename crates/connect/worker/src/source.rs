@@ -153,7 +153,7 @@ pub(super) async fn run(
         history.is_renewal = source
             .transaction
             .as_ref()
-            .is_some_and(|it| it.has_expired && it.may_renew);
+            .is_some_and(|transaction| transaction.has_expired && transaction.may_renew);
         history.repeats_records = !source.commit_after_failure().await;
         history.is_finished = !history.repeats_records && source.task.is_finished();
         history.suspect_topics = source
@@ -531,10 +531,11 @@ impl Source<'_> {
 
     /// Returns whether a commit now would include the offsets of all records in the transaction.
     fn may_commit(&self) -> bool {
-        self.transaction.as_ref().is_none_or(|it| {
-            !it.is_open
+        self.transaction.as_ref().is_none_or(|transaction| {
+            !transaction.is_open
                 || (self.is_covered
-                    && (it.boundary != TransactionBoundary::Connector || it.is_complete))
+                    && (transaction.boundary != TransactionBoundary::Connector
+                        || transaction.is_complete))
         })
     }
 

@@ -258,7 +258,7 @@ fn layout(
     let find = |references: &[FieldReference]| {
         references
             .iter()
-            .filter_map(|it| it.find(envelope))
+            .filter_map(|reference| reference.find(envelope))
             .collect::<Vec<_>>()
     };
     let before = place("before")?;
@@ -305,14 +305,14 @@ impl Transformation for ExtractNewRecordState {
                 (event.schema().clone(), event.into_values())
             }
             Value::Null => {
-                let delete = |it: &FieldReference| Header {
-                    key: it.name.clone(),
+                let delete = |reference: &FieldReference| Header {
+                    key: reference.name.clone(),
                     data: Data::new(Schema::shared(Type::String, false), "d"),
                 };
                 record.headers.extend(
                     self.headers
                         .iter()
-                        .filter(|it| it.field == "op")
+                        .filter(|reference| reference.field == "op")
                         .map(delete),
                 );
                 return Ok(self.keeps_tombstones.then_some(record));
@@ -326,9 +326,9 @@ impl Transformation for ExtractNewRecordState {
         let layout = self.layouts.get(&schema, || {
             layout(&schema, self.deletes, &self.fields, &self.headers)
         })?;
-        let header = |it: &EnvelopeField| Header {
-            key: it.field.name.clone(),
-            data: Data::new(it.field.schema.clone(), it.value(&envelope)),
+        let header = |reference: &EnvelopeField| Header {
+            key: reference.field.name.clone(),
+            data: Data::new(reference.field.schema.clone(), reference.value(&envelope)),
         };
         record.headers.extend(layout.headers.iter().map(header));
 

@@ -51,8 +51,8 @@ impl Patterns {
         }
         expressions
             .iter()
-            .map(|it| it.trim())
-            .filter(|it| !it.is_empty())
+            .map(|expression| expression.trim())
+            .filter(|expression| !expression.is_empty())
             .map(str::to_owned)
             .collect()
     }
@@ -199,7 +199,7 @@ impl Filter {
             || self
                 .signals
                 .as_ref()
-                .is_some_and(|it| it.namespace.eq_ignore_ascii_case(namespace)))
+                .is_some_and(|signals| signals.namespace.eq_ignore_ascii_case(namespace)))
     }
 
     pub fn includes(&self, table: &TableId) -> Result<bool> {

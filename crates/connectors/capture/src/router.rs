@@ -198,12 +198,12 @@ impl Transformation for ByLogicalTableRouter {
 
         record.value = match record.value.value {
             Value::Struct(event) if is_envelope(event.schema()) => {
-                let field = |it: &Field| match is_row(it) {
+                let field = |field: &Field| match is_row(field) {
                     true => Field::new(
-                        &it.name,
-                        renamed(&it.schema, it.schema.fields().to_vec(), "Value"),
+                        &field.name,
+                        renamed(&field.schema, field.schema.fields().to_vec(), "Value"),
                     ),
-                    false => it.clone(),
+                    false => field.clone(),
                 };
 
                 let old = event.schema();

@@ -208,10 +208,10 @@ impl TableRules {
     ) -> Result<Vec<String>> {
         let mut missing = Vec::new();
         for key in &self.keys {
-            let is_there = columns.iter().try_fold(false, |found, it| {
+            let is_there = columns.iter().try_fold(false, |found, column| {
                 key.qualified
-                    .matches(&format!("{id}.{}", it.name))
-                    .map(|it| it || found)
+                    .matches(&format!("{id}.{}", column.name))
+                    .map(|is_match| is_match || found)
             })?;
             if !is_there && key.tables.matches(&id.to_string())? {
                 missing.push(key.name.clone());
@@ -264,8 +264,8 @@ impl TableRules {
                 .typed_types
                 .matches(&format!("{id}.{}", column.type_name))?
         {
-            let length = column.length.map(|it| it.to_string());
-            let scale = column.scale.map(|it| it.to_string());
+            let length = column.length.map(|length| length.to_string());
+            let scale = column.scale.map(|scale| scale.to_string());
             let facts = [
                 ("type", Some(column.type_name.to_uppercase())),
                 ("length", length),

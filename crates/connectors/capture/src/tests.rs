@@ -68,12 +68,12 @@ fn row(id: i32) -> Vec<Value> {
 #[test]
 fn a_changed_key_is_a_delete_a_tombstone_and_a_create() {
     let out = records("", vec![Change::Update(Some(row(1)), row(2))]).unwrap();
-    let shown = out.iter().map(|it| {
+    let shown = out.iter().map(|record| {
         format!(
             "{} {} {}",
-            it.key.value,
-            it.value.value.get("op").unwrap_or(&Value::Null),
-            it.headers[0].key
+            record.key.value,
+            record.value.value.get("op").unwrap_or(&Value::Null),
+            record.headers[0].key
         )
     });
     let wanted = [
@@ -131,7 +131,7 @@ fn a_placeholder_is_not_truncated() {
     let out = records("column.truncate.to.2.chars=s.t.note", changes).unwrap();
     let shown: Vec<_> = out
         .iter()
-        .map(|it| it.value.value.get("after").unwrap().to_string())
+        .map(|record| record.value.value.get("after").unwrap().to_string())
         .collect();
     assert_eq!(
         shown,
@@ -203,11 +203,11 @@ fn each_unwrap_mode_handles_deletes_and_tombstones() {
             .into_iter()
             .filter_map(|record| transform.apply(record, None).unwrap())
             .map(|record| record.value);
-        let shown = output.map(|it| {
-            if it.value.is_null() && it.schema.is_some() {
+        let shown = output.map(|data| {
+            if data.value.is_null() && data.schema.is_some() {
                 "typed null".to_owned()
             } else {
-                it.value.to_string()
+                data.value.to_string()
             }
         });
         assert_eq!(shown.collect::<Vec<_>>().join(" "), wanted, "{keys}");
@@ -239,7 +239,7 @@ fn a_delete_without_its_old_row_is_not_treated_as_a_truncate() {
                 .unwrap();
         assert_eq!(
             output
-                .map(|it| format!("{} {}", it.key.value, it.value.value))
+                .map(|record| format!("{} {}", record.key.value, record.value.value))
                 .as_deref(),
             wanted.then_some("Struct{id=1} null"),
             "{mode}"

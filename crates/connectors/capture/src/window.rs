@@ -194,7 +194,7 @@ impl OpenWindow {
             table
                 .columns
                 .iter()
-                .position(|it| it.name == name)
+                .position(|column| column.name == name)
                 .filter(|&place| table.needs(place))
         };
 
@@ -207,7 +207,7 @@ impl OpenWindow {
             table.columns[place]
                 .schema
                 .as_ref()
-                .map(|it| (it.ty.clone(), it.name.clone()))
+                .map(|schema| (schema.ty.clone(), schema.name.clone()))
         };
         let has_identity = self.identity.iter().all(|&column| {
             places[column].is_some_and(|place| form(other, place) == form(own, column))

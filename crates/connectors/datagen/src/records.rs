@@ -55,7 +55,7 @@ impl RecordGenerator {
 
         let (text, usual_key) = match source {
             QUICKSTART => quickstarts::find(value)
-                .map(|it| (it.schema.to_owned(), Some(it.key_field)))
+                .map(|quickstart| (quickstart.schema.to_owned(), Some(quickstart.key_field)))
                 .map_err(problem)?,
             SCHEMA_FILENAME => (
                 read(value).map_err(|error| problem(format!("cannot read {value}: {error}")))?,

@@ -52,7 +52,7 @@ pub fn is_placeholder_default(schema: &Schema, default: &Value) -> bool {
         {
             text.trim_start_matches("1970-01-01")
                 .chars()
-                .all(|it| "0.:-TZ".contains(it))
+                .all(|character| "0.:-TZ".contains(character))
         }
         _ => false,
     }

@@ -27,7 +27,7 @@ impl OnBadRecord {
             _ if config
                 .originals()
                 .get("errors.tolerance")
-                .is_some_and(|it| it.trim().eq_ignore_ascii_case("all")) =>
+                .is_some_and(|tolerance| tolerance.trim().eq_ignore_ascii_case("all")) =>
             {
                 OnBadRecord::Report
             }
@@ -150,7 +150,9 @@ fn record_skip(
 pub fn record_skipped_tombstone(record: &SinkRecord, deleting: Option<&str>, context: &Context) {
     let suggested_fix = format!(
         "{}drop tombstones with the Filter transform",
-        deleting.map(|it| format!("{it}, or ")).unwrap_or_default()
+        deleting
+            .map(|advice| format!("{advice}, or "))
+            .unwrap_or_default()
     );
     record_skip(
         record,

@@ -461,7 +461,7 @@ mod tests {
             .take_responses()
             .unwrap()
             .into_iter()
-            .map(|it| it.result.unwrap_or("!".into()))
+            .map(|response| response.result.unwrap_or("!".into()))
             .collect();
         String::from_utf8(bodies.join(&b' ')).unwrap()
     }

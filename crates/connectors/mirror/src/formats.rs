@@ -412,7 +412,7 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_bytes_never_panic(numbers in prop::collection::vec(prop_oneof![9 => 0..9i64, 1 => any::<i64>()], 0..5).prop_map(|it| it.repeat(4))) {
+        fn arbitrary_bytes_never_panic(numbers in prop::collection::vec(prop_oneof![9 => 0..9i64, 1 => any::<i64>()], 0..5).prop_map(|numbers| numbers.repeat(4))) {
             crate::fuzz(&numbers.into_iter().flat_map(i64::to_be_bytes).collect::<Vec<_>>());
         }
     }

@@ -68,12 +68,15 @@ pub(crate) fn parse_bson(bytes: &[u8]) -> Result<Document> {
     use mongodb::bson::{RawBsonRef, RawDocument};
     fn check(value: RawBsonRef<'_>, depth: usize) -> Result<()> {
         match value {
-            RawBsonRef::Document(members) => members.iter().try_for_each(|it| {
-                check(it.map_err(ConnectError::data)?.1, increment_depth(depth)?)
+            RawBsonRef::Document(members) => members.iter().try_for_each(|member| {
+                check(
+                    member.map_err(ConnectError::data)?.1,
+                    increment_depth(depth)?,
+                )
             }),
-            RawBsonRef::Array(items) => items
-                .into_iter()
-                .try_for_each(|it| check(it.map_err(ConnectError::data)?, increment_depth(depth)?)),
+            RawBsonRef::Array(items) => items.into_iter().try_for_each(|item| {
+                check(item.map_err(ConnectError::data)?, increment_depth(depth)?)
+            }),
             RawBsonRef::JavaScriptCodeWithScope(code) => {
                 check(RawBsonRef::Document(code.scope), increment_depth(depth)?)
             }
@@ -304,10 +307,10 @@ fn wrapper_to_json(value: &Value, depth: usize) -> Result<Json> {
     Ok(match value {
         Value::Map(entries) => entries
             .iter()
-            .map(|(key, it)| {
+            .map(|(key, member)| {
                 Ok((
                     exact_text(key),
-                    wrapper_to_json(it, increment_depth(depth)?)?,
+                    wrapper_to_json(member, increment_depth(depth)?)?,
                 ))
             })
             .collect::<Result<_>>()?,

@@ -194,7 +194,7 @@ impl Task {
             self.config
                 .originals()
                 .get(&format!("{OVERRIDE}{topic}.{key}"))
-                .map(|it| it.trim())
+                .map(|value| value.trim())
                 .or(self.config.optional(key))
         };
         (
@@ -330,7 +330,7 @@ impl Task {
             .config
             .originals()
             .get("errors.tolerance")
-            .is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
+            .is_some_and(|tolerance| tolerance.trim().eq_ignore_ascii_case("all"));
         for (namespace, statements) in namespaces {
             let mut rest = &statements[..];
             loop {
@@ -339,7 +339,7 @@ impl Task {
                     .rejections
                     .iter()
                     .filter(|_| !tolerates)
-                    .map(|it| it.index)
+                    .map(|rejection| rejection.index)
                     .min()
                     .unwrap_or(usize::MAX);
                 rest = &rest[..rest.partition_point(|statement| statement.index < fatal)];

@@ -445,7 +445,7 @@ impl RecordBuilder {
         let namespace = event.get_document("ns").ok();
         let part = |key: &str, setting: &str| {
             namespace
-                .and_then(|it| it.get_str(key).ok())
+                .and_then(|namespace| namespace.get_str(key).ok())
                 .or(self.config.optional(setting))
         };
         let database = part("db", "database")?;

@@ -233,7 +233,7 @@ impl Strategy {
             Ok(Bson::Document(
                 from.iter()
                     .filter(|(name, _)| self.fields.contains(name))
-                    .map(|(name, it)| (name.clone(), it.clone()))
+                    .map(|(name, value)| (name.clone(), value.clone()))
                     .collect(),
             ))
         };

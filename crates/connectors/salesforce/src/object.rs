@@ -178,7 +178,7 @@ fn value(json: &Json, schema: &Schema) -> Option<Value> {
         json.as_i64().or_else(|| {
             json.as_f64()
                 .filter(|number| number.fract() == 0.0 && number.abs() < 9e15)
-                .map(|it| it as i64)
+                .map(|number| number as i64)
         })
     };
 

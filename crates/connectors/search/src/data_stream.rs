@@ -51,7 +51,7 @@ pub(crate) async fn find_new_events(
 
     let largest_bytes = operations
         .iter()
-        .map(|it| it.document.len())
+        .map(|operation| operation.document.len())
         .fold(1, usize::max);
     let chunk_length = (BYTES_PER_READ / largest_bytes).clamp(1, DOCUMENTS_PER_READ);
 
@@ -80,7 +80,7 @@ fn agrees(stored: &Value, own: &Value) -> bool {
     match (stored, own) {
         (Value::Object(stored), Value::Object(own)) => own
             .iter()
-            .all(|(name, own)| stored.get(name).is_none_or(|it| agrees(it, own))),
+            .all(|(name, own)| stored.get(name).is_none_or(|stored| agrees(stored, own))),
         _ => stored == own,
     }
 }

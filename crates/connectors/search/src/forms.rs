@@ -168,7 +168,11 @@ pub(crate) fn choose_encoding(
             }
         }
         (Some(_), _) if mapped.is_empty() => plain(Vec::new()),
-        (Some(meaning), _) if mapped.iter().all(|it| meaning.matches_mapping(it)) => {
+        (Some(meaning), _)
+            if mapped
+                .iter()
+                .all(|mapping| meaning.matches_mapping(mapping)) =>
+        {
             EncodingChoice {
                 form: Encoding::Decoded(meaning),
                 ..plain(Vec::new())
@@ -179,14 +183,14 @@ pub(crate) fn choose_encoding(
         (Some(_), _) => plain(vec![name.to_owned()]),
         (None, Type::Array(items)) => choose_encoding(name, items, mapped, may_map),
         (None, Type::Struct(fields)) => {
-            let may_map = may_map && !mapped.iter().any(|it| governs_new_fields(it));
+            let may_map = may_map && !mapped.iter().any(|mapping| governs_new_fields(mapping));
             let mut forms = Vec::new();
             let mut missing = Map::new();
             let mut kept = Vec::new();
             for field in fields {
                 let inner: Vec<&Value> = mapped
                     .iter()
-                    .filter_map(|it| find_field_mapping(it, &field.name))
+                    .filter_map(|mapping| find_field_mapping(mapping, &field.name))
                     .collect();
                 let choice = choose_encoding(&field.name, &field.schema, &inner, may_map);
                 forms.push(choice.form);

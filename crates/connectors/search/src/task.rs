@@ -91,7 +91,7 @@ impl PendingOperations {
                 .iter()
                 .enumerate()
                 .skip(self.searched)
-                .map(|(at, it)| (it.address.clone(), at)),
+                .map(|(at, operation)| (operation.address.clone(), at)),
         );
         self.searched = self.operations.len();
         self.operations.get(*self.places.get(address)?)
@@ -304,10 +304,9 @@ impl SearchTask {
         self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
 
         // Keep the flag, or a key that is updated in every poll would be deferred forever.
-        let is_cleared = self
-            .waiting
-            .get(&operation.address)
-            .is_some_and(|it| it.is_cleared && it.operation.version == operation.version);
+        let is_cleared = self.waiting.get(&operation.address).is_some_and(|waiting| {
+            waiting.is_cleared && waiting.operation.version == operation.version
+        });
         self.waiting.insert(
             operation.address.clone(),
             DeferredWrite {
@@ -325,8 +324,8 @@ impl SearchTask {
         let operations: Vec<Operation> = self
             .waiting
             .values()
-            .filter(|it| it.is_cleared)
-            .map(|it| it.operation.clone())
+            .filter(|waiting| waiting.is_cleared)
+            .map(|waiting| waiting.operation.clone())
             .collect();
         if operations.is_empty() {
             return Ok(());
@@ -339,8 +338,8 @@ impl SearchTask {
         let other_bytes: usize = self
             .waiting
             .values()
-            .filter(|it| !it.is_cleared)
-            .map(|it| it.operation.document.len())
+            .filter(|waiting| !waiting.is_cleared)
+            .map(|waiting| waiting.operation.document.len())
             .sum();
         self.wait = (count < self.waiting.len()).then(|| (Instant::now(), other_bytes));
 
@@ -522,7 +521,7 @@ impl SinkTask for SearchTask {
     }
 
     fn awaits_commit(&self) -> bool {
-        self.waiting.values().any(|it| !it.is_cleared)
+        self.waiting.values().any(|waiting| !waiting.is_cleared)
     }
 
     fn committed(&mut self) {
@@ -533,7 +532,7 @@ impl SinkTask for SearchTask {
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         self.waiting
-            .retain(|_, it| !partitions.contains(&it.operation.origin.partition));
+            .retain(|_, waiting| !partitions.contains(&waiting.operation.origin.partition));
         Ok(())
     }
 }

@@ -22,7 +22,7 @@ pub(crate) async fn find_clearing_updates(
     let upserts: Vec<_> = operations
         .iter()
         .enumerate()
-        .filter(|(_, it)| !it.json_columns.is_empty())
+        .filter(|(_, operation)| !operation.json_columns.is_empty())
         .collect();
     let mut clearing = HashMap::new();
     let mut unwritten = HashMap::<_, Vec<Value>>::new();
@@ -30,7 +30,7 @@ pub(crate) async fn find_clearing_updates(
     for some in upserts.chunks(DOCUMENTS_PER_READ) {
         let wanted: Vec<Value> = some
             .iter()
-            .map(|(_, it)| json!({"_index": &*it.address.0, "_id": it.address.1}))
+            .map(|(_, operation)| json!({"_index": &*operation.address.0, "_id": operation.address.1}))
             .collect();
         let found = cluster
             .call(Method::POST, "/_mget", Some(&json!({"docs": wanted})))

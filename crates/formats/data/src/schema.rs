@@ -216,7 +216,9 @@ impl Schema {
     }
 
     pub fn index_of(&self, field: &str) -> Option<usize> {
-        self.fields().iter().position(|it| it.name == field)
+        self.fields()
+            .iter()
+            .position(|candidate| candidate.name == field)
     }
 
     pub fn logical(&self) -> Option<Logical> {

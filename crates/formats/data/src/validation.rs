@@ -81,7 +81,7 @@ fn check(schema: &Schema, value: &Value, place: Arguments<'_>) -> Result<()> {
         }
         (Value::Array(items), Type::Array(of)) => items
             .iter()
-            .try_for_each(|it| check(of, it, format_args!("element of array {place}"))),
+            .try_for_each(|item| check(of, item, format_args!("element of array {place}"))),
         (Value::Map(entries), Type::Map(keys, values)) => {
             entries.iter().try_for_each(|(key, value)| {
                 check(keys, key, format_args!("key of map {place}"))?;

@@ -203,7 +203,10 @@ impl<'a> Annotations<'a> {
         let member = |name: &str| {
             let value = number_member(iteration, name)?;
             let fits = |value: &BigDecimal, (min, max): (i64, i64)| {
-                value.is_integer() && value.to_i64().is_some_and(|it| (min..=max).contains(&it))
+                value.is_integer()
+                    && value
+                        .to_i64()
+                        .is_some_and(|number| (min..=max).contains(&number))
             };
             match (value, bounds) {
                 (Some(value), Some(bounds)) if !fits(&value, bounds) => {

@@ -181,7 +181,7 @@ impl<'a> SchemaCompiler<'a> {
                 enumeration
                     .symbols
                     .iter()
-                    .map(|it| Json::String(it.into()).to_string())
+                    .map(|symbol| Json::String(symbol.into()).to_string())
                     .collect(),
             ),
             Kind::Array(items) => Template::List {
@@ -201,9 +201,9 @@ impl<'a> SchemaCompiler<'a> {
                 let fields = record.fields.iter();
                 Template::Object(
                     fields
-                        .map(|(name, it)| Member {
+                        .map(|(name, field)| Member {
                             name: name.clone(),
-                            shape: self.template_id(it.id, Some(name)),
+                            shape: self.template_id(field.id, Some(name)),
                             is_optional: false,
                         })
                         .collect(),
@@ -219,7 +219,7 @@ impl<'a> SchemaCompiler<'a> {
     fn keys(&mut self, of_map: &mut Annotations<'a>, field: Option<&str>) -> Result<Id, String> {
         let mut annotations = Annotations::new(of_map.get("keys"))?;
         let shape = match annotations.options()? {
-            Some(options) if options.iter().any(|it| it.as_str().is_none()) => {
+            Some(options) if options.iter().any(|option| option.as_str().is_none()) => {
                 return Err("the keys must be strings".to_owned());
             }
             Some(options) => Template::Literals(options.iter().map(Json::to_string).collect()),

@@ -54,7 +54,7 @@ pub(crate) fn compile_templates(
     let root = read(text)?;
     let others = dependencies
         .iter()
-        .map(|it| Ok((it.name.as_str(), read(&it.text)?)))
+        .map(|dependency| Ok((dependency.name.as_str(), read(&dependency.text)?)))
         .collect::<Result<Vec<_>, String>>()?;
     let mut reader = SchemaCompiler {
         others: &others,
@@ -116,7 +116,8 @@ impl<'a> AllOf<'a> {
     }
 
     fn text(&self, keyword: &'static str) -> Option<&'a str> {
-        self.keyword_values(keyword).find_map(|it| it.json.as_str())
+        self.keyword_values(keyword)
+            .find_map(|value| value.json.as_str())
     }
 
     /// Returns the JSON types allowed by all of the subschemas.
@@ -203,7 +204,7 @@ impl<'a> AllOf<'a> {
         let upper = self.limits(["maximum", "exclusiveMaximum"]);
         let step = self
             .keyword_values("multipleOf")
-            .filter_map(|it| parse_decimal(it.json))
+            .filter_map(|value| parse_decimal(value.json))
             .filter(BigDecimal::is_positive)
             .max();
         let step = step
@@ -247,7 +248,7 @@ impl<'a> AllOf<'a> {
             (Some(regex), _) => {
                 let most = self
                     .keyword_values("maxLength")
-                    .filter_map(|it| usize::try_from(it.json.as_long()?).ok())
+                    .filter_map(|value| usize::try_from(value.json.as_long()?).ok())
                     .min();
                 let text = StringTemplate::new(regex, None)?;
 
@@ -257,9 +258,9 @@ impl<'a> AllOf<'a> {
                     LengthRange::between(size.least, most.unwrap_or(usize::MAX)),
                 ];
                 let is_limited = most.is_some() || size.least > 0;
-                let length = lengths
-                    .into_iter()
-                    .find(|it| is_limited && text.pattern.can_match_length(it.min, it.max));
+                let length = lengths.into_iter().find(|length| {
+                    is_limited && text.pattern.can_match_length(length.min, length.max)
+                });
                 Ok(Template::Text(Box::new(StringTemplate { length, ..text })))
             }
             (None, Some(format)) => Ok(Template::Timestamp {
@@ -375,9 +376,9 @@ impl<'a> SchemaCompiler<'a> {
 
         if let Some(values) = all
             .keyword_values("enum")
-            .map(|it| array_items(it.json))
+            .map(|list| array_items(list.json))
             .filter(|values| !values.is_empty())
-            .min_by_key(|it| it.len())
+            .min_by_key(|values| values.len())
         {
             return Ok(Template::Literals(
                 values.iter().map(Json::to_string).collect(),
@@ -444,7 +445,7 @@ impl<'a> SchemaCompiler<'a> {
             .collect::<Result<Vec<_>, _>>()?;
         let rest: Vec<_> = all
             .keyword_values("items")
-            .filter(|it| !is_list(it))
+            .filter(|items| !is_list(items))
             .chain(tuple.and_then(|_| all.keyword_values("additionalItems").next()))
             .collect();
 
@@ -476,13 +477,13 @@ impl<'a> SchemaCompiler<'a> {
         for name in all
             .keyword_values("required")
             .flat_map(Subschema::items)
-            .filter_map(|it| it.json.as_str())
+            .filter_map(|item| item.json.as_str())
         {
             properties.entry(name).or_default().1 = true;
         }
 
         let others: Vec<_> = all.keyword_values("additionalProperties").collect();
-        if properties.is_empty() && others.iter().any(|it| it.json.members().is_some()) {
+        if properties.is_empty() && others.iter().any(|other| other.json.members().is_some()) {
             let names = AllOf {
                 parts: all.keyword_values("propertyNames").collect(),
                 decided: Vec::new(),

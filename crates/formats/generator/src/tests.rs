@@ -74,15 +74,16 @@ fn every_quickstart_fits_its_schema_and_has_its_key() {
     }
 
     assert_eq!(
-        quickstarts::find("Stock_Trades").map(|it| it.name),
+        quickstarts::find("Stock_Trades").map(|quickstart| quickstart.name),
         Ok("stock_trades")
     );
     assert_eq!(
-        quickstarts::find("pageview").map(|it| it.name),
+        quickstarts::find("pageview").map(|quickstart| quickstart.name),
         Err("did you mean pageviews?".to_owned())
     );
     assert_eq!(
-        quickstarts::find_by_resource("users_array_map_schema.avro").map(|it| it.name),
+        quickstarts::find_by_resource("users_array_map_schema.avro")
+            .map(|quickstart| quickstart.name),
         Some("users_")
     );
 }
@@ -246,8 +247,8 @@ fn every_avro_type_works_without_annotations() {
 
     let branches = generate_avro(r#"["int", "long"]"#, 20);
     assert!(
-        branches.iter().any(|it| it["int"].is_number())
-            && branches.iter().any(|it| it["long"].is_number())
+        branches.iter().any(|branch| branch["int"].is_number())
+            && branches.iter().any(|branch| branch["long"].is_number())
     );
     assert!(
         records(
@@ -489,11 +490,11 @@ fn a_decimal_of_many_digits_spans_its_range() {
         let schema = json!({"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 18, "arg.properties": range});
         let all: Vec<f64> = generate_avro(&schema.to_string(), 50)
             .iter()
-            .map(|it| it.as_f64().unwrap())
+            .map(|number| number.as_f64().unwrap())
             .collect();
         assert!(
-            all.iter().all(|it| (min..=max).contains(it))
-                && all.iter().any(|it| *it > (min + max) / 2.0),
+            all.iter().all(|number| (min..=max).contains(number))
+                && all.iter().any(|number| *number > (min + max) / 2.0),
             "{all:?}"
         );
     }

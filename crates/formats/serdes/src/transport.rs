@@ -27,7 +27,11 @@ pub(crate) struct Transport {
 impl Transport {
     pub(crate) fn new(config: RegistryConfig) -> Transport {
         let http = HttpClient::with_proxy(config.proxy.clone(), config.tls.clone(), config.limits);
-        let urls: Vec<String> = config.instances.iter().map(|it| it.0.to_string()).collect();
+        let urls: Vec<String> = config
+            .instances
+            .iter()
+            .map(|instance| instance.0.to_string())
+            .collect();
         Transport {
             instances: Instances::new(http, &urls.join(",")),
             config,

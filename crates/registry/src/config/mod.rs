@@ -70,7 +70,7 @@ impl Config {
             Some(port) => listeners::default_host(
                 "host.name",
                 keys.0.get("host.name").map(String::as_str),
-                host_port.is_none_or(|it| it == port),
+                host_port.is_none_or(|host_port| host_port == port),
             ),
             None => "localhost".to_owned(),
         };

@@ -48,8 +48,8 @@ pub(super) fn can_see_version(store: &Store, call: &ApiRequest, version: &Versio
         waiting.extend(
             store
                 .referrers(version)
-                .map(|it| &**it)
-                .filter(|it| visited.insert((&*it.subject, it.number))),
+                .map(|referrer| &**referrer)
+                .filter(|referrer| visited.insert((&*referrer.subject, referrer.number))),
         );
     }
     false
@@ -174,9 +174,9 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
             let mut referred = references
                 .iter()
                 .filter_map(|reference| Reference::from_json(reference).ok());
-            referred.try_for_each(|it| {
-                let named = names::resolve_relative(&subject, &it.subject);
-                match store.version(&named, it.version, true) {
+            referred.try_for_each(|reference| {
+                let named = names::resolve_relative(&subject, &reference.subject);
+                match store.version(&named, reference.version, true) {
                     Some(version) => require_version(store, call, version),
                     None => require(store, call, AclOperation::Describe, &named),
                 }

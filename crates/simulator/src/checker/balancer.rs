@@ -19,9 +19,9 @@ pub(super) fn starts_balancer_move(
         .value(&ConfigResource::topic(topic), FOLLOWER.replicas)
         .unwrap_or_default();
     let is_marked = |id: &i32| {
-        throttle_markers::entries(list).any(|it| {
-            throttle_markers::has_marker(CONTROLLER_MARK, it)
-                && throttle_markers::parse_entry(it) == Some((index, *id))
+        throttle_markers::entries(list).any(|entry| {
+            throttle_markers::has_marker(CONTROLLER_MARK, entry)
+                && throttle_markers::parse_entry(entry) == Some((index, *id))
         })
     };
     let keeps_factor = new.adding_replicas.len() == new.removing_replicas.len();

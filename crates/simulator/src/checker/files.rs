@@ -59,7 +59,7 @@ impl InvariantChecker {
         let topic = self.metadata.image().topics.topic(&partition.topic)?;
         topic
             .partition(partition.partition)
-            .filter(|it| it.replicas.contains(&node.id))
+            .filter(|state| state.replicas.contains(&node.id))
             .map(|_| (topic.id, partition.partition))
     }
 
@@ -123,8 +123,8 @@ impl InvariantChecker {
         directory: &Path,
         failed: &[std::path::PathBuf],
     ) -> Result<()> {
-        let Some((partition, key)) =
-            partition_of(directory).and_then(|it| self.assigned(node, &it).map(|key| (it, key)))
+        let Some((partition, key)) = partition_of(directory)
+            .and_then(|partition| self.assigned(node, &partition).map(|key| (partition, key)))
         else {
             return Ok(());
         };

@@ -76,7 +76,7 @@ impl Metadata {
         )
         .pop_last();
         last.and_then(|(_, batch)| BatchHeader::parse(&batch).ok())
-            .is_some_and(|it| it.partition_leader_epoch >= self.image().provenance.epoch)
+            .is_some_and(|header| header.partition_leader_epoch >= self.image().provenance.epoch)
     }
 
     /// Compares a range of a node's log with the reference log, and replays the new batches.

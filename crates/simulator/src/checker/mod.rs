@@ -157,7 +157,7 @@ fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
     };
     let mut former_leaders = changed_partitions(before, after)
         .filter(|(_, _, old, new)| old.leader != new.leader)
-        .map(|it| it.2.leader);
+        .map(|change| change.2.leader);
     let all = || {
         after
             .topics
@@ -588,8 +588,8 @@ impl InvariantChecker {
             self.track_topic_configs(&after, false);
             self.elections.track_brokers(&before, &after);
             let is_new = |id: &i32| {
-                after.cluster.broker(*id).map(|it| it.epoch)
-                    != before.cluster.broker(*id).map(|it| it.epoch)
+                after.cluster.broker(*id).map(|broker| broker.epoch)
+                    != before.cluster.broker(*id).map(|broker| broker.epoch)
             };
 
             // A shutdown is unclean if replicas are still assigned to a disk removed from
@@ -790,7 +790,7 @@ impl InvariantChecker {
             (
                 ledger
                     .find_mismatch(copy, from, i64::MAX)
-                    .map_or(i64::MAX, |it| it.0),
+                    .map_or(i64::MAX, |mismatch| mismatch.0),
                 copy.keys().next_back().copied(),
             )
         };
@@ -894,8 +894,8 @@ impl InvariantChecker {
                 .topics
                 .topic_by_id(key.0)
                 .and_then(|topic| topic.partition(key.1));
-            if let Some(node) =
-                registered(&image, id).filter(|_| partition.is_some_and(|it| it.isr.contains(&id)))
+            if let Some(node) = registered(&image, id)
+                .filter(|_| partition.is_some_and(|partition| partition.isr.contains(&id)))
             {
                 self.check_replica(&node, key);
             }

@@ -28,7 +28,7 @@ pub(super) fn parse_object_key(name: &str) -> Option<(PartitionKey, Uuid, usize)
     Some((
         (id_at_end(topic)?, partition.parse().ok()?),
         id_at_end(stem)?,
-        SUFFIXES.iter().position(|it| *it == suffix)?,
+        SUFFIXES.iter().position(|known| *known == suffix)?,
     ))
 }
 

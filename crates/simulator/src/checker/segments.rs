@@ -177,8 +177,10 @@ pub(super) fn directories(
 
     let is_copy = |path: &PathBuf| {
         path.file_name()
-            .and_then(|it| it.to_str())
-            .is_some_and(|it| it.starts_with(&format!("{name}.")) && it.ends_with("-future"))
+            .and_then(|file_name| file_name.to_str())
+            .is_some_and(|file_name| {
+                file_name.starts_with(&format!("{name}.")) && file_name.ends_with("-future")
+            })
     };
     log_dirs
         .iter()

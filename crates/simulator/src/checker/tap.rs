@@ -187,12 +187,12 @@ fn observe_fetch_request(request: &FetchRequest) -> Vec<Observation> {
     let of_metadata = request
         .topics
         .iter()
-        .filter(|it| it.topic_id == METADATA_TOPIC_ID)
-        .flat_map(|it| &it.partitions);
+        .filter(|topic| topic.topic_id == METADATA_TOPIC_ID)
+        .flat_map(|topic| &topic.partitions);
     let mut claims: Vec<Observation> = of_metadata
-        .map(|it| Observation::MetadataEnd {
-            offset: it.fetch_offset,
-            epoch: it.last_fetched_epoch,
+        .map(|partition| Observation::MetadataEnd {
+            offset: partition.fetch_offset,
+            epoch: partition.last_fetched_epoch,
         })
         .collect();
     let replica = &request.replica_state;
@@ -266,7 +266,7 @@ fn observe_fetch_response(request: &FetchRequest, response: FetchResponse) -> Ve
                     .aborted_transactions
                     .iter()
                     .flatten()
-                    .map(|it| (it.producer_id, it.first_offset));
+                    .map(|transaction| (transaction.producer_id, transaction.first_offset));
                 let aborted = (request.isolation_level == 1).then(|| aborted.collect());
                 claims.push(Observation::Served {
                     key: (topic.topic_id, data.partition_index),

@@ -84,7 +84,7 @@ impl ReferenceLog {
             offsets.start,
             offsets.end,
         )
-        .map(|it| it.0)
+        .map(|mismatch| mismatch.0)
     }
 
     /// Notes that a node no longer has these offsets on its disk.
@@ -514,7 +514,7 @@ impl InvariantChecker {
             let Some(partition) = image
                 .topics
                 .topic_by_id(key.0)
-                .and_then(|it| it.partition(index))
+                .and_then(|topic| topic.partition(index))
                 .filter(|_| ledger.is_tiered())
             else {
                 match ledger.objects.all.keys().next() {

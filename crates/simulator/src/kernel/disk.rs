@@ -47,7 +47,7 @@ pub(crate) struct BadBlock {
 
 impl BadBlock {
     pub(crate) fn is_in(&self, path: &Path) -> bool {
-        fs::metadata(path).is_ok_and(|it| Some(it.ino()) == self.file.get())
+        fs::metadata(path).is_ok_and(|metadata| Some(metadata.ino()) == self.file.get())
     }
 
     pub(crate) fn clear(&self) {

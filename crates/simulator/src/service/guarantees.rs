@@ -56,10 +56,10 @@ impl Guarantee {
             .topics
             .topic_by_id(key.0)
             .and_then(|topic| Some((&topic.name, topic.partition(key.1)?)));
-        found.map_or(String::new(), |(name, it)| {
+        found.map_or(String::new(), |(name, partition)| {
             format!(
                 "{name}-{} with the leader {} and the ISR {:?} {lack}",
-                key.1, it.leader, it.isr
+                key.1, partition.leader, partition.isr
             )
         })
     }
@@ -148,7 +148,7 @@ impl<'a> ClusterHealth<'a> {
             .machines
             .iter()
             .flat_map(|machine| &machine.damage)
-            .filter_map(|it| it.offsets.as_ref())
+            .filter_map(|damage| damage.offsets.as_ref())
             .collect();
 
         for topic in self.image.topics.iter() {

@@ -31,10 +31,10 @@ impl Request {
         let headers: BTreeMap<String, String> = head
             .headers
             .iter()
-            .map(|it| {
+            .map(|header| {
                 (
-                    it.name.to_lowercase(),
-                    String::from_utf8_lossy(it.value).into_owned(),
+                    header.name.to_lowercase(),
+                    String::from_utf8_lossy(header.value).into_owned(),
                 )
             })
             .collect_map();

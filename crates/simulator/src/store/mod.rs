@@ -139,12 +139,13 @@ impl Store {
 
         while let Some(request) = Request::parse_next(unfinished)? {
             let operation = Operation::from_request(&request)?;
-            let mut possible = self.illnesses.iter().filter(|it| {
-                it.store_fault.affects(operation) && it.only_for.is_none_or(|host| host == from)
+            let mut possible = self.illnesses.iter().filter(|illness| {
+                illness.store_fault.affects(operation)
+                    && illness.only_for.is_none_or(|host| host == from)
             });
             let store_fault = possible
-                .find(|it| self.random.one_in(it.one_in))
-                .map(|it| it.store_fault);
+                .find(|illness| self.random.one_in(illness.one_in))
+                .map(|illness| illness.store_fault);
             let most_ns = if store_fault == Some(StoreFault::Slow) {
                 pick(&mut self.random, &[1, 4, 20]) * SECOND
             } else {

@@ -164,7 +164,7 @@ fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
                     .is_some_and(|expected| expected == **actual)
         }
         (Json::String(text) | Json::Number(text), Value::Decimal(actual)) => {
-            decimal::parse(text).is_some_and(|it| is_same_decimal(&it, actual))
+            decimal::parse(text).is_some_and(|expected| is_same_decimal(&expected, actual))
         }
         (Json::Number(text), Value::Float64(actual)) => is_within_tolerance(text, *actual),
         (Json::Number(text), Value::Float32(actual)) => {
@@ -212,8 +212,8 @@ fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
                     .or_else(|| actual.get(&name.to_uppercase()))
             };
             expected.len() == actual.len()
-                && expected.iter().all(|(name, it)| {
-                    matches_at_depth(it, member(name).unwrap_or(&&Value::Null), depth + 1)
+                && expected.iter().all(|(name, value)| {
+                    matches_at_depth(value, member(name).unwrap_or(&&Value::Null), depth + 1)
                 })
         }
         _ => false,

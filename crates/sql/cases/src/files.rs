@@ -153,7 +153,7 @@ fn collect_files(
         .read_dir()
         .and_then(|entries| {
             entries
-                .map(|it| Ok(it?.path()))
+                .map(|entry| Ok(entry?.path()))
                 .collect::<Result<Vec<_>, _>>()
         })
         .map_err(failed)?;

@@ -222,7 +222,7 @@ fn check_topic(
             let latest = match registry
                 .latest(&subject(&layout.name, part))
                 .map_err(|error| error.to_string())?
-                .map(|it| it.schema)
+                .map(|latest| latest.schema)
             {
                 None => Json::Null,
                 Some(latest) if latest.schema_type == SchemaType::Protobuf => {

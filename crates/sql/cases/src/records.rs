@@ -292,7 +292,7 @@ impl Codec<'_> {
                         .schema(frame.id, Some(&subject(&self.layout.name, part)))
                         .map_err(text_of)?;
                     let stored = stored
-                        .filter(|it| Some(it.schema.schema_type) == format.schema_type())
+                        .filter(|stored| Some(stored.schema.schema_type) == format.schema_type())
                         .ok_or("it names a wrong schema")?;
                     let mut buffer = [0; _];
                     let is_protobuf = stored.schema.schema_type == SchemaType::Protobuf;
@@ -327,7 +327,7 @@ impl Codec<'_> {
             Json::Object(members) => Value::Map(
                 members
                     .iter()
-                    .map(|(name, it)| Ok(((**name).into(), self.json_to_value(it)?)))
+                    .map(|(name, member)| Ok(((**name).into(), self.json_to_value(member)?)))
                     .collect::<Result<_, String>>()?,
             ),
         })
@@ -419,7 +419,7 @@ fn to_connect(json: &Json, schema: &SchemaRef) -> Result<Value, String> {
                 schema.clone(),
                 fields
                     .iter()
-                    .map(|it| to_connect(member(&it.name), &it.schema))
+                    .map(|field| to_connect(member(&field.name), &field.schema))
                     .collect::<Result<_, _>>()?,
             )
             .into()

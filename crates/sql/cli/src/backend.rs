@@ -40,7 +40,9 @@ impl Backend {
         let service = ottla_cli::profile::service(session, options, "sql")
             .ok()
             .flatten();
-        let is_of_file = service.as_ref().is_some_and(|it| it.profile.is_none());
+        let is_of_file = service
+            .as_ref()
+            .is_some_and(|service| service.profile.is_none());
         let of_profile = service.map(|service| service.url);
         let is_given = |flag: &str| match flag {
             "profile" if of_profile.is_some() => false,

@@ -80,7 +80,11 @@ impl RemoteBackend {
 
         let scheme = if tls.is_empty() { "http" } else { "https" };
         let url = profile::service_urls(url, scheme, "server", "a password")?;
-        if options.has("ca") && !split_urls(&url).iter().all(|it| it.starts_with("https://")) {
+        if options.has("ca")
+            && !split_urls(&url)
+                .iter()
+                .all(|url| url.starts_with("https://"))
+        {
             return Err(Usage::new("--ca needs a URL that begins with https://").into());
         }
 
@@ -284,8 +288,8 @@ impl RemoteBackend {
                 .unwrap_or_default();
             value = items(&listed[0]["properties"])
                 .iter()
-                .find(|it| is_reset(&text(&it["name"])))
-                .map(|it| text(&it["value"]));
+                .find(|property| is_reset(&text(&property["name"])))
+                .map(|property| text(&property["value"]));
         }
         value.is_some_and(|value| value.trim().eq_ignore_ascii_case("earliest"))
     }

@@ -19,10 +19,10 @@ impl Engine {
                 .into_iter()
                 .chain(query.joins.iter().map(|join| &join.relation));
             let sources: Vec<_> = relations
-                .filter_map(|it| {
+                .filter_map(|relation| {
                     Some((
-                        it.alias.clone(),
-                        self.source(&it.source.name)?.query_schema(),
+                        relation.alias.clone(),
+                        self.source(&relation.source.name)?.query_schema(),
                     ))
                 })
                 .collect();

@@ -45,11 +45,9 @@ pub(crate) async fn assert_topic(
     properties: &Properties,
     wait: Option<Interval>,
 ) -> Result<Value> {
-    if let Some(other) = properties
-        .0
-        .iter()
-        .find(|it| !matches!(&*it.name, "PARTITIONS" | "REPLICAS") || it.value.as_i64().is_none())
-    {
+    if let Some(other) = properties.0.iter().find(|property| {
+        !matches!(&*property.name, "PARTITIONS" | "REPLICAS") || property.value.as_i64().is_none()
+    }) {
         return Err(ApiError::new(
             BAD_STATEMENT,
             format!(

@@ -211,7 +211,7 @@ impl Config {
                 .unwrap_or_default(),
             hidden_topics: hidden
                 .iter()
-                .map(|it| Pattern::whole(it))
+                .map(|pattern| Pattern::whole(pattern))
                 .collect::<Result<_, _>>()
                 .context("ksql.hidden.topics")?,
             engine: keys.take(&|key| is_engine_key(key).then_some(key)),

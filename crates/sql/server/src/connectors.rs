@@ -295,14 +295,16 @@ impl ConnectClient<'_> {
                 "Failed to list connectors",
             )
             .await?;
-        let type_of = |it: &Value| it.get("info").unwrap_or(&it["status"])["type"].clone();
+        let type_of = |connector: &Value| {
+            connector.get("info").unwrap_or(&connector["status"])["type"].clone()
+        };
         let wanted = all
             .as_object()
             .into_iter()
             .flatten()
-            .filter(|(_, it)| kind.is_none_or(|kind| type_of(it) == kind_name(kind)));
-        let listed = wanted.map(|(name, it)| {
-            json!({ "name": name, "type": type_of(it), "className": it["info"]["config"]["connector.class"], "state": format_state(&it["status"]) })
+            .filter(|(_, connector)| kind.is_none_or(|kind| type_of(connector) == kind_name(kind)));
+        let listed = wanted.map(|(name, connector)| {
+            json!({ "name": name, "type": type_of(connector), "className": connector["info"]["config"]["connector.class"], "state": format_state(&connector["status"]) })
         });
         Ok(json!({ "@type": "connector_list", "connectors": listed.collect::<Vec<_>>() }))
     }
@@ -312,7 +314,7 @@ impl ConnectClient<'_> {
             .get("/connector-plugins", "Failed to list connector plugins")
             .await?;
         let listed = all.as_array().into_iter().flatten().map(
-            |it| json!({ "className": it["class"], "type": it["type"], "version": it["version"] }),
+            |plugin| json!({ "className": plugin["class"], "type": plugin["type"], "version": plugin["version"] }),
         );
         Ok(
             json!({ "@type": "connector_plugins_list", "connectorsPlugins": listed.collect::<Vec<_>>() }),

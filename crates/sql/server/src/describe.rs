@@ -78,12 +78,13 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
             json!({ "@type": name, name: engine.sources().filter(|source| source.kind == kind && can_see_topic(caller, &source.topic)).map(info).collect::<Value>() })
         }
         Listing::Queries { extended: false } => {
-            let push = push_queries().map(|it| summary(&it.id, &it.text, None, "RUNNING", "PUSH"));
+            let push = push_queries()
+                .map(|query| summary(&query.id, &query.text, None, "RUNNING", "PUSH"));
             json!({ "@type": "queries", "queries": queries().map(|query| running_query(node, query)).chain(push).collect::<Value>() })
         }
         Listing::Queries { extended: true } => {
             let push = push_queries().filter_map(|transient| push_query(node, &transient));
-            json!({ "@type": "query_descriptions", "queryDescriptions": queries().map(|it| persistent_query(node, it)).chain(push).collect::<Value>() })
+            json!({ "@type": "query_descriptions", "queryDescriptions": queries().map(|query| persistent_query(node, query)).chain(push).collect::<Value>() })
         }
         Listing::Functions => {
             let info = |function: &Function| json!({ "name": function.name, "type": kind_of(function), "category": function.category });
@@ -92,7 +93,7 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
         Listing::Connectors(kind) => node.connectors.of(caller).list(kind).await?,
         Listing::ConnectorPlugins => node.connectors.of(caller).plugins().await?,
         Listing::Types => {
-            json!({ "@type": "type_list", "types": engine.types().map(|(name, it)| (name.to_string(), schema_info(it))).collect::<Map<_, _>>() })
+            json!({ "@type": "type_list", "types": engine.types().map(|(name, sql_type)| (name.to_string(), schema_info(sql_type))).collect::<Map<_, _>>() })
         }
         Listing::Variables => {
             json!({ "@type": "variables", "variables": session.variables.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect::<Value>() })
@@ -165,7 +166,7 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
         BTreeMap::new()
     };
     let info = |topic: ottla_client::admin::TopicDescription| {
-        let mut info = json!({ "name": topic.name, "replicaInfo": topic.partitions.iter().map(|it| it.replicas.len()).collect::<Value>() });
+        let mut info = json!({ "name": topic.name, "replicaInfo": topic.partitions.iter().map(|partition| partition.replicas.len()).collect::<Value>() });
         if extended {
             let groups = readers.get(&topic.name);
             info["consumerCount"] = groups
@@ -244,7 +245,7 @@ async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String
             .iter()
             .flat_map(|topology| topology.subtopologies.iter().flatten());
         subtopologies
-            .flat_map(|it| &it.source_topics)
+            .flat_map(|subtopology| &subtopology.source_topics)
             .for_each(|topic| count(topic, &group.group_id, group.members.len()));
     }
 
@@ -403,7 +404,7 @@ async fn source(
             warnings.extend(
                 seen.streams
                     .iter()
-                    .flat_map(|it| it.tasks())
+                    .flat_map(|streams| streams.tasks())
                     .flat_map(|task| task.warnings)
                     .map(|message| json!({ "message": message })),
             );
@@ -487,7 +488,7 @@ async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
         .sources
         .iter()
         .map(|source| &*source.topic)
-        .chain(committed.keys().map(|it| &*it.topic))
+        .chain(committed.keys().map(|partition| &*partition.topic))
         .collect_set();
 
     for topic in topics {
@@ -661,7 +662,7 @@ pub(crate) fn describe_function(name: &Identifier) -> Result<Value> {
         let arguments = variant
             .parameters
             .iter()
-            .map(|it| json!({ "name": it.name, "type": it.type_name, "description": "", "isVariadic": it.is_variadic }));
+            .map(|parameter| json!({ "name": parameter.name, "type": parameter.type_name, "description": "", "isVariadic": parameter.is_variadic }));
         json!({ "arguments": arguments.collect::<Value>(), "returnType": variant.return_type, "description": "" })
     });
     Ok(json!({

@@ -66,7 +66,7 @@ pub(crate) fn status(node: &Node, id: &str) -> Result<Value> {
             .statuses
             .iter()
             .find(|(known, _)| known.replace('`', "").eq_ignore_ascii_case(id))
-            .map(|(_, it)| it)
+            .map(|(_, status)| status)
     });
     let status = found.ok_or_else(|| ApiError::new(NOT_FOUND, "Command not found"))?;
     Ok(json!({ "status": "SUCCESS", "message": status.message, "queryId": status.query_id }))
@@ -97,7 +97,7 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
             queries.get(&group.group_id),
             group
                 .topology
-                .and_then(|it| it.subtopologies)
+                .and_then(|topology| topology.subtopologies)
                 .unwrap_or_default(),
         ) else {
             continue;
@@ -118,10 +118,9 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
                 .iter_mut()
                 .zip([member.assignment.active, member.assignment.standby])
             {
-                for (subtopology, partitions) in subtopologies
-                    .iter()
-                    .filter_map(|it| Some((it, tasks.get(&it.subtopology_id)?)))
-                {
+                for (subtopology, partitions) in subtopologies.iter().filter_map(|subtopology| {
+                    Some((subtopology, tasks.get(&subtopology.subtopology_id)?))
+                }) {
                     let inputs = subtopology.source_topics.iter().chain(
                         subtopology
                             .repartition_source_topics
@@ -174,14 +173,14 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
     let now = node.kafka.clock.now_ms();
     let stores = |held: &BTreeSet<(bool, String, i32)>| {
         held.iter()
-            .filter(|it| it.0)
-            .map(|it| it.1.as_str())
+            .filter(|holding| holding.0)
+            .map(|holding| holding.1.as_str())
             .collect::<Value>()
     };
     let partitions = |held: &BTreeSet<(bool, String, i32)>| {
         held.iter()
-            .filter(|it| !it.0)
-            .map(|it| json!({ "topic": it.1, "partition": it.2 }))
+            .filter(|holding| !holding.0)
+            .map(|holding| json!({ "topic": holding.1, "partition": holding.2 }))
             .collect::<Value>()
     };
 

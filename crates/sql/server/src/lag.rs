@@ -40,7 +40,7 @@ async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
         .sources
         .iter()
         .map(|source| &*source.topic)
-        .chain(committed.keys().map(|it| &*it.topic))
+        .chain(committed.keys().map(|partition| &*partition.topic))
         .collect_set();
     let mut partitions = Vec::new();
     for topic in topics {

@@ -43,7 +43,7 @@ pub fn java_properties() -> anyhow::Result<Properties> {
                 "ssl.",
             ]
             .iter()
-            .any(|it| name.starts_with(it))
+            .any(|prefix| name.starts_with(prefix))
     };
 
     let mut all = securing::java_option_properties(is_own)?;

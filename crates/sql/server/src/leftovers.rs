@@ -67,10 +67,11 @@ async fn try_to_remove(
     let subtopologies = group
         .and_then(|group| group.topology?.subtopologies)
         .unwrap_or_default();
-    let internal = subtopologies.into_iter().flat_map(|it| {
-        it.state_changelog_topics
+    let internal = subtopologies.into_iter().flat_map(|subtopology| {
+        subtopology
+            .state_changelog_topics
             .into_iter()
-            .chain(it.repartition_source_topics)
+            .chain(subtopology.repartition_source_topics)
     });
     let prefix = format!("{application}-");
     let topics: Vec<_> = internal
@@ -91,8 +92,8 @@ async fn try_to_remove(
             registry
                 .subjects(&prefix)?
                 .iter()
-                .filter(|it| subjects.contains(it))
-                .try_for_each(|it| registry.delete_subject(it, false))
+                .filter(|subject| subjects.contains(subject))
+                .try_for_each(|subject| registry.delete_subject(subject, false))
         };
         tokio::task::spawn_blocking(delete).await??;
     }

@@ -62,8 +62,8 @@ pub(crate) async fn denial(
     let acls = users.acls().await?;
     let principal = Principal::user(user);
     let host = host_text(owner.address);
-    let reads = query.sources.iter().map(|it| (Read, &it.topic));
-    for (operation, topic) in reads.chain(query.sink.iter().map(|it| (Write, &it.topic))) {
+    let reads = query.sources.iter().map(|source| (Read, &source.topic));
+    for (operation, topic) in reads.chain(query.sink.iter().map(|sink| (Write, &sink.topic))) {
         if !acls
             .decide(&principal, &host, operation, Resource::topic(topic))
             .is_allowed()

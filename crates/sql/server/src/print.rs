@@ -62,10 +62,10 @@ pub(crate) async fn start(
             .into_iter();
 
         let alike: String = topics
-            .filter(|it| {
-                it.name.eq_ignore_ascii_case(&print.topic) && can_see_topic(caller, &it.name)
+            .filter(|topic| {
+                topic.name.eq_ignore_ascii_case(&print.topic) && can_see_topic(caller, &topic.name)
             })
-            .map(|it| format!("\nDid you mean: print '{}';", it.name))
+            .map(|topic| format!("\nDid you mean: print '{}';", topic.name))
             .collect();
         let rule = "or the KSQL user does not have permissions to list the topic. Topic names are \
                     case-sensitive.";
@@ -139,10 +139,10 @@ pub(crate) async fn start(
     let mut sides =
         [(Part::Key, window), (Part::Value, None)].map(|(part, window)| PartFormatter {
             window,
-            registry: registry.clone().map(|it| {
+            registry: registry.clone().map(|registry| {
                 (
-                    Decoder::new(it.client().clone(), part, options.clone()),
-                    it as Arc<dyn SchemaRegistry>,
+                    Decoder::new(registry.client().clone(), part, options.clone()),
+                    registry as Arc<dyn SchemaRegistry>,
                 )
             }),
             part,

@@ -58,7 +58,7 @@ impl ForwardedPart {
         Ok(Some(ForwardedPart {
             partitions,
             application: property(APPLICATION_PROPERTY)
-                .and_then(|it| it.as_str())
+                .and_then(|value| value.as_str())
                 .map(str::to_owned),
         }))
     }

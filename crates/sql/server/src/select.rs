@@ -192,7 +192,7 @@ async fn select(
         && view
             .engine
             .source(&query.from.source.name)
-            .is_some_and(|it| !it.key_format.format.uses_registry());
+            .is_some_and(|source| !source.key_format.format.uses_registry());
 
     let engine = node.engine_of(caller, &view.engine)?;
     let overrides = properties.clone();

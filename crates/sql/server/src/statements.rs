@@ -583,12 +583,18 @@ async fn append_command(
 /// Deletes the topics created for a rejected statement, unless the winning statement uses them.
 async fn roll_back(node: &Node, mut performed: Vec<ProvisionedPlan>) {
     let declared = declared_topics(&node.view().engine);
-    performed.retain(|it| {
-        !it.created.is_empty() && !it.created.iter().any(|topic| declared.contains(topic))
+    performed.retain(|statement| {
+        !statement.created.is_empty()
+            && !statement
+                .created
+                .iter()
+                .any(|topic| declared.contains(topic))
     });
     let topics = node.kafka.topics();
     let _ = tokio::task::spawn_blocking(move || {
-        performed.iter().for_each(|it| it.plan.roll_back(&topics))
+        performed
+            .iter()
+            .for_each(|statement| statement.plan.roll_back(&topics))
     })
     .await;
 }

@@ -81,11 +81,13 @@ impl Transients {
             let full = format!("Maximum number of push queries exceeded: this server runs {limit}");
             let mut counts = HashMap::<&ClientKey, usize>::new();
             all.values()
-                .for_each(|it| *counts.entry(&it.owner).or_default() += 1);
+                .for_each(|query| *counts.entry(&query.owner).or_default() += 1);
 
-            let newest = all.values().max_by_key(|it| (counts[&it.owner], it.number));
+            let newest = all
+                .values()
+                .max_by_key(|query| (counts[&query.owner], query.number));
             let Some(newest) = newest
-                .filter(|it| counts[&it.owner] > counts.get(&owner).map_or(1, |own| own + 1))
+                .filter(|query| counts[&query.owner] > counts.get(&owner).map_or(1, |own| own + 1))
                 .cloned()
             else {
                 return Err(ApiError::new(
@@ -102,7 +104,11 @@ impl Transients {
             all.remove(&newest.id);
         }
 
-        let number = all.values().map(|it| it.number + 1).max().unwrap_or(0);
+        let number = all
+            .values()
+            .map(|query| query.number + 1)
+            .max()
+            .unwrap_or(0);
         let id = format!("{kind}_{}", Random::from_entropy().next_u64() >> 1);
         let transient = Arc::new(Transient {
             id: id.clone(),

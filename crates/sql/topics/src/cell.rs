@@ -89,7 +89,10 @@ pub fn csv_line(cells: &[Cell]) -> String {
     let field = |cell: &Cell| match cell {
         Cell::Null => String::new(),
         Cell::String(text)
-            if text.is_empty() || text.contains(|it: char| !it.is_alphanumeric() && it != '_') =>
+            if text.is_empty()
+                || text.contains(|character: char| {
+                    !character.is_alphanumeric() && character != '_'
+                }) =>
         {
             quote_csv_text(text)
         }

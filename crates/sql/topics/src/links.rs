@@ -18,7 +18,8 @@ pub fn without_links(message: &str) -> String {
         .find(|at| is_foreign(&rest[*at..]))
     {
         let (before, link) = rest.split_at(start);
-        let after = link.trim_start_matches(|it: char| !it.is_whitespace() && it != ')');
+        let after = link
+            .trim_start_matches(|character: char| !character.is_whitespace() && character != ')');
         let (before, after) = match before.strip_suffix("(see ").zip(after.strip_prefix(')')) {
             Some(around) => around,
             None => {

@@ -176,7 +176,7 @@ impl Application {
         description
             .subtopologies
             .iter()
-            .filter(move |it| it.global == global)
+            .filter(move |subtopology| subtopology.global == global)
             .flat_map(move |subtopology| {
                 let inputs = subtopology
                     .inputs
@@ -287,7 +287,12 @@ impl Application {
                     .description()
                     .subtopologies
                     .iter()
-                    .position(|it| it.inputs.iter().any(|input| input.name == topic.topic));
+                    .position(|subtopology| {
+                        subtopology
+                            .inputs
+                            .iter()
+                            .any(|input| input.name == topic.topic)
+                    });
                 tasks.extend(
                     topic
                         .partitions
@@ -299,15 +304,15 @@ impl Application {
             tasks
         };
 
-        let known = endpoints.iter().map(|it| {
+        let known = endpoints.iter().map(|member| {
             let endpoint = Endpoint {
-                host: it.user_endpoint.host.clone(),
-                port: it.user_endpoint.port,
+                host: member.user_endpoint.host.clone(),
+                port: member.user_endpoint.port,
             };
             (
                 endpoint,
-                tasks(&it.active_partitions),
-                tasks(&it.standby_partitions),
+                tasks(&member.active_partitions),
+                tasks(&member.standby_partitions),
             )
         });
         self.status().endpoints = known.collect();

@@ -68,10 +68,13 @@ impl ThreadTasks {
         };
         let sink = Some(&app.description().sinks[sink]).filter(|sink| sink.internal)?;
         let mut subtopologies = app.description().subtopologies.iter().enumerate();
-        subtopologies.find_map(|(id, it)| {
+        subtopologies.find_map(|(id, subtopology)| {
             Some((
                 id,
-                it.inputs.iter().position(|input| input.name == sink.name)?,
+                subtopology
+                    .inputs
+                    .iter()
+                    .position(|input| input.name == sink.name)?,
                 sink.name.as_str(),
             ))
         })
@@ -325,8 +328,8 @@ impl ThreadTasks {
             let used = work
                 .inputs
                 .iter()
-                .map(|it| (&it.partition, it.topic_id))
-                .chain(work.logs.iter().map(|it| (&it.partition, it.topic_id)));
+                .map(|input| (&input.partition, input.topic_id))
+                .chain(work.logs.iter().map(|log| (&log.partition, log.topic_id)));
 
             for (partition, topic_id) in used {
                 if metadata

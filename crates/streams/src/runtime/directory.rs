@@ -120,10 +120,10 @@ impl Directory {
             .flatten()
             .map(|entry| entry.path())
         {
-            let name = path
-                .file_stem()
-                .and_then(|name| name.to_str())
-                .filter(|_| path.extension().is_some_and(|it| it == EXTENSION));
+            let name = path.file_stem().and_then(|name| name.to_str()).filter(|_| {
+                path.extension()
+                    .is_some_and(|extension| extension == EXTENSION)
+            });
             let since =
                 name.and_then(|name| released.get(name).copied().unwrap_or(Some(self.opened)));
 

@@ -93,7 +93,7 @@ fn subtopology_of(
             group.repartition_source_topics.extend(
                 repartition_source_topics
                     .iter()
-                    .position(|it| it.name == name)
+                    .position(|topic| topic.name == name)
                     .map(|at| at as i16),
             );
         }

@@ -259,7 +259,7 @@ impl RunningStreams {
         let counts: Option<Vec<usize>> = description.subtopologies[subtopology]
             .inputs
             .iter()
-            .map(|it| known.get(&it.name).copied())
+            .map(|input| known.get(&input.name).copied())
             .collect();
         let count = counts
             .and_then(|counts| counts.into_iter().max())

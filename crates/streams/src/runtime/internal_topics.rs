@@ -31,15 +31,20 @@ pub(super) async fn reconcile_configs(
     app: &Application,
 ) -> Result<BTreeMap<usize, i64>, StreamsError> {
     let description = app.description();
-    let parts = || description.subtopologies.iter().filter(|it| !it.global);
+    let parts = || {
+        description
+            .subtopologies
+            .iter()
+            .filter(|subtopology| !subtopology.global)
+    };
     let stores = || {
         parts()
-            .flat_map(|it| &it.stores)
+            .flat_map(|subtopology| &subtopology.stores)
             .map(|store| (*store, &description.stores[*store]))
     };
     let size = app.config.topic_configs.get(MAX_SIZE);
     let repartitions = parts()
-        .flat_map(|it| &it.inputs)
+        .flat_map(|subtopology| &subtopology.inputs)
         .filter(|input| input.internal)
         .map(|input| input.name.as_str());
     let changelogs = stores().filter_map(|(_, store)| changelog(store));
@@ -93,7 +98,7 @@ pub(super) async fn reconcile_configs(
         let configs = found.get(changelog(store)?).filter(|configs| {
             configs
                 .get(CLEANUP_POLICY)
-                .is_some_and(|it| it.contains("delete"))
+                .is_some_and(|policy| policy.contains("delete"))
         })?;
         Some((
             at,

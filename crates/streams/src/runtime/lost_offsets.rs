@@ -23,7 +23,7 @@ pub(super) fn uses_offset_backup(app: &Application) -> bool {
             .description()
             .subtopologies
             .iter()
-            .any(|it| !it.global && !it.stores.is_empty())
+            .any(|subtopology| !subtopology.global && !subtopology.stores.is_empty())
 }
 
 /// `in_group` holds the group's offsets, and `copied` the ones found only in the local backup.

@@ -501,7 +501,7 @@ impl Member {
             app.description()
                 .subtopologies
                 .get(id.subtopology)
-                .is_some_and(|it| !it.stores.is_empty())
+                .is_some_and(|subtopology| !subtopology.stores.is_empty())
         };
         let sharers = target
             .active
@@ -826,7 +826,7 @@ impl Member {
                     .delete_records(&consumed)
                     .await
                     .into_iter()
-                    .find(|(_, it)| it.is_err())
+                    .find(|(_, result)| result.is_err())
             {
                 tracing::warn!(
                     application = app.id,

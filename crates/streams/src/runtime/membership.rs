@@ -208,10 +208,10 @@ async fn check_assignments(app: &Application, link: &MemberLink) {
             .into_values()
             .flatten()
             .flat_map(|group| group.members)
-            .find(|it| it.member_id == link.member_id);
-        let assigned = member.map(|it| Tasks {
-            active: ids(&it.assignment.active),
-            standby: ids(&it.assignment.standby),
+            .find(|member| member.member_id == link.member_id);
+        let assigned = member.map(|member| Tasks {
+            active: ids(&member.assignment.active),
+            standby: ids(&member.assignment.standby),
         });
         let mut state = link.state();
 
@@ -308,9 +308,9 @@ impl HeartbeatProtocol for Membership {
                 .string("client.rack")
                 .filter(|rack| !rack.trim().is_empty())
                 .map(str::to_owned);
-            request.user_endpoint = config.server.as_ref().map(|it| Endpoint {
-                host: it.host.clone(),
-                port: it.port,
+            request.user_endpoint = config.server.as_ref().map(|server| Endpoint {
+                host: server.host.clone(),
+                port: server.port,
                 ..Default::default()
             });
             request.endpoint_information_epoch = -1;
@@ -510,8 +510,8 @@ impl Membership {
             .status
             .iter()
             .flatten()
-            .filter(|it| it.status_code != ASSIGNMENT_DELAYED)
-            .max_by_key(|it| it.status_code)
+            .filter(|status| status.status_code != ASSIGNMENT_DELAYED)
+            .max_by_key(|status| status.status_code)
         else {
             self.problem = None;
             self.app.status().stalls.group_warning = None;
@@ -586,7 +586,7 @@ fn task_set<'a>(partitions: impl Iterator<Item = (&'a String, &'a Vec<i32>)>) ->
         .flat_map(|(subtopology, partitions)| {
             partitions
                 .iter()
-                .map(move |it| TaskId::new(subtopology, *it))
+                .map(move |partition| TaskId::new(subtopology, *partition))
         })
         .collect()
 }

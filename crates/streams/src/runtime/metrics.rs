@@ -94,7 +94,8 @@ fn exposition(app: &Application, format: Format) -> String {
     let own = || Labels::one("application", &app.id);
     let with = |name, value| Labels::new([("application", app.id.as_str()), (name, value)]);
     let mut text = Exposition::new(format);
-    let states = STATES.map(|(name, it)| (with("state", name), f64::from(it == state)));
+    let states =
+        STATES.map(|(name, candidate)| (with("state", name), f64::from(candidate == state)));
     text.gauge(
         "ottla_streams_state",
         "1 for the state that the application is in.",

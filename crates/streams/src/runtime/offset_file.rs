@@ -222,7 +222,8 @@ mod tests {
                 .into(),
         );
         assert_eq!(
-            [kept, given_up, foreign].map(|partition| file.get(&partition).map(|it| it.offset)),
+            [kept, given_up, foreign]
+                .map(|partition| file.get(&partition).map(|entry| entry.offset)),
             [Some(7), Some(5), Some(5)]
         );
     }
@@ -253,7 +254,10 @@ mod tests {
         ] {
             let (file, replaced) = opened(cluster, input, log);
             assert_eq!(
-                (file.get(&partition).map(|it| it.offset), replaced.as_str()),
+                (
+                    file.get(&partition).map(|entry| entry.offset),
+                    replaced.as_str()
+                ),
                 (offset, names)
             );
         }

@@ -206,8 +206,8 @@ fn leader_in(response: &MetadataResponse, topic_id: Uuid, partition: i32) -> Opt
     topic
         .partitions
         .iter()
-        .find(|it| it.partition_index == partition)
-        .map(|it| (it.leader_id, it.leader_epoch))
+        .find(|state| state.partition_index == partition)
+        .map(|state| (state.leader_id, state.leader_epoch))
 }
 
 /// Returns the end offset of each offset's leader epoch, if the leader knows it. An end below the

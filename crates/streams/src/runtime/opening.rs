@@ -112,7 +112,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
         .subtopologies
         .iter()
         .enumerate()
-        .filter(|(_, it)| it.global == global)
+        .filter(|(_, subtopology)| subtopology.global == global)
     {
         let widest = subtopology
             .inputs
@@ -670,16 +670,16 @@ impl TaskOpener {
         (first, end): (i64, i64),
     ) -> Result<i64, StreamsError> {
         let app = &self.app;
-        let problem = known.map(|it| {
+        let problem = known.map(|committed| {
             format!(
                 "the committed offset {} of {partition} is outside its offsets {first} to {end}",
-                it.offset
+                committed.offset
             )
         });
         let listed = async |spec| {
             app.list_offsets([(partition.clone(), spec)], self.isolation())
                 .await
-                .map(|it| offset_in(&it, partition))
+                .map(|offsets| offset_in(&offsets, partition))
         };
         let was_added_later = app.status().first_start.was_added_later(partition);
         let policy = self.policy(id, input, partition);

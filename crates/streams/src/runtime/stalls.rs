@@ -48,10 +48,10 @@ impl Stalls {
         mut restarts: impl Iterator<Item = &'a Restarts>,
     ) -> Option<String> {
         // Ignore old failures: a recovered thread may be in a long restore before it commits.
-        let keeps_failing = restarts.find(|it| {
-            it.count > 1
-                && it.since.elapsed() >= WRITE_STALL_TIME
-                && it.last_at.elapsed() < TASK_STALL_TIME
+        let keeps_failing = restarts.find(|restart| {
+            restart.count > 1
+                && restart.since.elapsed() >= WRITE_STALL_TIME
+                && restart.last_at.elapsed() < TASK_STALL_TIME
         });
         let restarting = || {
             keeps_failing

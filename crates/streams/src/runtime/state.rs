@@ -513,7 +513,7 @@ mod tests {
             let claim = Directory::lock(root.path(), "app")?.claim("0_0").expect("free");
             let (state, model) = (TaskState::open(description(), claim, 1 << 20, false)?, MemoryStore::default());
             for (changes, chance, from, limit) in steps {
-                let writes = || vec![StoreWrites { store: 0, writes: changes.iter().map(|(key, value)| ([*key].into(), value.map(|it| [it].into()))).collect() }];
+                let writes = || vec![StoreWrites { store: 0, writes: changes.iter().map(|(key, value)| ([*key].into(), value.map(|byte| [byte].into()))).collect() }];
                 state.set_memory_bytes(if chance == 0 { 0 } else { 1 << 20 });
                 state.apply(writes(), [])?;
                 model.apply(writes());

@@ -100,7 +100,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     let (own, others): (Vec<_>, Vec<_>) = described
         .members
         .iter()
-        .partition(|it| it.process_id == app.directory.process_id.to_string());
+        .partition(|member| member.process_id == app.directory.process_id.to_string());
     if !is_sure && !described.members.is_empty() {
         // Other members may have replaced the group since the rejection.
         return Ok(());

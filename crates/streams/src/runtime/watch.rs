@@ -218,8 +218,8 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
                 let behind = Vec::from_iter(
                     task.inputs
                         .iter()
-                        .filter(|it| it.offset < it.end_offset)
-                        .map(|it| it.topic.as_str()),
+                        .filter(|input| input.offset < input.end_offset)
+                        .map(|input| input.topic.as_str()),
                 );
                 format!(
                     "the task {} has {work} nothing for {} s, although it is behind in {}",

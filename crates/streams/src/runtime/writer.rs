@@ -641,23 +641,25 @@ impl Writer {
 /// near the size `limit`, and each part must be delivered before the next.
 fn order_session_updates(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
     let mut last = BTreeMap::new();
-    for it in unlogged.iter() {
-        last.insert(it.key.unwrap_or_default(), it);
+    for output in unlogged.iter() {
+        last.insert(output.key.unwrap_or_default(), output);
     }
 
     let mut sorted = Vec::from_iter(last);
-    sorted.sort_by_key(|&(key, it)| {
+    sorted.sort_by_key(|&(key, output)| {
         (
             &key[..key.len().saturating_sub(SESSION_SUFFIX_BYTES)],
-            it.value.is_none(),
+            output.value.is_none(),
         )
     });
 
     let mut parts = Vec::new();
     let mut part = Outputs::default();
-    for (_, it) in sorted {
-        part.append(&it);
-        if BATCH_OVERHEAD + record_size(0, 0, it.key, it.value, it.headers) > limit - limit / 16 {
+    for (_, output) in sorted {
+        part.append(&output);
+        if BATCH_OVERHEAD + record_size(0, 0, output.key, output.value, output.headers)
+            > limit - limit / 16
+        {
             parts.push(std::mem::take(&mut part));
         }
     }

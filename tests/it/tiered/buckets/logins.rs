@@ -104,7 +104,7 @@ fn startup_error(mock: &Mock, url: &str, variables: &str) -> String {
         .envs(
             variables
                 .split_whitespace()
-                .filter_map(|it| it.split_once('=')),
+                .filter_map(|variable| variable.split_once('=')),
         );
 
     let output = node.output().unwrap();

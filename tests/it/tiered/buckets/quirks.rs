@@ -24,7 +24,7 @@ fn server_with(quirks: &'static str) -> Mock {
         if !request.starts_with("PUT") {
             return match versions
                 .iter()
-                .rfind(|it| !has("lag") || it.1.elapsed() > Duration::from_millis(200))
+                .rfind(|version| !has("lag") || version.1.elapsed() > Duration::from_millis(200))
             {
                 _ if key.contains('?') => response(200, EMPTY_LIST),
                 Some((body, _)) if has("no-etag") => tagged(body, "other: "),
@@ -39,7 +39,7 @@ fn server_with(quirks: &'static str) -> Mock {
             .lines()
             .find_map(|line| line.strip_prefix("if-match: "));
         let conflicts = if_match.map_or(if_absent && current.is_some(), |etag| {
-            current.is_none_or(|it| it.0 != etag.trim_matches('"'))
+            current.is_none_or(|version| version.0 != etag.trim_matches('"'))
         });
         was_busy = !was_busy;
 
@@ -47,7 +47,7 @@ fn server_with(quirks: &'static str) -> Mock {
             (
                 429,
                 has("rate-limit")
-                    && current.is_some_and(|it| it.1.elapsed() < Duration::from_secs(1)),
+                    && current.is_some_and(|version| version.1.elapsed() < Duration::from_secs(1)),
             ),
             (503, has("busy") && was_busy),
             (400, has("400") && if_match.is_some()),
@@ -59,7 +59,7 @@ fn server_with(quirks: &'static str) -> Mock {
                         .is_some_and(|etag| has("412") || (has("unquoted") && etag.contains('"'))),
             ),
         ];
-        if let Some((status, _)) = rejections.into_iter().find(|it| it.1) {
+        if let Some((status, _)) = rejections.into_iter().find(|rejection| rejection.1) {
             return error_response(status, "");
         }
 

@@ -15,7 +15,9 @@ fn a_new_schema_is_backed_up_immediately() {
     // Wait until the cluster has claimed its bucket.
     await_backup(&tiered, "", |_| true);
     Clients::new(tiered.bootstrap()).write("_schemas", 0..1, true);
-    await_backup(&tiered, "", |it| reported_range(it, "_schemas") == (0..2));
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "_schemas") == (0..2)
+    });
 }
 
 #[test]
@@ -66,8 +68,9 @@ fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("state", "1", &COMPACTED);
     let written = Clients::new(tiered.bootstrap()).write("state", 0..5, true);
-    let id = await_backup(&tiered, "", |it| reported_range(it, "state") == (0..6))["partitions"][0]
-        ["topicId"]
+    let id = await_backup(&tiered, "", |report| {
+        reported_range(report, "state") == (0..6)
+    })["partitions"][0]["topicId"]
         .as_str()
         .expect("an id")
         .to_owned();
@@ -93,7 +96,9 @@ fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
         Clients::new(copy.address.to_string()).read("state", None),
         written
     );
-    await_backup(&tiered, "", |it| reported_range(it, "state") == (0..2));
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "state") == (0..2)
+    });
 }
 
 #[test]
@@ -113,9 +118,13 @@ fn a_node_that_only_tiers_makes_no_backup() {
 fn a_new_partition_is_backed_up_immediately() {
     let tiered = TieredCluster::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
     tiered.create("t", "1", &[]);
-    await_backup(&tiered, "", |it| partition_row(it, "t", 0).is_object());
+    await_backup(&tiered, "", |report| {
+        partition_row(report, "t", 0).is_object()
+    });
     tiered.tool("kafka-topics --alter --topic t --partitions 2");
-    await_backup(&tiered, "", |it| partition_row(it, "t", 1).is_object());
+    await_backup(&tiered, "", |report| {
+        partition_row(report, "t", 1).is_object()
+    });
 }
 
 #[test]

@@ -74,7 +74,11 @@ fn small_changes_of_compacted_partitions_get_no_objects_of_their_own() {
             let found = runtime
                 .block_on(topic::find_compacted(&store, &|name, _| name == "state"))
                 .unwrap_or_default();
-            found.iter().filter(|it| it.end_offset == end).count() == PARTITIONS as usize
+            found
+                .iter()
+                .filter(|partition| partition.end_offset == end)
+                .count()
+                == PARTITIONS as usize
         });
         Vec::from_iter(
             node.store
@@ -126,7 +130,7 @@ fn the_partitions_of_a_delete_records_request_share_an_object() {
             .block_on(histories)
             .expect("read")
             .iter()
-            .map(|it| it.start_offset()),
+            .map(|history| history.start_offset()),
     );
     assert_eq!(starts, [5; PARTITIONS as usize]);
 }
@@ -138,7 +142,9 @@ fn a_tail_outlasts_its_replica_and_can_be_consumed_from_the_bucket() {
 
     for (numbers, end) in [(0..2, 3), (2..4, 6)] {
         Clients::new(tiered.bootstrap()).write("state", numbers, true);
-        await_backup(&tiered, "", |it| reported_range(it, "state").end == end);
+        await_backup(&tiered, "", |report| {
+            reported_range(report, "state").end == end
+        });
     }
 
     tiered.take(1).kill();
@@ -150,7 +156,9 @@ fn a_tail_outlasts_its_replica_and_can_be_consumed_from_the_bucket() {
 
     for end in 1..=3 {
         tiered.produce("local", 0..1);
-        await_backup(&tiered, "", |it| reported_range(it, "local").end == end);
+        await_backup(&tiered, "", |report| {
+            reported_range(report, "local").end == end
+        });
     }
 
     for (options, numbers) in [
@@ -186,7 +194,9 @@ fn a_restored_registry_skips_ids_unless_the_cluster_stopped_cleanly() {
         0
     );
 
-    await_backup(&tiered, "", |it| reported_range(it, "registry").end == 1);
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "registry").end == 1
+    });
     tiered.take(1).terminate();
     assert_eq!(
         await_backup(&tiered, "", |_| true)["warnings"],

@@ -82,11 +82,11 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     let writers = [0, 1].map(start);
     clients.commit("behind", "orders", 20);
     clients.commit("ahead", "orders", 1_000_000);
-    await_backup(&tiered, "", |it| {
+    await_backup(&tiered, "", |report| {
         LOAD_TOPICS
             .iter()
-            .all(|topic| reported_range(it, topic).end > 60)
-            && it["groups"][1].is_object()
+            .all(|topic| reported_range(report, topic).end > 60)
+            && report["groups"][1].is_object()
     });
     clients.delete_records("payments", 13);
     assert!(!writers.iter().any(|writer| writer.is_finished()));
@@ -136,10 +136,10 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     );
 
     // Destroy the restored cluster too, and restore it as a single node.
-    await_backup(&tiered, "", |it| {
+    await_backup(&tiered, "", |latest| {
         ["orders", "state"]
             .iter()
-            .all(|topic| reported_range(it, topic).end > reported_range(&report, topic).end + 3)
+            .all(|topic| reported_range(latest, topic).end > reported_range(&report, topic).end + 3)
     });
     lose_disks(&mut tiered, &all);
     let data = tiered.dir.path().join("single").display().to_string();
@@ -170,9 +170,9 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
         tiered.await_offset(topic, LATEST_TIERED, 9);
     }
 
-    let report = await_backup(&tiered, "", |it| {
-        reported_range(it, "committed").end == 10
-            && it["tornTransactions"][0]["transactionalId"] == "writer-0"
+    let report = await_backup(&tiered, "", |report| {
+        reported_range(report, "committed").end == 10
+            && report["tornTransactions"][0]["transactionalId"] == "writer-0"
     });
     assert_eq!(
         report["tornTransactions"][0]["cut"],
@@ -227,7 +227,7 @@ fn a_read_only_copy_leaves_the_bucket_alone() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &["retention.ms=9000000000000"]);
     tiered.produce("t", 0..125);
-    await_backup(&tiered, "", |it| reported_range(it, "t").end == 120);
+    await_backup(&tiered, "", |report| reported_range(report, "t").end == 120);
     tiered.take(1).kill();
 
     let before = content(&tiered.store());
@@ -269,10 +269,10 @@ fn a_share_group_resumes_at_the_end_of_a_restored_log() {
         )
     };
     tiered.tool(&consume(25));
-    await_backup(&tiered, "", |it| {
-        reported_range(it, "t").end == 20
-            && it["groups"] == json!([{"group": "queue", "moved": ["t-0"]}])
-            && it["warnings"] == json!([])
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "t").end == 20
+            && report["groups"] == json!([{"group": "queue", "moved": ["t-0"]}])
+            && report["warnings"] == json!([])
     });
     lose_disks(&mut tiered, &[1]);
     restore_and_start(&mut tiered, &[1]);
@@ -294,7 +294,7 @@ fn the_first_format_is_readable_and_a_corrupt_backup_falls_back_to_the_previous(
         .as_array()
         .expect("a list")
         .iter()
-        .all(|it| it.to_string().contains("retention"));
+        .all(|warning| warning.to_string().contains("retention"));
     assert!(
         are_of_retention
             && warnings[0]

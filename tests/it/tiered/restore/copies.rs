@@ -82,8 +82,8 @@ fn a_copy_with_shuffled_times_and_missing_objects_restores_what_its_dry_run_stat
             ends[at] += count + 1;
         }
 
-        await_backup(&tiered, "", |it| {
-            topics.map(|topic| reported_range(it, topic).end) == ends
+        await_backup(&tiered, "", |report| {
+            topics.map(|topic| reported_range(report, topic).end) == ends
         });
         if round == 0 {
             settled = files(&tiered.store());

@@ -24,10 +24,10 @@ fn deleted_topics_come_back_into_the_running_cluster() {
 
     let state = clients.write("state", 0..5, true);
     clients.commit("readers", "t", 28);
-    await_backup(&tiered, "", |it| {
-        reported_range(it, "t").end == 30
-            && reported_range(it, "state").end == 6
-            && it["groups"][0].is_object()
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "t").end == 30
+            && reported_range(report, "state").end == 6
+            && report["groups"][0].is_object()
     });
     clients.delete_records("t", 12);
 
@@ -56,7 +56,9 @@ fn deleted_topics_come_back_into_the_running_cluster() {
                     .topics
             };
             wait_until("the broker has heard of the deletion", || {
-                known().iter().all(|it| it.name.as_deref() != Some(topic))
+                known()
+                    .iter()
+                    .all(|listed| listed.name.as_deref() != Some(topic))
             });
         }
 
@@ -76,7 +78,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
         wait_until("both are in sync", || {
             tiered
                 .partition(topic)
-                .is_some_and(|it| it.isr_nodes.len() == 2)
+                .is_some_and(|partition| partition.isr_nodes.len() == 2)
         });
     }
 
@@ -104,8 +106,9 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     }
 
     // A deleted compacted topic's backup is also removed after the grace period.
-    let id = await_backup(&tiered, "", |it| reported_range(it, "state").end == 6)["partitions"][0]
-        ["topicId"]
+    let id = await_backup(&tiered, "", |report| {
+        reported_range(report, "state").end == 6
+    })["partitions"][0]["topicId"]
         .as_str()
         .expect("an id")
         .to_owned();
@@ -175,7 +178,11 @@ fn restoring_a_topic_needs_alter_on_the_cluster() {
     tiered.produce("t", 0..15);
 
     let id =
-        await_backup(&tiered, "", |it| reported_range(it, "t").end == 10)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+        await_backup(&tiered, "", |report| reported_range(report, "t").end == 10)["partitions"][0]
+            ["topicId"]
+            .as_str()
+            .expect("an id")
+            .to_owned();
     tiered.tool("kafka-topics --delete --topic t");
     let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
     await_backup(&tiered, &of_topic, |_| true);

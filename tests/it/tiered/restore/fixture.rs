@@ -95,14 +95,14 @@ pub(crate) fn reported_range(report: &Value, topic: &str) -> Range<i64> {
         .as_array()
         .expect("a list")
         .iter()
-        .find(|it| it["topic"] == topic && it["partition"] == 0);
+        .find(|row| row["topic"] == topic && row["partition"] == 0);
     let is_only_local = report["notInBucket"]["topics"]
         .as_array()
         .expect("a list")
         .contains(&json!(topic));
-    let found = found.filter(|it| is_only_local || it["source"] != "none");
-    found.map_or(0..0, |it| {
-        it["startOffset"].as_i64().expect("a start")..it["endOffset"].as_i64().expect("an end")
+    let found = found.filter(|row| is_only_local || row["source"] != "none");
+    found.map_or(0..0, |row| {
+        row["startOffset"].as_i64().expect("a start")..row["endOffset"].as_i64().expect("an end")
     })
 }
 
@@ -286,7 +286,7 @@ impl Clients {
         self.runtime
             .block_on(self.admin().alter_group_offsets(group, &offsets))
             .into_values()
-            .for_each(|it| it.expect("committed"));
+            .for_each(|result| result.expect("committed"));
     }
 
     pub(super) fn delete_records(&self, topic: &str, offset: i64) {
@@ -344,7 +344,7 @@ pub(super) fn partition_row<'a>(report: &'a Value, topic: &str, partition: i32) 
         .as_array()
         .expect("a list")
         .iter()
-        .find(|it| it["topic"] == topic && it["partition"] == partition);
+        .find(|row| row["topic"] == topic && row["partition"] == partition);
     found.unwrap_or(&Value::Null)
 }
 
@@ -360,7 +360,7 @@ pub(super) fn reported_loss(report: &Value, topic: &str) -> (i64, bool) {
 /// Makes the leader of `state` rewrite its whole backup. Returns the records that trigger it, which
 /// are too many for the checkpoint.
 pub(super) fn rewrite_backup(tiered: &TieredCluster, number: i64) -> BTreeMap<i64, i64> {
-    let report = await_backup(tiered, "", |it| reported_range(it, "state").end > 0);
+    let report = await_backup(tiered, "", |report| reported_range(report, "state").end > 0);
     let folder = tiered.store().join(format!(
         "ottla/backup/logs/{}",
         partition_row(&report, "state", 0)["topicId"]
@@ -377,8 +377,8 @@ pub(super) fn rewrite_backup(tiered: &TieredCluster, number: i64) -> BTreeMap<i6
         .iter()
         .for_each(|path| std::fs::remove_file(path).expect("removed"));
     let written = Clients::new(tiered.bootstrap()).write("state", number..number + 70, true);
-    await_backup(tiered, "", |it| {
-        reported_range(it, "state").end == reported_range(&report, "state").end + 71
+    await_backup(tiered, "", |latest| {
+        reported_range(latest, "state").end == reported_range(&report, "state").end + 71
     });
     written
 }

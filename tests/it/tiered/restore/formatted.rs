@@ -25,10 +25,10 @@ fn lost_cluster(tiered: &mut TieredCluster) -> (Uuid, BTreeMap<i64, i64>) {
     let clients = Clients::new(tiered.bootstrap());
     let state = clients.write("state", 0..70, true);
     clients.commit("readers", "state", 60);
-    await_backup(tiered, "", |it| {
-        reported_range(it, "t").end == 20
-            && reported_range(it, "state").end == 71
-            && it["groups"][0].is_object()
+    await_backup(tiered, "", |report| {
+        reported_range(report, "t").end == 20
+            && reported_range(report, "state").end == 71
+            && report["groups"][0].is_object()
     });
     lose_disks(tiered, &[0, 1, 2]);
 
@@ -50,7 +50,7 @@ fn await_both_in_sync(tiered: &TieredCluster) {
         wait_until("both are in sync", || {
             tiered
                 .partition(topic)
-                .is_some_and(|it| it.isr_nodes.len() == 2)
+                .is_some_and(|partition| partition.isr_nodes.len() == 2)
         });
     }
 }
@@ -150,8 +150,8 @@ fn backed_up_records_survive_an_empty_broker_becoming_leader() {
     tiered.fill("t", "1:2");
     tiered.create("state", "1:2", &COMPACTED);
     let state = Clients::new(tiered.bootstrap()).write("state", 0..5, true);
-    let old = await_backup(&tiered, "", |it| {
-        reported_range(it, "t").end == 30 && reported_range(it, "state").end == 6
+    let old = await_backup(&tiered, "", |report| {
+        reported_range(report, "t").end == 30 && reported_range(report, "state").end == 6
     });
     lose_disks(&mut tiered, &[0, 1, 2]);
 

@@ -38,8 +38,8 @@ fn two_buckets() -> [Objects; 2] {
     tiered.produce("t", 0..25);
     tiered.create("state", "1", &COMPACTED);
     Clients::new(tiered.bootstrap()).write("state", 0..70, true);
-    await_backup(&tiered, "", |it| {
-        reported_range(it, "t").end == 20 && reported_range(it, "state").end == 71
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "t").end == 20 && reported_range(report, "state").end == 71
     });
 
     let first = objects(&mut tiered);
@@ -97,7 +97,7 @@ async fn install(store: &Store, mut plan: RestorePlan, is_copy: bool) -> i64 {
         .expect("restored");
     plan.partitions
         .iter()
-        .find(|it| it.topic == "state")
+        .find(|partition| partition.topic == "state")
         .expect("planned")
         .end_offset
 }
@@ -174,7 +174,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
                 assert_eq!(
                     plan.partitions
                         .iter()
-                        .find(|it| it.topic == "t")
+                        .find(|partition| partition.topic == "t")
                         .expect("planned")
                         .log_start_offset,
                     10

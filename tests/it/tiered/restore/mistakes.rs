@@ -18,11 +18,15 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     tiered.start_node(1);
     tiered.create("state", "1", &COMPACTED);
     let mut written = Clients::new(tiered.bootstrap()).write("state", 0..70, true);
-    await_backup(&tiered, "", |it| reported_range(it, "state").end == 71);
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "state").end == 71
+    });
 
     // This record is stored in the checkpoint, so only the download reads the data object.
     written.extend(Clients::new(tiered.bootstrap()).write("state", 70..71, true));
-    let report = await_backup(&tiered, "", |it| reported_range(it, "state").end == 73);
+    let report = await_backup(&tiered, "", |report| {
+        reported_range(report, "state").end == 73
+    });
     tiered.take(1).kill();
     let before = content(tiered.dir.path());
     let id = new_id();
@@ -105,7 +109,9 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     // Repeating the restore now would discard the cluster's newer changes.
     tiered.create("later", "1", &COMPACTED[..2]);
     tiered.produce("later", 0..1);
-    await_backup(&tiered, "", |it| reported_range(it, "later").end == 1);
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "later").end == 1
+    });
     lose_disks(&mut tiered, &[1]);
     assert_refused(&try_restore(&tiered, &whole), "has run since");
 }
@@ -115,7 +121,7 @@ fn neither_the_old_cluster_nor_an_empty_one_changes_the_bucket() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..25);
-    await_backup(&tiered, "", |it| reported_range(it, "t").end == 20);
+    await_backup(&tiered, "", |report| reported_range(report, "t").end == 20);
     tiered.take(1).kill();
 
     // The empty cluster even has the same id, as with an image that formats at each start.
@@ -166,7 +172,7 @@ fn a_node_formatted_with_the_restored_id_does_not_touch_the_backup() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
-    let report = await_backup(&tiered, "", |it| reported_range(it, "t").end == 10);
+    let report = await_backup(&tiered, "", |report| reported_range(report, "t").end == 10);
     lose_disks(&mut tiered, &[1]);
 
     let id = new_id();
@@ -210,14 +216,14 @@ fn a_restored_cluster_takes_its_bucket_back_and_deletes_what_had_expired_before(
         tiered.delete_records("t", 35),
         ottla::protocol::error_code::ErrorCode::None
     );
-    await_backup(&tiered, "", |it| {
-        partition_row(it, "t", 0)["startOffset"] == 35
+    await_backup(&tiered, "", |report| {
+        partition_row(report, "t", 0)["startOffset"] == 35
     });
     lose_disks(&mut tiered, &[1]);
     tiered.configure(1, &["remote.log.sweep.interval.ms=200"]);
     let report = restore_and_start(&mut tiered, &[1]);
-    await_backup(&tiered, "", |it| {
-        it["oldClusterId"] != report["oldClusterId"]
+    await_backup(&tiered, "", |latest| {
+        latest["oldClusterId"] != report["oldClusterId"]
     });
 
     restore(&tiered, &format!("--data {}", tiered.data(9).display()));

@@ -32,10 +32,12 @@ fn fill(tiered: &TieredCluster, assignment: &str) {
     for topic in ["t", "control"] {
         tiered.produce(topic, 0..35);
     }
-    await_backup(tiered, "", |it| {
-        reported_range(it, "t") == (0..30)
-            && reported_range(it, "control") == (0..30)
-            && !it["warnings"].to_string().contains("lacks the retention")
+    await_backup(tiered, "", |report| {
+        reported_range(report, "t") == (0..30)
+            && reported_range(report, "control") == (0..30)
+            && !report["warnings"]
+                .to_string()
+                .contains("lacks the retention")
     });
 }
 
@@ -209,8 +211,8 @@ fn each_broker_needs_the_longest_retention_of_the_old_ones() {
 fn a_cluster_with_the_default_retention_gets_no_config_and_no_warning() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.fill("t", "1");
-    await_backup(&tiered, "", |it| {
-        reported_range(it, "t") == (0..30) && it["warnings"] == json!([])
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "t") == (0..30) && report["warnings"] == json!([])
     });
     lose_disks(&mut tiered, &[1]);
 

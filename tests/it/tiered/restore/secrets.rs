@@ -60,10 +60,10 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
     tiered.produce("local", 0..3);
 
     let before = described(tiered);
-    let has_all = |it: &Value| {
-        reported_range(it, "local").end == 3
-            && (reported_range(it, "connect-configs") == (0..2)
-                || it["notInBucket"]["secrets"][0].is_string())
+    let has_all = |report: &Value| {
+        reported_range(report, "local").end == 3
+            && (reported_range(report, "connect-configs") == (0..2)
+                || report["notInBucket"]["secrets"][0].is_string())
     };
     await_backup(
         tiered,
@@ -130,7 +130,7 @@ fn start_encrypted() -> TieredCluster {
         &file("public"),
         &file("private"),
     ]
-    .map(|it| format!("rsm.config.encryption.{it}"));
+    .map(|setting| format!("rsm.config.encryption.{setting}"));
 
     TieredCluster::start(
         1,
@@ -149,7 +149,9 @@ fn a_restored_broker_without_the_keys_uploads_nothing() {
     let mut tiered = start_encrypted();
     let config = format!("--config {}", tiered.properties(1));
     tiered.create("t", "1", &[]);
-    await_backup(&tiered, &config, |it| it["partitions"][0].is_object());
+    await_backup(&tiered, &config, |report| {
+        report["partitions"][0].is_object()
+    });
     lose_disks(&mut tiered, &[1]);
     restore(&tiered, &format!("{config} --cluster-id {}", new_id()));
     let before = content(&tiered.store());
@@ -248,10 +250,10 @@ fn connect_passwords_are_not_backed_up_for_any_worker_group() {
         });
     }
 
-    let report = await_backup(&tiered, "", |it| {
+    let report = await_backup(&tiered, "", |report| {
         ["etl-offsets", "sensor-offsets", "sensor-configs"]
             .iter()
-            .all(|topic| reported_range(it, topic) == (0..1))
+            .all(|topic| reported_range(report, topic) == (0..1))
     });
     assert_eq!(
         report["notInBucket"]["secrets"],
@@ -268,8 +270,8 @@ fn a_backup_omits_a_scram_password_and_reports_the_omission() {
     tiered.tool(
         "kafka-configs --alter --user alice --add-config SCRAM-SHA-256=[password=wonderland]",
     );
-    await_backup(&tiered, "", |it| {
-        it["notInBucket"]["secrets"] == json!(["the password of the user alice"])
+    await_backup(&tiered, "", |report| {
+        report["notInBucket"]["secrets"] == json!(["the password of the user alice"])
     });
     tiered.take(1).kill();
     assert!(any_file_contains(&tiered.store(), "the user alice\u{1}"));

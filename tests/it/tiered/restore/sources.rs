@@ -116,7 +116,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
     let report = restore_and_start(&mut tiered, &[1]);
     let connectors = report["sourceConnectors"].as_array().expect("a list");
     assert_eq!(
-        Vec::from_iter(connectors.iter().map(|it| it["connector"].clone())),
+        Vec::from_iter(connectors.iter().map(|row| row["connector"].clone())),
         ["ahead", "fresh", "mirror", "reset", "untracked"]
     );
 

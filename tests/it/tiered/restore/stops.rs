@@ -35,7 +35,9 @@ fn a_clean_shutdown_makes_a_last_backup_and_counts_the_records_not_uploaded() {
     tiered.tool("kafka-configs --alter --client app --add-config producer_byte_rate=12345");
     // Wait for the commit marker, which is written after the commit response.
     tiered.await_offset("state", -1, 6);
-    let running = await_backup(&tiered, "", |it| reported_range(it, "slow").end == 10);
+    let running = await_backup(&tiered, "", |report| {
+        reported_range(report, "slow").end == 10
+    });
     assert_eq!(
         (
             &running["stoppedCleanly"],
@@ -89,7 +91,9 @@ fn the_last_of_several_brokers_backs_up_what_it_has_taken_over() {
         .concat(),
     );
     tiered.create("state", "1:2", &COMPACTED);
-    await_backup(&tiered, "", |it| partition_row(it, "state", 0).is_object());
+    await_backup(&tiered, "", |report| {
+        partition_row(report, "state", 0).is_object()
+    });
     Clients::new(tiered.bootstrap()).write("state", 0..5, true);
     tiered.await_offset("state", -1, 6);
     tiered.take(1).terminate();
@@ -115,7 +119,9 @@ fn the_last_of_several_brokers_backs_up_what_it_has_taken_over() {
 fn a_failed_shutdown_backup_is_reported() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("state", "1", &COMPACTED);
-    await_backup(&tiered, "", |it| partition_row(it, "state", 0).is_object());
+    await_backup(&tiered, "", |report| {
+        partition_row(report, "state", 0).is_object()
+    });
     restore(&tiered, &format!("--data {}", tiered.data(9).display()));
     assert_eq!(tiered.take(1).terminate(), Some(0));
     assert!(tiered.log(1).contains("the last backup has failed"));

@@ -25,9 +25,9 @@ fn grow(tiered: &TieredCluster) {
             0
         )
     });
-    await_backup(tiered, "", |it| {
-        partition_row(it, "t", 1)["source"] == "tiered"
-            && partition_row(it, "t", 1)["lostOffsets"] == 5
+    await_backup(tiered, "", |report| {
+        partition_row(report, "t", 1)["source"] == "tiered"
+            && partition_row(report, "t", 1)["lostOffsets"] == 5
     });
 }
 
@@ -48,7 +48,9 @@ fn start() -> (TieredCluster, impl Fn()) {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("t", "1", &[]);
     tiered.create("plain", "1", &COMPACTED[..2]);
-    let report = await_backup(&tiered, "", |it| partition_row(it, "plain", 0).is_object());
+    let report = await_backup(&tiered, "", |report| {
+        partition_row(report, "plain", 0).is_object()
+    });
     tiered.take(1).kill();
     let folder = tiered.store().join(format!(
         "ottla/backup/clusters/{}/metadata",
@@ -78,11 +80,11 @@ fn late_partitions_are_restored_and_late_topics_reported_until_added() {
     let state = Clients::new(tiered.bootstrap()).write("state", 0..5, true);
 
     // A new coordinator topic can be backed up one round before the metadata that lists it.
-    let has_all = |it: &Value| {
-        ["late", "plain", "state"].map(|topic| reported_range(it, topic).end) == [10, 10, 6]
+    let has_all = |report: &Value| {
+        ["late", "plain", "state"].map(|topic| reported_range(report, topic).end) == [10, 10, 6]
     };
-    let whole = await_backup(&tiered, "", |it| {
-        has_all(it) && it["unknownTopics"] == json!([])
+    let whole = await_backup(&tiered, "", |report| {
+        has_all(report) && report["unknownTopics"] == json!([])
     });
     lose_disks(&mut tiered, &[1]);
     set_back();
@@ -145,7 +147,9 @@ fn a_restored_cluster_leaves_an_unknown_topic_in_the_bucket() {
     let (mut tiered, set_back) = start();
     tiered.create("late", "1", &[]);
     tiered.produce("late", 0..15);
-    await_backup(&tiered, "", |it| reported_range(it, "late").end == 10);
+    await_backup(&tiered, "", |report| {
+        reported_range(report, "late").end == 10
+    });
     lose_disks(&mut tiered, &[1]);
     set_back();
     let objects = tiered.objects("late");
@@ -173,7 +177,7 @@ fn a_restored_cluster_leaves_an_unknown_topic_in_the_bucket() {
     tiered.tool("kafka-topics --delete --topic late");
     tiered.await_log(1, "deleted the remote segments of the deleted topic late");
     assert_eq!(tiered.objects("late"), objects);
-    await_backup(&tiered, "", |it| it["unknownTopics"] == unknown);
+    await_backup(&tiered, "", |report| report["unknownTopics"] == unknown);
 }
 
 #[test]

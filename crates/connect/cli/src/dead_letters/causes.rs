@@ -79,8 +79,8 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
     let mut causes: BTreeMap<(String, String), Cause> = BTreeMap::new();
     while let Some(records) = queue.next().await? {
         for record in &records {
-            let mut stage =
-                header(record, "stage").map_or_else(|| MISSING.to_owned(), |it| excerpt(&*it));
+            let mut stage = header(record, "stage")
+                .map_or_else(|| MISSING.to_owned(), |stage| excerpt(&*stage));
             let mut message = error_message(record);
             let mut key = (stage.clone(), without_numbers(&message));
             if causes.len() >= MAX_CAUSES && !causes.contains_key(&key) {
@@ -116,10 +116,10 @@ pub async fn count_by_cause(queue: &mut Queue, skips_resent: bool) -> anyhow::Re
 
 fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Result<()> {
     if session.format() == Format::Json {
-        let row = |it: &Cause| {
+        let row = |cause: &Cause| {
             let last =
-                json!({"topic": queue.topic, "partition": it.partition, "offset": it.offset});
-            json!({"count": it.count, "stage": Some(&it.stage).filter(|stage| *stage != MISSING), "cause": it.message, "last": last})
+                json!({"topic": queue.topic, "partition": cause.partition, "offset": cause.offset});
+            json!({"count": cause.count, "stage": Some(&cause.stage).filter(|stage| *stage != MISSING), "cause": cause.message, "last": last})
         };
         return print_json(session, &causes.iter().map(row).collect::<Value>());
     }
@@ -142,11 +142,15 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
         "CAUSE",
     );
 
-    for it in causes {
-        let place = format!("{}:{}", it.partition, it.offset);
+    for cause in causes {
+        let place = format!("{}:{}", cause.partition, cause.offset);
         table.row(
-            vec![it.count.into(), it.stage.as_str().into(), place.into()],
-            Some(it.message.clone()),
+            vec![
+                cause.count.into(),
+                cause.stage.as_str().into(),
+                place.into(),
+            ],
+            Some(cause.message.clone()),
         );
     }
 

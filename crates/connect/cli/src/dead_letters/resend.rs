@@ -127,10 +127,10 @@ impl OmittedRecords {
     }
 
     fn warnings(&self) -> impl Iterator<Item = String> {
-        let named = self.commands.iter().map(|it| {
+        let named = self.commands.iter().map(|command| {
             format!(
                 "a record was too large for the queue, and is not sent; to see it: {}",
-                line(it)
+                line(command)
             )
         });
         let more = self.count - self.commands.len();
@@ -278,7 +278,7 @@ pub(crate) async fn resend(
     }
 
     if session.format() == Format::Json {
-        let row = |(topic, it): (&String, &TargetTopic)| json!({"topic": topic, "count": it.count, "other_groups": it.other_groups, "dry_run": is_dry});
+        let row = |(topic, target): (&String, &TargetTopic)| json!({"topic": topic, "count": target.count, "other_groups": target.other_groups, "dry_run": is_dry});
         print_json(session, &plan.iter().map(row).collect::<Vec<_>>())?;
         return Ok(Exit::SUCCESS);
     }
@@ -374,9 +374,9 @@ async fn check_target_topics(queue: &Queue, plan: &mut ResendPlan) -> anyhow::Re
         {
             let entries =
                 entries.with_context(|| format!("cannot check whether {topic} is compacted"))?;
-            if entries.iter().any(|it| {
-                it.name == "cleanup.policy"
-                    && it
+            if entries.iter().any(|entry| {
+                entry.name == "cleanup.policy"
+                    && entry
                         .value
                         .as_ref()
                         .is_some_and(|policy| policy.contains("compact"))
@@ -475,7 +475,7 @@ async fn write(
         let headers: Vec<RecordHeader> = record
             .headers
             .iter()
-            .filter(|it| !it.key.starts_with(ERROR_HEADER_PREFIX.as_bytes()))
+            .filter(|header| !header.key.starts_with(ERROR_HEADER_PREFIX.as_bytes()))
             .cloned()
             .collect();
 

@@ -209,7 +209,7 @@ async fn the_ledger_has_the_nulls_and_types_that_protobuf_loses() {
             converter
                 .take_discrepancies()
                 .into_iter()
-                .filter_map(|it| it.column)
+                .filter_map(|discrepancy| discrepancy.column)
         ),
         ["plain", "day"]
     );

@@ -71,7 +71,7 @@ pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Prop
         let is_name = text.contains(char::is_uppercase)
             && text
                 .chars()
-                .all(|it| it.is_alphanumeric() || "._$".contains(it));
+                .all(|character| character.is_alphanumeric() || "._$".contains(character));
         is_name
             && (["com.", "io.", "net.", "org."]
                 .iter()

@@ -400,8 +400,9 @@ impl<'a> Validation<'a> {
 
         // An alias may begin with another alias and a dot.
         let is_of_another = |key: &str| {
-            parts.iter().any(|it| {
-                it.prefix.len() > prefix.len() && format!("{prefix}{key}").starts_with(&it.prefix)
+            parts.iter().any(|other| {
+                other.prefix.len() > prefix.len()
+                    && format!("{prefix}{key}").starts_with(&other.prefix)
             })
         };
 
@@ -559,8 +560,8 @@ impl<'a> Validation<'a> {
         let default = definition
             .keys()
             .iter()
-            .find(|it| it.facts().name == setting)
-            .and_then(|it| it.facts().default);
+            .find(|key| key.facts().name == setting)
+            .and_then(|key| key.facts().default);
         let effective = values
             .originals()
             .get(&key)

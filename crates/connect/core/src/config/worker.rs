@@ -141,7 +141,7 @@ impl WorkerConfig {
         } else if !values
             .list("inter.worker.verification.algorithms")
             .iter()
-            .any(|it| it.eq_ignore_ascii_case(signature))
+            .any(|algorithm| algorithm.eq_ignore_ascii_case(signature))
         {
             format!(
                 "inter.worker.verification.algorithms must contain {signature}, which is \
@@ -279,7 +279,10 @@ fn ignored_key_warning(definition: &ConfigDef, key: &str) -> Option<String> {
             .any(|(name, _)| *name == key)
     };
     let is_defined = if key == OFFSET_FILE {
-        definition.keys().iter().any(|it| it.facts().name == key)
+        definition
+            .keys()
+            .iter()
+            .any(|defined| defined.facts().name == key)
     } else {
         definition.has(key)
     };

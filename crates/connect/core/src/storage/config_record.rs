@@ -59,14 +59,16 @@ impl ConfigRecord {
         let state_name = |state: TargetState| {
             TARGET_STATES
                 .iter()
-                .find(|(it, _)| *it == state)
+                .find(|(known, _)| *known == state)
                 .map(|(_, name)| *name)
         };
 
         let (key, value) = match self {
             ConfigRecord::Connector(name, config) => (
                 format!("connector-{name}"),
-                config.as_ref().map(|it| json!({"properties": it})),
+                config
+                    .as_ref()
+                    .map(|properties| json!({"properties": properties})),
             ),
             ConfigRecord::TargetState(name, state) => {
                 // Workers before Kafka 3.5 know only `state`, and cannot stop a connector.

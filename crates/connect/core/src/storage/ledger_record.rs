@@ -54,15 +54,15 @@ impl Entry {
     }
 
     pub fn to_json(&self) -> Value {
-        let sighting = |it: &Occurrence| json!({"offset": it.offset, "timestamp": it.timestamp});
+        let sighting = |occurrence: &Occurrence| json!({"offset": occurrence.offset, "timestamp": occurrence.timestamp});
         json!({"problem": self.problem, "cure": self.suggested_fix, "count": self.count, "first": sighting(&self.first), "last": sighting(&self.last)})
     }
 
     pub(super) fn from_json(json: &Value) -> Option<Entry> {
-        let sighting = |it: &Value| {
+        let sighting = |occurrence: &Value| {
             Some(Occurrence {
-                offset: text(&it["offset"]),
-                timestamp: it["timestamp"].as_i64()?,
+                offset: text(&occurrence["offset"]),
+                timestamp: occurrence["timestamp"].as_i64()?,
             })
         };
         Some(Entry {

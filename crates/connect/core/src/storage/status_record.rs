@@ -169,9 +169,9 @@ impl StatusRecord {
         if let Some(names) = key.strip_prefix("status-topic-") {
             let (topic, connector) = names.split_once(":connector-")?;
             let discovery = match value.as_ref().map(|value| &value["topic"]) {
-                Some(it) => Some(TopicFirstUse {
-                    task: it["task"].as_u64()?.try_into().ok()?,
-                    timestamp: it["discoverTimestamp"].as_i64()?,
+                Some(fields) => Some(TopicFirstUse {
+                    task: fields["task"].as_u64()?.try_into().ok()?,
+                    timestamp: fields["discoverTimestamp"].as_i64()?,
                 }),
                 None => None,
             };

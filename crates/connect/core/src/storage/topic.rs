@@ -163,8 +163,8 @@ impl InternalTopic {
                 Ok(entries) => {
                     return Ok(entries
                         .into_iter()
-                        .find(|it| it.name == "cleanup.policy")
-                        .and_then(|it| it.value)
+                        .find(|entry| entry.name == "cleanup.policy")
+                        .and_then(|entry| entry.value)
                         .unwrap_or_default());
                 }
                 // Retry, because a new topic's metadata takes a moment to reach the brokers.

@@ -41,7 +41,7 @@ pub fn fuzz(bytes: &[u8]) {
         if let Some(record) = value
             .map_or(Ok(Value::Null), serde_json::from_slice)
             .ok()
-            .and_then(|it| ConfigRecord::decode(key, &it))
+            .and_then(|json| ConfigRecord::decode(key, &json))
         {
             configs.apply(configs.revision + 1, record);
         }

@@ -137,10 +137,10 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, new_key().expect("a key").0).expect("it is written");
         let path = file.path().to_str().expect("a path");
-        let stores = ["keystore", "truststore"].map(|it| {
+        let stores = ["keystore", "truststore"].map(|store| {
             [
-                (format!("ssl.{it}.location"), path),
-                (format!("ssl.{it}.password"), PASSWORD),
+                (format!("ssl.{store}.location"), path),
+                (format!("ssl.{store}.password"), PASSWORD),
             ]
         });
         ClientTls::new(&stores.into_iter().flatten().collect()).expect("the store is read");

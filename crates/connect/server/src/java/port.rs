@@ -38,7 +38,7 @@ impl Unavailable {
 pub(crate) fn is_addressable(name: &str) -> bool {
     trim(name) == name
         && !["", ".", ".."].contains(&name)
-        && !name.contains(|it: char| it.is_control() || r"/\%".contains(it))
+        && !name.contains(|character: char| character.is_control() || r"/\%".contains(character))
 }
 
 /// Kafka 4 answers some reads during a rebalance with 500, and all other requests with 409.

@@ -79,7 +79,7 @@ pub(crate) async fn warn_of_orphaned_connectors(worker: &WorkerConfig) -> Option
     .ok()?;
     let topics = admin.list_topics().await;
     admin.cluster().close();
-    if topics.ok()?.iter().any(|it| it.name == topic) {
+    if topics.ok()?.iter().any(|listed| listed.name == topic) {
         warn!(
             "this worker neither runs nor lists the connectors from jars in the topic {topic}; set \
              java.kafka.libs, or delete that topic"

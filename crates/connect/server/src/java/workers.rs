@@ -433,7 +433,9 @@ async fn list_connectors(port: &JavaClient) -> Result<Connectors> {
     })?;
     Ok(all
         .iter()
-        .filter_map(|(name, it)| Some((name.clone(), JavaConnector::from_info(&it["info"])?)))
+        .filter_map(|(name, expanded)| {
+            Some((name.clone(), JavaConnector::from_info(&expanded["info"])?))
+        })
         .collect())
 }
 

@@ -25,7 +25,7 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
     let tasks: Vec<Value> = info
         .tasks
         .iter()
-        .map(|(task, it)| status(Some(*task), it))
+        .map(|(task, task_status)| status(Some(*task), task_status))
         .collect();
     let mut json = json!({"name": info.name, "connector": status(None, &info.connector), "tasks": tasks, "type": info.kind});
 
@@ -33,7 +33,7 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
         json["connector"]["ledger"] = info
             .ledger
             .iter()
-            .map(|(key, it)| ledger_entry_json(key, it))
+            .map(|(key, entry)| ledger_entry_json(key, entry))
             .collect();
     }
 
@@ -41,7 +41,7 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
         json["snapshots"] = info
             .snapshots
             .iter()
-            .map(|(id, it)| snapshot(id, it))
+            .map(|(id, progress)| snapshot(id, progress))
             .collect();
     }
 

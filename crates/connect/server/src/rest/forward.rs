@@ -53,7 +53,7 @@ impl Peers {
             .query()
             .unwrap_or_default()
             .split_terminator('&')
-            .filter(|it| !it.starts_with("forward="))
+            .filter(|parameter| !parameter.starts_with("forward="))
             .collect();
 
         query.insert(

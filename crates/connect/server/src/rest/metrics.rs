@@ -83,13 +83,13 @@ const GAUGES: [(&str, &str, GaugeFn, Option<&str>); 8] = [
     (
         "kafka_connect_sink_task_partition_count",
         "The partitions of a sink task.",
-        |it| Some(it.partition_count() as f64),
+        |progress| Some(progress.partition_count() as f64),
         SINK,
     ),
     (
         "kafka_connect_sink_task_sink_record_lag",
         "The records that a sink task has not committed.",
-        |it| Some(it.lag()? as f64),
+        |progress| Some(progress.lag()? as f64),
         SINK,
     ),
     (
@@ -101,19 +101,19 @@ const GAUGES: [(&str, &str, GaugeFn, Option<&str>); 8] = [
     (
         "kafka_connect_source_task_source_record_active_count",
         "The records that the brokers have yet to acknowledge.",
-        |it| Some(it.active_records as f64),
+        |progress| Some(progress.active_records as f64),
         SOURCE,
     ),
     (
         "kafka_connect_source_task_held_partition_count",
         "The partitions that wait because the brokers refuse their records.",
-        |it| Some(it.held_partitions as f64),
+        |progress| Some(progress.held_partitions as f64),
         SOURCE,
     ),
     (
         "kafka_connect_source_task_milliseconds_behind_source",
         "How old the last record was when the task read it.",
-        |it| Some(it.behind_source_ms? as f64),
+        |progress| Some(progress.behind_source_ms? as f64),
         SOURCE,
     ),
 ];

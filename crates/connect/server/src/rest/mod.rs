@@ -164,7 +164,7 @@ impl BoundListeners {
                 || matches!(scope, RouteScope::Flows(_) | RouteScope::Admin(_));
             for open in endpoints
                 .iter()
-                .filter(|it| !is_protected && it.needs_login())
+                .filter(|endpoint| !is_protected && endpoint.needs_login())
             {
                 warn!(
                     "{} has no login, so all who reach it can read and write files here; set \

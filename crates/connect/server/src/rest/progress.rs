@@ -37,8 +37,8 @@ pub(super) async fn cluster_progress(
             .into_iter()
             .flat_map(|info| info.tasks);
         let workers: BTreeSet<String> = tasks
-            .filter(|(_, it)| it.state != State::Unassigned)
-            .map(|(_, it)| it.worker_id)
+            .filter(|(_, status)| status.state != State::Unassigned)
+            .map(|(_, status)| status.worker_id)
             .collect_set();
         let answers = join_all(
             workers

@@ -67,9 +67,9 @@ fn reject_growing_names(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
         flow,
     } in edges.iter().filter(|edge| !edge.flow.policy.is_identity)
     {
-        let back = edges
-            .iter()
-            .find(|it| it.flow.policy.is_identity && it.source == *target && it.target == *source);
+        let back = edges.iter().find(|other| {
+            other.flow.policy.is_identity && other.source == *target && other.target == *source
+        });
         let Some(back) = back else { continue };
         for topic in flow.config.list("topics") {
             let copy = flow.remote_topic(topic);
@@ -127,7 +127,7 @@ fn reject_unknown_prefixes(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
     {
         let Some(back) = edges
             .iter()
-            .find(|it| it.source == *target && it.target == *source)
+            .find(|other| other.source == *target && other.target == *source)
         else {
             continue;
         };

@@ -647,7 +647,7 @@ mod tests {
                 warnings.len() == usual + 1
                     && warnings
                         .iter()
-                        .any(|it| it.starts_with(&format!("{key} has no effect"))),
+                        .any(|warning| warning.starts_with(&format!("{key} has no effect"))),
                 "{key}"
             );
         }

@@ -32,7 +32,7 @@ pub(super) fn project(
             .collect::<Option<_>>()
             .map(Value::Array),
         (Value::Struct(row), Type::Struct(own), Type::Struct(fields))
-            if own.iter().all(|it| to.index_of(&it.name).is_some()) =>
+            if own.iter().all(|field| to.index_of(&field.name).is_some()) =>
         {
             let values = fields.iter().map(|field| match from.index_of(&field.name) {
                 Some(at) => project(

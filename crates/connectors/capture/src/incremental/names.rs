@@ -62,7 +62,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
     let conditions: Vec<(TableNamePattern, &Condition)> = order
         .conditions
         .iter()
-        .map(|it| (TableNamePattern::new(&it.tables), it))
+        .map(|condition| (TableNamePattern::new(&condition.tables), condition))
         .collect();
     let stopped: Vec<TableNamePattern> = order
         .stopped
@@ -115,7 +115,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
             let condition = conditions
                 .iter()
                 .find(|(tables, _)| tables.matches(name))
-                .map(|(_, it)| it.filter.clone());
+                .map(|(_, condition)| condition.filter.clone());
             let id = request.id;
             let name = request.table;
             let surrogate_key = order.surrogate_key.clone();

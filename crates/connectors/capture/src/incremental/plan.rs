@@ -51,8 +51,8 @@ impl Plan {
         if let Some(name) = surrogate_key {
             let columns = || definition.columns.iter();
             let place = columns()
-                .position(|it| it.name == name)
-                .or_else(|| columns().position(|it| it.name.eq_ignore_ascii_case(name)));
+                .position(|column| column.name == name)
+                .or_else(|| columns().position(|column| column.name.eq_ignore_ascii_case(name)));
             let place = place.ok_or_else(|| {
                 ConnectError::failed(format!(
                     "the surrogate-key {name} is not a column of {}",

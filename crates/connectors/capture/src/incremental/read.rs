@@ -188,7 +188,7 @@ async fn read_next_chunk<R: Reader>(
         cursor.order == order
             && [&cursor.after, &cursor.last]
                 .iter()
-                .all(|it| it.len() == plan.order.len())
+                .all(|key| key.len() == plan.order.len())
     };
 
     let (after, last) = match job.cursor.as_ref().filter(is_usable) {

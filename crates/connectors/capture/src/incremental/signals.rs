@@ -73,7 +73,7 @@ impl Signal {
                 id: id.to_string(),
                 millis,
                 action: json(data.as_str().unwrap_or("").as_bytes())
-                    .and_then(|it| parse_action(kind, it)),
+                    .and_then(|data| parse_action(kind, data)),
             },
             _ => {
                 let problem = format!(
@@ -271,7 +271,7 @@ mod tests {
         let conditions: Vec<_> = order
             .conditions
             .iter()
-            .map(|it| (it.tables.as_str(), it.filter.as_str()))
+            .map(|condition| (condition.tables.as_str(), condition.filter.as_str()))
             .collect();
         assert_eq!(conditions, [("s.a", "color='blue'"), (".*", "b")]);
         assert_eq!(

@@ -457,7 +457,7 @@ fn parse_signal_offsets(offset: &JsonMap) -> Result<SignalOffsets> {
     let positions = offset.iter().map(|(partition, offset)| {
         Some((
             partition.parse().ok()?,
-            offset.as_i64().filter(|it| *it >= 0)?,
+            offset.as_i64().filter(|offset| *offset >= 0)?,
         ))
     });
     positions.collect::<Option<_>>().ok_or_else(|| {

@@ -86,7 +86,7 @@ impl Columns {
 
         for AdditionalField { alias, .. } in additional
             .iter()
-            .filter(|it| it.placement == Placement::Envelope)
+            .filter(|field| field.placement == Placement::Envelope)
         {
             if names.contains(&alias.as_str()) {
                 return Err(ConnectError::config(format!(
@@ -125,7 +125,7 @@ impl Columns {
         let has_envelope = self
             .additional
             .iter()
-            .any(|it| it.placement == Placement::Envelope);
+            .any(|field| field.placement == Placement::Envelope);
 
         let mut layout = Layout {
             payload: required(PAYLOAD)?,
@@ -156,7 +156,7 @@ impl Columns {
         } in self
             .additional
             .iter()
-            .filter(|it| !may_lack || row.index_of(&it.column).is_some())
+            .filter(|field| !may_lack || row.index_of(&field.column).is_some())
         {
             let place = find(column, PLACEMENT)?;
             match placement {
@@ -179,7 +179,7 @@ impl Layout {
     fn check_types(&self, row: &Schema, table: &str) -> Result<()> {
         let check =
             |place: Option<usize>, key: &str, wanted: &str, fits: fn(&Schema) -> bool| match place
-                .map(|it| &row.fields()[it])
+                .map(|index| &row.fields()[index])
             {
                 Some(field) if !fits(&field.schema) => Err(ConnectError::config(format!(
                     "{table}.{} is not {wanted}: name another column in {key}",

@@ -121,13 +121,13 @@ fn expand_payload(router: &mut EventRouter, payload: &str) -> (String, String) {
     assert!(
         entries
             .iter()
-            .all(|it| it.table == "s.outbox" && it.column.as_deref() == Some("payload"))
+            .all(|entry| entry.table == "s.outbox" && entry.column.as_deref() == Some("payload"))
     );
     (
         json(&record.value),
         entries
             .iter()
-            .map(|it| it.kind)
+            .map(|entry| entry.kind)
             .collect::<Vec<_>>()
             .join(" "),
     )
@@ -137,7 +137,7 @@ fn headers(record: &Record) -> String {
     record
         .headers
         .iter()
-        .map(|it| format!("{}={}", it.key, it.data.value))
+        .map(|header| format!("{}={}", header.key, header.data.value))
         .collect::<Vec<_>>()
         .join(" ")
 }
@@ -215,7 +215,7 @@ fn an_update_goes_to_the_ledger_or_is_a_bad_record() {
         let entries: Vec<_> = router
             .take_discrepancies()
             .into_iter()
-            .map(|it| (it.kind, it.table, it.column))
+            .map(|entry| (entry.kind, entry.table, entry.column))
             .collect();
         assert_eq!(
             entries,
@@ -283,8 +283,8 @@ fn further_columns_go_into_headers_the_envelope_and_the_partition() {
 
 #[test]
 fn a_missing_or_mistyped_column_fails_with_the_config_key() {
-    let keys =
-        ["id", "key", "payload", "timestamp"].map(|it| format!("table.field.event.{it}=gone"));
+    let keys = ["id", "key", "payload", "timestamp"]
+        .map(|field| format!("table.field.event.{field}=gone"));
     let others = [
         "route.by.field=gone",
         "table.fields.additional.placement=gone:header",
@@ -368,7 +368,7 @@ fn each_form_of_a_timestamp_gives_milliseconds() {
         assert_eq!(
             route_insert("table.field.event.timestamp=at", vec![("at", column)])
                 .ok()
-                .and_then(|it| it.timestamp),
+                .and_then(|record| record.timestamp),
             wanted,
             "{name}"
         );
@@ -428,7 +428,7 @@ fn an_expanded_payload_has_debeziums_schema() {
     let types: Vec<_> = schema
         .fields()
         .iter()
-        .map(|it| it.schema.ty.name())
+        .map(|field| field.schema.ty.name())
         .collect();
     assert_eq!(types, ["INT32", "INT64", "FLOAT64", "STRUCT", "ARRAY"]);
 
@@ -436,7 +436,7 @@ fn an_expanded_payload_has_debeziums_schema() {
         panic!("a is an array")
     };
     let structs = [&schema, &schema.fields()[3].schema, item]
-        .map(|it| (it.name.as_deref().unwrap(), it.optional));
+        .map(|schema| (schema.name.as_deref().unwrap(), schema.optional));
     assert_eq!(
         structs,
         [("payload", true), ("payload.o", true), ("payload.a", true)]
@@ -588,7 +588,7 @@ fn documents() -> impl Strategy<Value = String> {
             values
                 .iter()
                 .enumerate()
-                .map(|(n, it)| format!(r#""f{n}":{it}"#))
+                .map(|(n, value)| format!(r#""f{n}":{value}"#))
                 .collect::<Vec<_>>()
                 .join(",")
         };

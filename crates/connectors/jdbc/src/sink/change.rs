@@ -70,8 +70,12 @@ impl<'a> Change<'a> {
         settings: &'a Settings,
     ) -> Result<Change<'a>> {
         let header_values = |key: &'static str| {
-            let named = sunk.record.headers.iter().filter(move |it| it.key == key);
-            named.map(|it| &it.data.value)
+            let named = sunk
+                .record
+                .headers
+                .iter()
+                .filter(move |header| header.key == key);
+            named.map(|header| &header.data.value)
         };
         let is_whole = header_values(WHOLE_DOCUMENT).next().is_some();
         let connector = event.source.and_then(|source| source.get("connector"));
@@ -176,7 +180,7 @@ impl<'a> Change<'a> {
                 let named = field
                     .schema
                     .filter(|_| settings.original == Flavor::Debezium)
-                    .and_then(|it| it.parameters.get(COLUMN_NAME));
+                    .and_then(|schema| schema.parameters.get(COLUMN_NAME));
                 field.name = named.map_or(field.name, String::as_str);
                 entries.push(field);
             }
@@ -198,8 +202,8 @@ impl<'a> Change<'a> {
     /// Returns whether this is a CDC row with a value for every column that can be written.
     pub(super) fn has_all_columns(&self, table: &Table, settings: &Settings) -> bool {
         let is_given = |name: &str| {
-            self.entries.iter().any(|it| {
-                it.name.eq_ignore_ascii_case(name) && !settings.placeholder.matches(&it.value)
+            self.entries.iter().any(|entry| {
+                entry.name.eq_ignore_ascii_case(name) && !settings.placeholder.matches(&entry.value)
             })
         };
         self.is_from_cdc
@@ -215,8 +219,8 @@ fn have_different_ids(keys: &[Entry], fields: &[Entry]) -> bool {
     fn id_of(entries: &[Entry]) -> Option<String> {
         entries
             .iter()
-            .find(|it| it.name == "id" && !it.value.is_null())
-            .map(|it| exact_text(&it.value))
+            .find(|entry| entry.name == "id" && !entry.value.is_null())
+            .map(|entry| exact_text(&entry.value))
     }
     id_of(keys)
         .zip(id_of(fields))
@@ -250,8 +254,8 @@ impl<'a> KeyOrValue<'a> {
                         .iter()
                         .zip(fields.values())
                         .map(|(field, value)| {
-                            let default = field.schema.default.as_ref().filter(|it| {
-                                settings.uses_defaults && value.is_null() && !it.is_null()
+                            let default = field.schema.default.as_ref().filter(|default| {
+                                settings.uses_defaults && value.is_null() && !default.is_null()
                             });
                             Entry {
                                 was_null: default.is_some(),
@@ -354,9 +358,15 @@ fn headers<'a>(record: &'a Record, settings: &'a Settings) -> Result<Vec<Entry<'
     let own = record
         .headers
         .iter()
-        .filter(|it| it.key != WHOLE_DOCUMENT && it.key != REMOVED_FIELD);
+        .filter(|header| header.key != WHOLE_DOCUMENT && header.key != REMOVED_FIELD);
     let all: Vec<Entry> = own
-        .map(|it| Entry::new(&it.key, it.data.schema.as_deref(), &it.data.value))
+        .map(|header| {
+            Entry::new(
+                &header.key,
+                header.data.schema.as_deref(),
+                &header.data.value,
+            )
+        })
         .collect();
 
     if all.is_empty() {

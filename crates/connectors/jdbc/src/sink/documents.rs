@@ -73,12 +73,12 @@ fn would_be_reformatted(value: &Value, ty: &SqlType) -> bool {
     match (value, ty) {
         (Value::Array(items), _) => items.iter().any(|item| would_be_reformatted(item, ty)),
         (_, SqlType::Array(element)) => would_be_reformatted(value, element),
-        (Value::String(text), SqlType::Integer(_) | SqlType::Unsigned) => {
-            !text.parse::<i128>().is_ok_and(|it| it.to_string() == *text)
-        }
-        (Value::String(text), SqlType::Float32 | SqlType::Float64) => {
-            !text.parse::<f64>().is_ok_and(|it| it.to_string() == *text)
-        }
+        (Value::String(text), SqlType::Integer(_) | SqlType::Unsigned) => !text
+            .parse::<i128>()
+            .is_ok_and(|number| number.to_string() == *text),
+        (Value::String(text), SqlType::Float32 | SqlType::Float64) => !text
+            .parse::<f64>()
+            .is_ok_and(|number| number.to_string() == *text),
         (Value::String(text), SqlType::Boolean) => text != "true" && text != "false",
         _ => false,
     }

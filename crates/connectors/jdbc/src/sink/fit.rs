@@ -106,7 +106,7 @@ impl ValueConverter<'_> {
                     .as_text()
                     .and_then(|text| text.rsplit_once('.'))
                     .ok_or(SUBSECONDS_LOST)?;
-                let suffix = rest.trim_start_matches(|it: char| it.is_ascii_digit());
+                let suffix = rest.trim_start_matches(|character: char| character.is_ascii_digit());
                 Ok((
                     Cell::Text(format!("{whole}.{rest:.kept$}0{suffix}")),
                     Some(Loss::CutFraction),
@@ -646,7 +646,8 @@ fn holds_text(schema: Option<&Schema>) -> bool {
 
 /// Returns whether SQLite would treat a string as a number.
 fn is_number(text: &str) -> bool {
-    text.contains(|it: char| it.is_ascii_digit()) && text.trim_ascii().parse::<f64>().is_ok()
+    text.contains(|character: char| character.is_ascii_digit())
+        && text.trim_ascii().parse::<f64>().is_ok()
 }
 
 fn boolean(datum: &Datum) -> Result<Cell, ConvertError> {

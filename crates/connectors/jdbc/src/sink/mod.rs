@@ -84,7 +84,7 @@ impl SinkConnector for JdbcSink {
         let tolerates_errors = config
             .originals()
             .get("errors.tolerance")
-            .is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
+            .is_some_and(|tolerance| tolerance.trim().eq_ignore_ascii_case("all"));
         let truncates = Truncates::new(config);
         let (tables, conflicts, after_delete) = Default::default();
 

@@ -73,10 +73,12 @@ impl<'a> TransactionPlan<'a> {
         if change.is_whole {
             // A null does not show its field's type, so the column waits for a value.
             let table = describe(&mut self.tables, connection, id).await?;
-            let columns = table.as_ref().map_or(&[][..], |it| it.columns.as_slice());
-            change
-                .entries
-                .retain(|it| !it.value.is_null() || find_column(columns, it.name).is_some());
+            let columns = table
+                .as_ref()
+                .map_or(&[][..], |table| table.columns.as_slice());
+            change.entries.retain(|entry| {
+                !entry.value.is_null() || find_column(columns, entry.name).is_some()
+            });
         }
 
         let (change, is_whole) = (&change, change.is_whole);

@@ -210,11 +210,14 @@ impl Replica {
         dialect: Dialect,
     ) -> Result<bool> {
         let rules = self.decisions.get(&(id.clone(), true));
-        if self.privilege == Some(Privilege::AlreadyOff) || rules.is_some_and(|it| it.are_off) {
+        if self.privilege == Some(Privilege::AlreadyOff) || rules.is_some_and(|rules| rules.are_off)
+        {
             return Ok(false);
         }
         let children = related(connection, id, true, dialect).await?;
-        Ok(children.iter().any(|it| it.cascades && !it.is_itself))
+        Ok(children
+            .iter()
+            .any(|child| child.cascades && !child.is_itself))
     }
 }
 

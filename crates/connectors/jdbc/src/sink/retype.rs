@@ -151,11 +151,11 @@ fn redefine(old: &str, how: &Alteration) -> String {
             }
             // MySQL accepts the default of a TEXT only as an expression.
             ("DEFAULT", Alteration::Widen("LONGTEXT")) => {
-                parts.extend(words.next().map(|it| {
-                    if it.starts_with('\'') {
-                        format!("DEFAULT ({it})")
+                parts.extend(words.next().map(|default| {
+                    if default.starts_with('\'') {
+                        format!("DEFAULT ({default})")
                     } else {
-                        format!("DEFAULT {it}")
+                        format!("DEFAULT {default}")
                     }
                 }));
             }

@@ -67,8 +67,9 @@ impl<'a> ChangeRun<'a> {
 
         // Fields that differ only in case may map to one column, and SQLite would drop one value.
         let mut columns = HashSet::new();
-        if let Some(TargetColumn { column, .. }) =
-            targets.iter().find(|it| !columns.insert(&it.column.name))
+        if let Some(TargetColumn { column, .. }) = targets
+            .iter()
+            .find(|target| !columns.insert(&target.column.name))
         {
             let message = format!(
                 "two fields map to the column {}; rename one with ReplaceField",
@@ -139,9 +140,9 @@ impl<'a> ChangeRun<'a> {
         let StatementLayout {
             targets, key_count, ..
         } = &self.layout;
-        let is_same = |(at, it): (usize, &TargetColumn)| {
-            it.field == change.entries[at].name
-                && it.role == column_role(change, at, &it.column, self.settings)
+        let is_same = |(at, target): (usize, &TargetColumn)| {
+            target.field == change.entries[at].name
+                && target.role == column_role(change, at, &target.column, self.settings)
         };
         (self.table(), self.operation, *key_count, targets.len())
             == (
@@ -310,7 +311,12 @@ impl<'a> ChangeRun<'a> {
                 .map_err(to_fatal_error);
         }
 
-        let with_role = |role| layout.targets.iter().filter(move |it| it.role == role);
+        let with_role = |role| {
+            layout
+                .targets
+                .iter()
+                .filter(move |target| target.role == role)
+        };
         let updates = |rows: &[Row], clears_labels| {
             rows.iter()
                 .map(|row| layout.update(row, clears_labels))
@@ -392,7 +398,7 @@ impl<'a> ChangeRun<'a> {
         let message = error.to_string();
         let is_named = |name: &&String| {
             message
-                .split(|it: char| "\"'.".contains(it))
+                .split(|character: char| "\"'.".contains(character))
                 .any(|word| word.trim() == name.as_str())
         };
 
@@ -431,7 +437,7 @@ impl<'a> ChangeRun<'a> {
             .layout
             .targets
             .iter()
-            .find(|it| it.role == ColumnRole::Unavailable && !it.column.nullable)
+            .find(|target| target.role == ColumnRole::Unavailable && !target.column.nullable)
         {
             ConnectError::data(format!(
                 "{message}; the event lacks the value of {}, so let that column be null",

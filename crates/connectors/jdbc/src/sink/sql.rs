@@ -104,7 +104,7 @@ impl StatementLayout<'_> {
     pub(super) fn immutable_columns(&self) -> impl Iterator<Item = &Column> {
         self.non_key_columns()
             .iter()
-            .map(|it| &it.column)
+            .map(|target| &target.column)
             .filter(|column| column.is_identity)
     }
 
@@ -113,7 +113,7 @@ impl StatementLayout<'_> {
             || self
                 .non_key_columns()
                 .iter()
-                .any(|it| it.is_assigned() || it.role == ColumnRole::Unavailable)
+                .any(|target| target.is_assigned() || target.role == ColumnRole::Unavailable)
     }
 
     /// Uses `DELETE`: `TRUNCATE` commits implicitly on MySQL, and fails on PostgreSQL foreign keys.
@@ -141,14 +141,14 @@ impl StatementLayout<'_> {
              WHERE name IS NOT NULL LIMIT 1",
             String::from_iter(columns.iter().map(case)),
             self.table.quoted(dialect),
-            Vec::from_iter(self.keys().iter().map(|it| self.name(it))).join(","),
+            Vec::from_iter(self.keys().iter().map(|key| self.name(key))).join(","),
             Vec::from_iter(rows.iter().map(key)).join("),(")
         )
     }
 
     /// Returns the key columns that need an exact comparison besides their own, with their indexes.
     pub(super) fn loose_keys(&self) -> impl Iterator<Item = (usize, &Column)> {
-        let columns = self.keys().iter().map(|it| &it.column).enumerate();
+        let columns = self.keys().iter().map(|key| &key.column).enumerate();
         columns.filter(|(_, column)| {
             self.keeps_keys_apart && column.has_loose_collation && !column.is_computed
         })
@@ -261,10 +261,10 @@ impl StatementLayout<'_> {
         let names: Vec<String> = self
             .targets
             .iter()
-            .filter(|it| it.is_inserted())
-            .map(|it| self.name(it))
+            .filter(|target| target.is_inserted())
+            .map(|target| self.name(target))
             .collect();
-        let overriding = if self.targets.iter().any(|it| it.column.is_identity) {
+        let overriding = if self.targets.iter().any(|target| target.column.is_identity) {
             " OVERRIDING SYSTEM VALUE"
         } else {
             ""
@@ -286,7 +286,7 @@ impl StatementLayout<'_> {
         let inserted = |row: Row| {
             row.into_iter()
                 .zip(&self.targets)
-                .filter(|(_, it)| it.is_inserted())
+                .filter(|(_, target)| target.is_inserted())
                 .map(|(cell, _)| cell)
         };
         Statement {
@@ -304,8 +304,8 @@ impl StatementLayout<'_> {
         let changed = self
             .non_key_columns()
             .iter()
-            .filter(|it| it.is_assigned())
-            .map(|it| self.name(it));
+            .filter(|target| target.is_assigned())
+            .map(|target| self.name(target));
 
         if self.dialect == Dialect::Mysql {
             // MySQL's upsert also overwrites a different row that collides on any unique index. No
@@ -313,8 +313,8 @@ impl StatementLayout<'_> {
             let keys = self
                 .keys()
                 .iter()
-                .filter(|it| !it.column.is_computed)
-                .map(|it| self.name(it));
+                .filter(|key| !key.column.is_computed)
+                .map(|key| self.name(key));
             let guards =
                 keys.map(|key| format!("{key}=IF(~0+(({key}<=>VALUES({key}))=0),{key},{key})"));
 
@@ -332,7 +332,7 @@ impl StatementLayout<'_> {
             return format!(" ON DUPLICATE KEY UPDATE {}", assignments.join(","));
         }
 
-        let keys: Vec<String> = self.keys().iter().map(|it| self.name(it)).collect();
+        let keys: Vec<String> = self.keys().iter().map(|key| self.name(key)).collect();
         let assignments: Vec<String> = changed
             .chain(loose_keys().filter(|_| !self.can_update()))
             .map(|name| format!("{name}=EXCLUDED.{name}"))
@@ -371,12 +371,12 @@ impl StatementLayout<'_> {
         let cells = || self.targets.iter().zip(row).enumerate();
         let assigned = || {
             cells()
-                .filter(|(at, (it, _))| *at >= self.key_count && it.is_assigned())
+                .filter(|(at, (target, _))| *at >= self.key_count && target.is_assigned())
                 .map(|(_, pair)| pair)
         };
         let push_comparison_param = || {
             cells()
-                .filter(|(at, (it, _))| *at < self.key_count || it.column.is_identity)
+                .filter(|(at, (target, _))| *at < self.key_count || target.column.is_identity)
                 .map(|(_, pair)| pair)
         };
         let mut sql = self.sql(format!(
@@ -384,8 +384,8 @@ impl StatementLayout<'_> {
             if clears_labels { "IGNORE " } else { "" },
             self.table.quoted(self.dialect)
         ));
-        sql.each(assigned(), ",", |sql, (it, _)| {
-            sql.add(&format!("{}=", self.name(it)));
+        sql.each(assigned(), ",", |sql, (target, _)| {
+            sql.add(&format!("{}=", self.name(target)));
             sql.parameter();
         });
 
@@ -400,18 +400,18 @@ impl StatementLayout<'_> {
         if let Some(kept) = self
             .non_key_columns()
             .iter()
-            .find(|it| it.role == ColumnRole::Unavailable)
+            .find(|target| target.role == ColumnRole::Unavailable)
             .filter(|_| is_bare)
         {
             sql.add(&format!("{0}={0}", self.name(kept)));
         }
 
         sql.add(" WHERE ");
-        sql.each(push_comparison_param(), " AND ", |sql, (it, _)| {
-            sql.equals(&it.column)
+        sql.each(push_comparison_param(), " AND ", |sql, (target, _)| {
+            sql.equals(&target.column)
         });
-        let cell = |(it, cell): (&TargetColumn, &Cell)| {
-            if clears_labels && it.role == ColumnRole::NoLabel {
+        let cell = |(target, cell): (&TargetColumn, &Cell)| {
+            if clears_labels && target.role == ColumnRole::NoLabel {
                 Cell::Text(String::new())
             } else {
                 cell.clone()

@@ -65,5 +65,5 @@ pub(super) async fn has_several_partitions(topic: &str, context: &Context) -> Re
     Ok(described
         .transpose()
         .map_err(metadata_error)?
-        .is_some_and(|it| it.partitions.len() > 1))
+        .is_some_and(|description| description.partitions.len() > 1))
 }

@@ -164,7 +164,7 @@ impl Truncates {
                     .iter()
                     .all(|other| other == connector || table_of(other).is_ok()));
         let leads_here = |other: &String| {
-            table_of(other).is_ok_and(|it| it.to_string().eq_ignore_ascii_case(&name))
+            table_of(other).is_ok_and(|table| table.to_string().eq_ignore_ascii_case(&name))
         };
         let has_several_feeds = self.seen.get(table).is_some_and(|seen| seen.feed.is_none());
 

@@ -125,7 +125,7 @@ impl Query {
         let has_timestamp = timestamp.is_some();
         let has_id = id.is_some();
         let order = timestamp
-            .map(|it| it.time)
+            .map(|timestamp| timestamp.time)
             .into_iter()
             .chain(id)
             .collect::<Vec<_>>()

@@ -284,7 +284,7 @@ mod tests {
     fn numeric_mapping_chooses_the_type_of_a_decimal() {
         let types = |mapping| {
             [(2, 0), (9, 0), (18, 0), (19, 0), (9, 2), (30, 2), (2, -3)]
-                .map(|it| decimal_schema(Some(it), mapping).ty.name())
+                .map(|size| decimal_schema(Some(size), mapping).ty.name())
         };
         assert_eq!(types("none"), ["BYTES"; 7]);
         assert_eq!(

@@ -79,11 +79,11 @@ impl TableFilter {
 
         let mut ids: Vec<TableId> = entries
             .into_iter()
-            .map(|it| {
+            .map(|entry| {
                 if self.qualifies {
-                    it.id
+                    entry.id
                 } else {
-                    TableId::new(None, it.id.name())
+                    TableId::new(None, entry.id.name())
                 }
             })
             .collect();

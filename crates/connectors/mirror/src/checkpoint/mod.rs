@@ -95,9 +95,9 @@ impl Connector for MirrorCheckpoint {
             );
         }
 
-        let is_chosen = |it: &GroupListing| {
-            ["", "consumer", "streams"].contains(&it.protocol.as_str())
-                && flow.selects_group(&it.group_id)
+        let is_chosen = |listing: &GroupListing| {
+            ["", "consumer", "streams"].contains(&listing.protocol.as_str())
+                && flow.selects_group(&listing.group_id)
         };
         let names: BTreeSet<String> = listed
             .groups
@@ -226,7 +226,7 @@ impl SourceTask for Task {
             Instant::now(),
             checkpoints
                 .iter()
-                .map(|it| (it.group.clone(), it.partition.clone()))
+                .map(|checkpoint| (checkpoint.group.clone(), checkpoint.partition.clone()))
                 .collect(),
         ));
 

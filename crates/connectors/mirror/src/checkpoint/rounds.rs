@@ -152,12 +152,12 @@ impl CheckpointLoop {
                     progress.record_round(&group, now, untranslated);
                 }
 
-                checkpoints.retain(|it| {
+                checkpoints.retain(|checkpoint| {
                     emits
-                        && self
-                            .written
-                            .insert((group.clone(), it.partition.clone()), it.offsets)
-                            != Some(it.offsets)
+                        && self.written.insert(
+                            (group.clone(), checkpoint.partition.clone()),
+                            checkpoint.offsets,
+                        ) != Some(checkpoint.offsets)
                 });
 
                 if !checkpoints.is_empty() && sender.send(checkpoints).await.is_err() {
@@ -249,8 +249,8 @@ impl CheckpointLoop {
             .collect_set();
 
         // Query as few source partitions as possible: a leaderless one would stall the round.
-        let uncovered =
-            committed().filter(|(partition, it)| !self.has_sync_before(partition, it.offset));
+        let uncovered = committed()
+            .filter(|(partition, committed)| !self.has_sync_before(partition, committed.offset));
         let of_source: BTreeSet<_> = uncovered
             .map(|(partition, _)| partition.clone())
             .collect_set();
@@ -320,7 +320,7 @@ impl CheckpointLoop {
             let translated = self
                 .translate(group, [&original, &partition], offset)
                 .await
-                .filter(|it| *it <= copy.end);
+                .filter(|translated| *translated <= copy.end);
             let source_start = originals
                 .get(&original)
                 .and_then(|extent| Some(extent.as_ref().ok()?.start));
@@ -362,7 +362,9 @@ impl CheckpointLoop {
                         group.clone(),
                         offsets
                             .into_iter()
-                            .filter_map(|(partition, it)| Some((partition, it.ok()??)))
+                            .filter_map(|(partition, committed)| {
+                                Some((partition, committed.ok()??))
+                            })
                             .collect(),
                     ));
                 }

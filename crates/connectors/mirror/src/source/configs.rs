@@ -36,7 +36,7 @@ pub(super) struct DivergentConfig {
 pub(super) fn topic_level_value<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
     entries
         .iter()
-        .find(|it| it.name == name && it.source == ConfigSource::DynamicTopicConfig)?
+        .find(|entry| entry.name == name && entry.source == ConfigSource::DynamicTopicConfig)?
         .value
         .as_deref()
 }
@@ -45,15 +45,15 @@ fn mirrored_configs<'a>(
     flow: &'a Flow,
     entries: &'a [ConfigEntry],
 ) -> impl Iterator<Item = &'a ConfigEntry> {
-    entries
-        .iter()
-        .filter(|it| !it.is_read_only && !it.is_sensitive && !flow.excluded_configs.has(&it.name))
+    entries.iter().filter(|entry| {
+        !entry.is_read_only && !entry.is_sensitive && !flow.excluded_configs.has(&entry.name)
+    })
 }
 
 fn keep_tiered(wanted: &mut DesiredConfigs, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
     let is_tiered = |entries: &[ConfigEntry]| {
         topic_level_value(entries, "remote.storage.enable")
-            .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     };
     match copy {
         _ if is_tiered(source) => {}
@@ -112,7 +112,7 @@ impl ConfigHistory {
     ) -> Vec<DivergentConfig> {
         let mut divergent_configs = Vec::new();
         for entry in mirrored_configs(flow, source)
-            .filter(|it| it.source == ConfigSource::StaticBrokerConfig)
+            .filter(|entry| entry.source == ConfigSource::StaticBrokerConfig)
         {
             let Some((of_copy, of_source)) =
                 topic_level_value(copy, &entry.name).zip(entry.value.as_deref())

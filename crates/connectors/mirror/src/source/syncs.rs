@@ -75,8 +75,8 @@ impl OffsetSyncWriter {
 
         let partitions = partitions
             .iter()
-            .map(|it| Partition {
-                key: sync_key(it),
+            .map(|partition| Partition {
+                key: sync_key(partition),
                 runs: Vec::new(),
                 unsynced: 0,
             })

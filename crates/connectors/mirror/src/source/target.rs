@@ -84,8 +84,8 @@ impl<'a> Clusters<'a> {
         let all = self.list(Side::Source).await?;
         let mut names: Vec<_> = all
             .iter()
-            .filter(|it| !it.is_internal && flow.copies(&it.name))
-            .map(|it| it.name.clone())
+            .filter(|topic| !topic.is_internal && flow.copies(&topic.name))
+            .map(|topic| topic.name.clone())
             .collect();
         if cluster_id(&self.source) != cluster_id(&self.target) {
             return Ok(names);
@@ -96,7 +96,7 @@ impl<'a> Clusters<'a> {
             .list(Side::Target)
             .await?
             .into_iter()
-            .map(|it| (it.name, it.topic_id))
+            .map(|topic| (topic.name, topic.topic_id))
             .collect_map();
 
         if !all

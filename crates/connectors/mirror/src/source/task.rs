@@ -291,7 +291,7 @@ impl Task {
             .await
             .remove(id)
             .transpose()?
-            .map_or(0, |it| it.offset);
+            .map_or(0, |listed| listed.offset);
 
         let cluster = self.flow.label(Side::Source);
         let next = partition.next;
@@ -628,8 +628,8 @@ impl SourceTask for Task {
         {
             for (upstream, written) in (upstream..).zip(records.by_ref().take(count)) {
                 // A transform may have dropped the record, or moved it to another partition.
-                let Some(written) = written.filter(|it| {
-                    it.partition == self.partitions[index].id.partition && it.offset >= 0
+                let Some(written) = written.filter(|written| {
+                    written.partition == self.partitions[index].id.partition && written.offset >= 0
                 }) else {
                     continue;
                 };

@@ -172,7 +172,9 @@ impl UnmatchedEntries {
                 }
 
                 let written = &name.written;
-                if let Some(meant) = name.first_match(collections, |it| it.collection.clone())? {
+                if let Some(meant) =
+                    name.first_match(collections, |namespace| namespace.collection.clone())?
+                {
                     let problem = format!(
                         "{key} has {written}, which lacks the database's name and so matches no \
                          collection"
@@ -317,7 +319,7 @@ mod tests {
             (
                 found
                     .iter()
-                    .map(|it| format!("{} {}", it.table, it.kind))
+                    .map(|discrepancy| format!("{} {}", discrepancy.table, discrepancy.kind))
                     .collect::<Vec<_>>()
                     .join(", "),
                 warnings.len(),

@@ -152,7 +152,7 @@ impl ExtractNewDocumentState {
         let mut updated = document(
             event
                 .get("updateDescription")
-                .and_then(|it| it.get("updatedFields")),
+                .and_then(|update| update.get("updatedFields")),
         )?
         .unwrap_or_default();
         updated.entry("_id").or_insert_with(|| id.clone());
@@ -168,12 +168,18 @@ impl ExtractNewDocumentState {
     /// Returns a header for each field that an update has removed, with its name in the output.
     fn removed_fields(&self, event: &Value) -> Vec<Header> {
         let update = event.get("updateDescription");
-        let Some(Value::Array(paths)) = update.and_then(|it| it.get("removedFields")) else {
+        let Some(Value::Array(paths)) = update.and_then(|update| update.get("removedFields"))
+        else {
             return Vec::new();
         };
-        let delimiter = self.flatten.as_ref().map_or(".", |(_, it)| it.as_str());
+        let delimiter = self
+            .flatten
+            .as_ref()
+            .map_or(".", |(_, delimiter)| delimiter.as_str());
         let header = |path: &str| {
-            let parts = path.split('.').map(|it| self.structs.adjustment.field(it));
+            let parts = path
+                .split('.')
+                .map(|part| self.structs.adjustment.field(part));
             Header {
                 key: REMOVED_FIELD.to_owned(),
                 data: Data::new(
@@ -291,14 +297,14 @@ impl Transformation for ExtractNewDocumentState {
         let id = parse(id_text(&record.key.value).unwrap_or_default())?;
         let table = collection_of(&event, &record.topic);
         let Value::Struct(envelope) = &event else {
-            let delete = |it: &FieldReference| Header {
-                key: it.name.clone(),
+            let delete = |reference: &FieldReference| Header {
+                key: reference.name.clone(),
                 data: Data::new(Schema::shared(Type::String, false), "d"),
             };
             record.headers.extend(
                 self.headers
                     .iter()
-                    .filter(|it| it.field == "op")
+                    .filter(|reference| reference.field == "op")
                     .map(delete),
             );
             record.key = self.key(id, &table)?;
@@ -309,7 +315,10 @@ impl Transformation for ExtractNewDocumentState {
         let is_delete = event.get("op").and_then(Value::as_str) == Some("d");
 
         // The delete or tombstone that follows supersedes an update that has no document.
-        let is_superseded = record.headers.iter().any(|it| it.key == DOCUMENT_GONE);
+        let is_superseded = record
+            .headers
+            .iter()
+            .any(|header| header.key == DOCUMENT_GONE);
         let drops_deletes = self.deletes == DeleteMode::Drop;
         let passes_deletion = !drops_deletes || self.keeps_tombstones;
         if is_delete && drops_deletes || is_superseded && passes_deletion {

@@ -64,7 +64,7 @@ impl Catalog {
         let or_server = |charset: &Option<String>| {
             charset
                 .clone()
-                .filter(|it| it != "default")
+                .filter(|charset| charset != "default")
                 .or(server_charset)
         };
 
@@ -283,7 +283,7 @@ impl Catalog {
         };
         let charset = [&changes.charset, &changes.converted]
             .into_iter()
-            .find(|it| it.is_some())
+            .find(|charset| charset.is_some())
             .map_or(old.charset.clone(), resolved);
         let is_versioned = changes.is_versioned.unwrap_or(old.is_versioned);
         let mut table = TableDefinition {
@@ -490,8 +490,8 @@ fn change_columns(
                 let is_first = changes
                     .columns
                     .iter()
-                    .find(|it| replaces(it, former))
-                    .is_some_and(|it| std::ptr::eq(it, new));
+                    .find(|change| replaces(change, former))
+                    .is_some_and(|first| std::ptr::eq(first, new));
                 let is_old = is_first
                     && old
                         .column_index(former)

@@ -366,8 +366,8 @@ impl Settings {
             .replace(";;", "\0");
         options.init = statements
             .split(';')
-            .filter(|it| !it.trim().is_empty())
-            .map(|it| it.replace('\0', ";"))
+            .filter(|statement| !statement.trim().is_empty())
+            .map(|statement| statement.replace('\0', ";"))
             .collect();
 
         // Fetch text unconverted, as in the binlog. The timeout must cover a paused task.

@@ -196,7 +196,7 @@ fn parse_datetime(text: &str, digits: u32) -> Option<Moment> {
         0
     } else {
         time(
-            Some(clock).filter(|it| is_compact || it.contains(':'))?,
+            Some(clock).filter(|clock| is_compact || clock.contains(':'))?,
             digits,
         )?
     };
@@ -222,8 +222,8 @@ fn parse_datetime(text: &str, digits: u32) -> Option<Moment> {
 /// fraction that is longer than the column's `digits`, and MariaDB truncates it.
 fn time(text: &str, digits: u32) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let fraction =
-        Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= digits.min(6) as usize)?;
+    let fraction = Some(fraction.trim_end_matches('0'))
+        .filter(|fraction| fraction.len() <= digits.min(6) as usize)?;
     let fraction = format!("{fraction:0<6}").parse::<u32>().ok()?.into();
     match whole
         .split(':')

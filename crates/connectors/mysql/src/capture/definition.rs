@@ -208,7 +208,7 @@ impl TableDefinition {
     pub(super) fn column_index(&self, column: &str) -> Option<usize> {
         self.columns
             .iter()
-            .position(|it| same_name(&it.name, column))
+            .position(|candidate| same_name(&candidate.name, column))
     }
 
     /// Returns the column indexes of the primary key, or else of the first unique NOT NULL index.

@@ -57,7 +57,7 @@ impl GtidSet {
 
             let mut source = uuid.to_ascii_lowercase();
             for part in parts.split(':') {
-                if part.starts_with(|it: char| it.is_ascii_digit()) {
+                if part.starts_with(|character: char| character.is_ascii_digit()) {
                     let (first, last) = part.split_once('-').unwrap_or((part, part));
                     let range: (i64, i64) = Some((first.parse().ok()?, last.parse().ok()?))
                         .filter(|(first, last)| first <= last)?;
@@ -177,7 +177,7 @@ mod tests {
         fn a_set_has_what_was_added(numbers in prop::collection::vec(1u64..30, 0..30)) {
             let (mut set, gtid) = (GtidSet::default(), |number| Gtid::MySql { source: "a".to_owned(), number });
             numbers.iter().for_each(|number| set.add(&gtid(*number)));
-            prop_assert_eq!((0..31).filter(|it| set.definitely_contains(&gtid(*it))).collect::<BTreeSet<_>>(), numbers.into_iter().collect::<BTreeSet<_>>());
+            prop_assert_eq!((0..31).filter(|number| set.definitely_contains(&gtid(*number))).collect::<BTreeSet<_>>(), numbers.into_iter().collect::<BTreeSet<_>>());
             prop_assert_eq!(GtidSet::parse(&set.to_string()), Some(set));
         }
     }

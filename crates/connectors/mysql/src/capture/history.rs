@@ -89,8 +89,8 @@ impl Entry {
 
         sql.outcome = entry["is_certain"]
             .as_bool()
-            .map_or(CreateOutcome::Untold, |it| {
-                if it {
+            .map_or(CreateOutcome::Untold, |is_certain| {
+                if is_certain {
                     CreateOutcome::Made
                 } else {
                     CreateOutcome::Uncertain

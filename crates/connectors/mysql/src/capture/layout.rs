@@ -180,11 +180,11 @@ pub(super) fn definition_from_table_map(
         let plain = column(mapped, facts);
         let same = known
             .and_then(|known| Some(&known.columns[known.column_index(&mapped.name)?]))
-            .filter(|it| matches_storage_type(it, mapped.stored));
-        let agrees = |it: &&ColumnDefinition| match it.kind {
+            .filter(|known| matches_storage_type(known, mapped.stored));
+        let agrees = |known: &&ColumnDefinition| match known.kind {
             Kind::Json | Kind::Uuid | Kind::Inet4 | Kind::Inet6 | Kind::Year | Kind::Vector => true,
             kind => {
-                it.is_unsigned == plain.is_unsigned
+                known.is_unsigned == plain.is_unsigned
                     && kind.has_charset() == plain.kind.has_charset()
             }
         };

@@ -226,7 +226,7 @@ impl SchemaChanges {
             .map(|label| format!("'{}'", label.replace('\'', "''")).into())
             .collect();
         let type_name = column.type_name.as_str();
-        let number = |number: Option<u32>| Value::from(number.map(|it| it as i32));
+        let number = |number: Option<u32>| Value::from(number.map(|number| number as i32));
         let mut values = vec![
             column.name.as_str().into(),
             jdbc_type(column).into(),

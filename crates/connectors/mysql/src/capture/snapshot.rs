@@ -160,7 +160,7 @@ impl Snapshot {
         if settings.snapshot_mode() != "no_data" {
             settings.filter.check_queries(
                 &captured.iter().map(|(table, _)| table).collect::<Vec<_>>(),
-                |it| settings.context.warn(it),
+                |warning| settings.context.warn(warning),
             )?;
         }
 
@@ -173,9 +173,12 @@ impl Snapshot {
             }
 
             // Other tables that changed in the meantime remain unknown.
-            let is_stale = |it: Statement| {
-                it.tables().into_iter().any(|table| changed.has(table))
-                    || it
+            let is_stale = |statement: Statement| {
+                statement
+                    .tables()
+                    .into_iter()
+                    .any(|table| changed.has(table))
+                    || statement
                         .database()
                         .is_some_and(|name| changed.databases.contains(name))
             };

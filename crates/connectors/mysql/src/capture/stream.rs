@@ -302,7 +302,7 @@ impl Stream<'_> {
                 if self.output.events.has_transactions() {
                     let id = self.transaction.gtid.as_ref().map_or_else(
                         || format!("file={},pos={}", self.file.0, step.pos),
-                        |it| it.1.clone(),
+                        |gtid| gtid.1.clone(),
                     );
                     self.output.events.begin(
                         id,

@@ -395,7 +395,7 @@ impl DiscrepancyCollector<'_> {
             changes
                 .columns
                 .iter()
-                .any(|it| it.old.is_some() && same_name(&it.column.name, &new.name))
+                .any(|change| change.old.is_some() && same_name(&change.column.name, &new.name))
         };
         // A sink backfills its rows with the default in the first event that has the column.
         let is_unannounced = has_name(&definition.added_columns, &old.name)

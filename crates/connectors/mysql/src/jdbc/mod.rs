@@ -151,10 +151,10 @@ impl Session for MysqlSession {
 
         self.columns = columns
             .iter()
-            .map(|it| {
+            .map(|column| {
                 (
-                    catalog::result_type(it),
-                    it.column_type() == ColumnType::MYSQL_TYPE_BIT,
+                    catalog::result_type(column),
+                    column.column_type() == ColumnType::MYSQL_TYPE_BIT,
                 )
             })
             .collect();

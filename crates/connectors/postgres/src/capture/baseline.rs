@@ -298,12 +298,12 @@ impl TableState {
             }
         };
 
-        let column = |it: &ColumnDetail| ColumnState {
-            name: name(it),
-            version: it.xid as u16,
+        let column = |detail: &ColumnDetail| ColumnState {
+            name: name(detail),
+            version: detail.xid as u16,
             is_unsent: false,
             is_left_out: false,
-            integer_bytes: it.integer_bytes,
+            integer_bytes: detail.integer_bytes,
         };
         self.columns = details.columns.iter().map(column).collect();
 
@@ -324,13 +324,15 @@ impl TableState {
     }
 
     fn to_json(&self) -> Json {
-        let flags = |it: &ColumnState| {
-            u8::from(it.is_unsent) | (u8::from(it.is_left_out) << 1) | (it.integer_bytes << 2)
+        let flags = |column: &ColumnState| {
+            u8::from(column.is_unsent)
+                | (u8::from(column.is_left_out) << 1)
+                | (column.integer_bytes << 2)
         };
         let columns: Vec<_> = self
             .columns
             .iter()
-            .map(|it| (it.name, it.version, flags(it)))
+            .map(|column| (column.name, column.version, flags(column)))
             .collect();
 
         let numbers = [

@@ -499,13 +499,13 @@ mod tests {
 
         let field =
             |record: &Record, name| record.value.value.get(name).cloned().unwrap_or_default();
-        let show = |it: &Record| {
+        let show = |record: &Record| {
             format!(
                 "{} {} {} {}",
-                it.key.value,
-                field(it, "op"),
-                field(it, "transaction"),
-                field(it, "event_count")
+                record.key.value,
+                field(record, "op"),
+                field(record, "transaction"),
+                field(record, "event_count")
             )
         };
 

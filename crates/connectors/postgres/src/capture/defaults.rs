@@ -71,7 +71,7 @@ fn zero_literal(type_name: &str) -> Option<&'static str> {
 /// Returns whether an expression begins with a function, or with a word such as `CURRENT_USER`.
 fn is_call(expression: &str) -> bool {
     let inside = expression.trim_start_matches('(');
-    inside.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_')
+    inside.starts_with(|character: char| character.is_ascii_alphabetic() || character == '_')
         && !inside.starts_with("NULL")
 }
 
@@ -209,7 +209,7 @@ impl<'a> Parser<'a> {
     fn parse_unquoted(&mut self) -> Option<Term<'a>> {
         let word = self.take(
             self.rest
-                .find(|it: char| !it.is_ascii_alphanumeric() && it != '.')
+                .find(|character: char| !character.is_ascii_alphanumeric() && character != '.')
                 .unwrap_or(self.rest.len()),
         );
         let type_name = match word {

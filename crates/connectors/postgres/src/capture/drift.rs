@@ -376,7 +376,8 @@ impl Comparison<'_> {
                     "it was renamed, so the earlier records have its values under another name",
                 )
             } else if is_altered && is_rewritten && before.is_some() {
-                if before.is_some_and(|it| (1..column.integer_bytes).contains(&it.integer_bytes)) {
+                if before.is_some_and(|old| (1..column.integer_bytes).contains(&old.integer_bytes))
+                {
                     let fix = self.events.read_again(&known.name);
                     self.events.warn_once(&format!(
                         "the column {} of {} was widened; if a USING clause has changed its \

@@ -108,7 +108,7 @@ pub(super) fn loss(kind: &Kind, forms: &ValueModes, text: &str) -> Option<Loss> 
             }
         }
         Kind::Interval if !forms.interval_as_text => text::interval(text)
-            .filter(|it| (it.years, it.months, it.days) != (0, 0, 0))
+            .filter(|interval| (interval.years, interval.months, interval.days) != (0, 0, 0))
             .map(|_| INTERVAL),
         Kind::Date | Kind::Timestamp(_) if text.ends_with("infinity") => Some(INFINITY),
         Kind::Time(_) | Kind::Timestamp(_) if times == TimeMode::Connect => {

@@ -57,9 +57,9 @@ impl PublicationFilter {
     /// Uses the replica identity as the key if the column list includes it but not the table's key.
     /// Streamed changes use that key, and would otherwise never match the snapshot's rows.
     pub(super) fn choose_key(&self, attributes: &mut [Attribute]) {
-        let lacks_key = attributes
-            .iter()
-            .any(|it| it.key_position.is_some() && !self.columns.contains(&it.name));
+        let lacks_key = attributes.iter().any(|attribute| {
+            attribute.key_position.is_some() && !self.columns.contains(&attribute.name)
+        });
         if lacks_key
             && !self.identity.is_empty()
             && self.identity.iter().all(|name| self.columns.contains(name))

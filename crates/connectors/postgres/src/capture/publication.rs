@@ -257,7 +257,7 @@ async fn alter_sql(
     let wanted: Vec<&PgTable> = coverage
         .tables
         .iter()
-        .filter(|it| it.is_captured && it.is_logged)
+        .filter(|table| table.is_captured && table.is_logged)
         .collect();
     if wanted.is_empty() {
         return Ok(None);
@@ -265,7 +265,7 @@ async fn alter_sql(
 
     let added: Vec<&PgTable> = wanted
         .into_iter()
-        .filter(|it| coverage.own_memberships(it).next().is_none())
+        .filter(|table| coverage.own_memberships(table).next().is_none())
         .collect();
     check_updates(coverage, settings, &added)?;
 
@@ -282,7 +282,7 @@ async fn alter_sql(
     let dropped = coverage
         .tables
         .iter()
-        .filter(|it| is_alone && !it.is_captured && coverage.members.contains_key(&it.oid))
+        .filter(|table| is_alone && !table.is_captured && coverage.members.contains_key(&table.oid))
         .collect();
     let steps = [("ADD", added), ("DROP", dropped)]
         .into_iter()
@@ -305,11 +305,11 @@ pub(super) fn new_tables(coverage: &PublicationView) -> Vec<&PgTable> {
         .iter()
         .filter(|table| table.lacks_identity || coverage.publication.blocks_updates(table));
     let unfit: HashSet<i64> = unfit.map(|table| table.root).collect();
-    let is_new = |it: &&PgTable| {
-        it.is_captured
-            && it.is_logged
-            && !unfit.contains(&it.root)
-            && coverage.memberships(it).next().is_none()
+    let is_new = |table: &&PgTable| {
+        table.is_captured
+            && table.is_logged
+            && !unfit.contains(&table.root)
+            && coverage.memberships(table).next().is_none()
     };
     coverage.tables.iter().filter(is_new).collect()
 }

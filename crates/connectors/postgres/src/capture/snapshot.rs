@@ -227,7 +227,12 @@ impl SnapshotReader<'_> {
                     let names = Reader::new(&frame.body).row_description()?;
                     places = names
                         .iter()
-                        .map(|name| captured.attributes.iter().position(|it| it.name == *name))
+                        .map(|name| {
+                            captured
+                                .attributes
+                                .iter()
+                                .position(|attribute| attribute.name == *name)
+                        })
                         .collect();
                 }
                 b'D' => {

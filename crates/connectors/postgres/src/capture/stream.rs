@@ -370,7 +370,7 @@ impl Stream<'_> {
 
             let is_key_unknown = now.is_empty() && relation.identity == b'f';
             if table.table.key_columns.is_empty()
-                && (is_key_unknown || now.iter().any(|it| it.key_position.is_some()))
+                && (is_key_unknown || now.iter().any(|attribute| attribute.key_position.is_some()))
             {
                 let id = &table.table.id;
                 let events = &self.changes.events;
@@ -409,7 +409,7 @@ impl Stream<'_> {
         // and fills a table. Its key and types would then be missing until the task restarts.
         let differs = relation.columns.iter().any(|sent| {
             !now.iter()
-                .any(|it| it.name == sent.name && it.type_oid == sent.type_oid)
+                .any(|attribute| attribute.name == sent.name && attribute.type_oid == sent.type_oid)
         });
 
         if let Some(xid) = self.changes.xid().filter(|_| differs) {

@@ -208,7 +208,9 @@ impl CatalogMonitor {
         drift
             .found
             .iter()
-            .filter(|it| entered.insert((it.kind, &it.table, &it.column)))
+            .filter(|discrepancy| {
+                entered.insert((discrepancy.kind, &discrepancy.table, &discrepancy.column))
+            })
             .for_each(|found| events.record(found));
 
         let truncated_earlier = std::mem::take(&mut self.evidence.truncated);

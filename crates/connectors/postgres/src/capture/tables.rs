@@ -100,28 +100,37 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
     let mut attributes = Vec::new();
     let sent: Vec<&Attribute> = now
         .iter()
-        .filter(|it| !it.is_generated || relation.columns.iter().any(|sent| sent.name == it.name))
+        .filter(|attribute| {
+            !attribute.is_generated
+                || relation
+                    .columns
+                    .iter()
+                    .any(|sent| sent.name == attribute.name)
+        })
         .collect();
 
     for (place, column) in relation.columns.iter().enumerate() {
         // With `REPLICA IDENTITY FULL` the stream omits the key. Match renamed columns by index and
         // type.
-        let is_renamed = |it: &&&Attribute| {
+        let is_renamed = |attribute: &&&Attribute| {
             relation.identity == b'f'
-                && it.type_oid == column.type_oid
-                && relation.columns.iter().all(|other| other.name != it.name)
+                && attribute.type_oid == column.type_oid
+                && relation
+                    .columns
+                    .iter()
+                    .all(|other| other.name != attribute.name)
         };
         let renamed = || {
             sent.get(place)
                 .filter(is_renamed)
-                .filter(|it| it.key_position.is_some())
-                .map(|it| Attribute::clone(it))
+                .filter(|attribute| attribute.key_position.is_some())
+                .map(|attribute| Attribute::clone(attribute))
                 .unwrap_or_default()
         };
 
         let mut attribute = now
             .iter()
-            .find(|it| it.name == column.name)
+            .find(|attribute| attribute.name == column.name)
             .cloned()
             .unwrap_or_else(renamed);
         if attribute.type_oid != column.type_oid {
@@ -145,17 +154,17 @@ pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Ve
     let key_size = |attributes: &[Attribute]| {
         attributes
             .iter()
-            .filter(|it| it.key_position.is_some())
+            .filter(|attribute| attribute.key_position.is_some())
             .count()
     };
     let is_whole = key_size(&attributes) == key_size(now);
 
     let is_other_key = match relation.identity {
         b'd' => {
-            attributes.iter().any(|it| it.in_identity)
+            attributes.iter().any(|attribute| attribute.in_identity)
                 && attributes
                     .iter()
-                    .any(|it| it.in_identity != it.key_position.is_some())
+                    .any(|attribute| attribute.in_identity != attribute.key_position.is_some())
         }
         b'i' => key_size(now) == 0,
         _ => false,
@@ -336,10 +345,9 @@ impl TableVersion {
         let id = &self.table.id;
         for Attribute {
             name, key_position, ..
-        } in now
-            .iter()
-            .filter(|it| it.is_generated && self.attributes.iter().all(|own| own.name != it.name))
-        {
+        } in now.iter().filter(|attribute| {
+            attribute.is_generated && self.attributes.iter().all(|own| own.name != attribute.name)
+        }) {
             // With part of the key missing, compaction would treat different rows as one.
             if key_position.is_some() && !self.table.has_chosen_key {
                 let problem = format!(
@@ -671,7 +679,7 @@ mod tests {
         let then = attributes_at_change(&relation, &now);
         assert_eq!(
             then.iter()
-                .map(|it| (it.name.as_str(), it.key_position))
+                .map(|attribute| (attribute.name.as_str(), attribute.key_position))
                 .collect::<Vec<_>>(),
             [("id", Some(1)), ("v", None)]
         );

@@ -123,7 +123,7 @@ impl UnverifiedValues {
                 .attributes
                 .iter()
                 .take(new.cells.len())
-                .position(|it| it.name == *name)
+                .position(|attribute| attribute.name == *name)
         };
 
         let of_table = self
@@ -288,7 +288,7 @@ mod tests {
                     with_unverified_rows(1),
                     simulate_restart(with_unverified_rows(1))
                 ]
-                .map(|it| adds_ledger_entry(it, commit, &change)),
+                .map(|unverified| adds_ledger_entry(unverified, commit, &change)),
                 [wanted; 2],
                 "{commit} {change:?}"
             );

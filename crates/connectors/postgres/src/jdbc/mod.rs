@@ -177,10 +177,12 @@ impl Session for PostgresSession {
             .map_err(to_connect_error)?;
 
         let statement = client.prepare(sql).await.map_err(to_connect_error)?;
-        let columns = statement
-            .columns()
-            .iter()
-            .map(|it| Column::new(it.name(), catalog::sql_type(it.type_(), it.type_modifier())));
+        let columns = statement.columns().iter().map(|column| {
+            Column::new(
+                column.name(),
+                catalog::sql_type(column.type_(), column.type_modifier()),
+            )
+        });
         let columns: Vec<Column> = columns.collect();
         self.is_binary = columns
             .iter()

@@ -82,7 +82,7 @@ mod tests {
     fn ssl_without_sslmode_verifies_the_server() {
         let mode = |more: &str| {
             options(&Url::parse(&format!("jdbc:postgresql://db/?user=app{more}")).unwrap())
-                .map(|(it, _)| it.tls.mode)
+                .map(|(options, _)| options.tls.mode)
         };
         assert_eq!(mode("&stringtype=unspecified"), Ok(SslMode::Prefer));
         assert_eq!(mode("&ssl=true"), Ok(SslMode::VerifyFull));

@@ -47,7 +47,7 @@ impl State {
             "_mget" if self.denies_reads => (403, json!({})),
             "_mget" => (
                 200,
-                json!({"docs": Value::from_iter(lines[0]["docs"].as_array().unwrap().iter().map(|it| self.read(it)))}),
+                json!({"docs": Value::from_iter(lines[0]["docs"].as_array().unwrap().iter().map(|document| self.read(document)))}),
             ),
             _ => (200, json!({})),
         }
@@ -364,7 +364,8 @@ async fn an_error_rejects_the_record_unless_it_concerns_the_whole_index() {
         .await;
         let mut task = server.task(Flavor::Confluent, &[]).await;
         let rejections = task.put(&events(0..3)).await.ok();
-        let indexes = rejections.map(|all| Vec::from_iter(all.iter().map(|it| it.index)));
+        let indexes =
+            rejections.map(|all| Vec::from_iter(all.iter().map(|rejection| rejection.index)));
         assert_eq!(indexes, is_rejected.then(|| vec![2]), "{error:?}");
     }
 }

@@ -35,14 +35,14 @@ fn struct_data(name: &str, fields: Vec<(&str, Schema, Value)>) -> Data {
         Schema::structure(
             fields
                 .iter()
-                .map(|it| Field::new(it.0, it.1.clone()))
+                .map(|field| Field::new(field.0, field.1.clone()))
                 .collect(),
         )
         .with_name(name),
     );
     Data::new(
         schema.clone(),
-        Struct::new(schema, fields.into_iter().map(|it| it.2).collect()),
+        Struct::new(schema, fields.into_iter().map(|field| field.2).collect()),
     )
 }
 

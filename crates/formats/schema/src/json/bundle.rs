@@ -102,7 +102,7 @@ fn shorten_references(
         let reference = |index: &usize| {
             definitions
                 .get(&index.to_string())
-                .filter(|it| it.as_object().is_some_and(is_only_reference))
+                .filter(|definition| definition.as_object().is_some_and(is_only_reference))
         };
         if let [target] = &subschemas[*index].applies[..]
             && let Some(further) = reference(index).and(reference(target)).cloned()

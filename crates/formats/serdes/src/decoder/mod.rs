@@ -107,7 +107,7 @@ impl Decoder {
                 match writers.get(topic, framed.id) {
                     Some(reader) => reader?
                         .framed(&framed, &self.notices, out)
-                        .map_err(|it| it.about(format_args!("schema {}", framed.id))),
+                        .map_err(|error| error.about(format_args!("schema {}", framed.id))),
                     None => Ok(Decoded::Miss),
                 }
             }

@@ -270,7 +270,7 @@ fn objects_of_unknown_topics_are_reported_as_orphans() {
         assert!(
             checker
                 .unfinished_tiering(&[])
-                .is_some_and(|it| it.detail.contains(words)),
+                .is_some_and(|violation| violation.detail.contains(words)),
             "{name}"
         );
         checker.object_changed(&name, None);

@@ -192,7 +192,7 @@ impl Cluster {
                         for (index, records) in self.records(topic, "read_uncommitted").await? {
                             let next = committed
                                 .get(&TopicPartition::new(topic, index))
-                                .and_then(|it| Some(it.as_ref().ok()?.as_ref()?.offset));
+                                .and_then(|result| Some(result.as_ref().ok()?.as_ref()?.offset));
                             if records
                                 .last()
                                 .is_some_and(|(last, _)| next.is_none_or(|next| next <= *last))

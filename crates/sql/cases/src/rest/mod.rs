@@ -235,7 +235,7 @@ impl RestCaseRun<'_> {
             .map(|record| &record.topic)
             .collect_set()
             .into_iter()
-            .try_for_each(|it| self.check_outputs(it))?)
+            .try_for_each(|topic| self.check_outputs(topic))?)
     }
 
     fn statements(&self, text: &str) -> Result<Vec<Json>, CaseError> {
@@ -343,8 +343,14 @@ impl RestCaseRun<'_> {
 
             let (result, until) = match response.json()? {
                 (200, Json::Array(entries)) => {
-                    let checked = expected.map_or(Ok(()), |it| {
-                        responses::check_query(it, &entries, accept == PROTOBUF, text, in_order)
+                    let checked = expected.map_or(Ok(()), |expected| {
+                        responses::check_query(
+                            expected,
+                            &entries,
+                            accept == PROTOBUF,
+                            text,
+                            in_order,
+                        )
                     });
                     let failed = entries
                         .iter()

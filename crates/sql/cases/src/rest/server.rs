@@ -83,7 +83,7 @@ impl Server {
             output
                 .into_iter()
                 .flat_map(|output| BufReader::new(output).lines().map_while(Result::ok))
-                .for_each(|it| drop(sender.send(it)));
+                .for_each(|line| drop(sender.send(line)));
             // Drain the log before the channel closes: it explains an early exit.
             drop(log.join());
         });

@@ -37,7 +37,11 @@ pub(super) fn assert_next_record(
     let names: Vec<Name> = if assertion.columns.is_empty() {
         all.collect()
     } else {
-        assertion.columns.iter().map(|it| it.name.clone()).collect()
+        assertion
+            .columns
+            .iter()
+            .map(|column| column.name.clone())
+            .collect()
     };
 
     if names.len() != assertion.values.len() {

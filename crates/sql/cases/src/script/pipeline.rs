@@ -133,7 +133,7 @@ impl Pipeline {
             .driver
             .pipe(topic, raw)?
             .into_iter()
-            .filter(|(topic, _)| sink.as_ref().is_some_and(|it| it.topic == *topic));
+            .filter(|(topic, _)| sink.as_ref().is_some_and(|sink| sink.topic == *topic));
         results.try_for_each(|(topic, raw)| self.write(&topic, raw, path))
     }
 }

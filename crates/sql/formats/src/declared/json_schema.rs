@@ -92,7 +92,7 @@ impl<'a> Mapper<'a> {
                 name,
                 schema["connect.type"].as_str().or(schema["format"]
                     .as_str()
-                    .filter(|it| it.starts_with("date"))),
+                    .filter(|format| format.starts_with("date"))),
             ) {
                 ("boolean", _) => SqlType::Boolean,
                 ("integer", Some("int8" | "int16" | "int32")) => or_connect(SqlType::Integer),

@@ -278,9 +278,9 @@ pub fn is_blank(bytes: &[u8]) -> bool {
 }
 
 pub(super) fn text(bytes: &[u8]) -> Option<&str> {
-    str::from_utf8(bytes)
-        .ok()
-        .filter(|text| !text.contains(|it: char| it.is_control() && !it.is_whitespace()))
+    str::from_utf8(bytes).ok().filter(|text| {
+        !text.contains(|character: char| character.is_control() && !character.is_whitespace())
+    })
 }
 
 /// A heuristic: typical BIGINTs start with two sign-extension bytes, and typical doubles do not.

@@ -171,7 +171,7 @@ impl Reader {
                 decimals::rescale_exact(decimals::parse(text)?, *precision, *scale)?.into()
             }
             (SqlType::Bytes, Json::String(text)) if text.contains(|letter| letter <= ' ') => {
-                from_base64(&text.replace(|it| it <= ' ', ""))?
+                from_base64(&text.replace(|character| character <= ' ', ""))?
             }
             (SqlType::Bytes, Json::String(text)) => from_base64(text)?,
             (SqlType::Array(item), Json::Array(items)) => {

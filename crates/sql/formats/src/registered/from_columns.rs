@@ -38,7 +38,9 @@ pub(super) fn root_type(columns: &[Column], is_unwrapped: bool) -> SqlType {
         _ => SqlType::Struct(
             columns
                 .iter()
-                .map(|it| ottla_sql_language::Field::new(it.name.clone(), it.sql_type.clone()))
+                .map(|column| {
+                    ottla_sql_language::Field::new(column.name.clone(), column.sql_type.clone())
+                })
                 .collect(),
         ),
     }

@@ -38,7 +38,7 @@ fn any_type() -> BoxedStrategy<SqlType> {
             vec(inner, 1..3).prop_map(|types| SqlType::Struct(
                 (0..)
                     .zip(types)
-                    .map(|(at, it)| Field::new(format!("F{at}"), it))
+                    .map(|(at, sql_type)| Field::new(format!("F{at}"), sql_type))
                     .collect()
             )),
         ]
@@ -95,12 +95,12 @@ fn rows() -> impl Strategy<Value = (Format, Vec<Column>, Row)> {
     ];
     prop::sample::select(formats).prop_flat_map(|format| {
         let is_protobuf = matches!(format, Format::Protobuf | Format::ProtobufNoSr);
-        let is_too_deep = |it: &SqlType| matches!(it, SqlType::Array(item) if matches!(**item, SqlType::Array(_) | SqlType::Map(..)));
+        let is_too_deep = |sql_type: &SqlType| matches!(sql_type, SqlType::Array(item) if matches!(**item, SqlType::Array(_) | SqlType::Map(..)));
         let types = if format == Format::Delimited { scalar_type().boxed() } else { any_type() };
-        let types = types.prop_filter("Protobuf lacks it", move |it| !is_protobuf || !it.contains(&is_too_deep));
+        let types = types.prop_filter("Protobuf lacks it", move |sql_type| !is_protobuf || !sql_type.contains(&is_too_deep));
         vec(types, 2..4).prop_flat_map(move |types| {
             let row: Vec<_> = types.iter().map(|sql_type| value_of(sql_type, !is_protobuf)).collect();
-            (Just(format), Just((0..).zip(types).map(|(at, it)| Column::value(format!("C{at}"), it)).collect()), row)
+            (Just(format), Just((0..).zip(types).map(|(at, sql_type)| Column::value(format!("C{at}"), sql_type)).collect()), row)
         })
     })
 }
@@ -123,7 +123,7 @@ proptest! {
     }
 
     #[test]
-    fn inferred_schema_reads_its_whole_sample(rows in vec(any_type().prop_flat_map(|it| (value_of(&it, true), Just(it))), 1..4)) {
+    fn inferred_schema_reads_its_whole_sample(rows in vec(any_type().prop_flat_map(|sql_type| (value_of(&sql_type, true), Just(sql_type))), 1..4)) {
         let write = |(value, sql_type): (Value, SqlType)| {
             serialize_row(&Serde::new(&FormatSpec::new(Format::Json), Part::Value, &[Column::value("c", sql_type)], None).unwrap(), &[value])
         };

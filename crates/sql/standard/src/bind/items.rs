@@ -186,9 +186,9 @@ impl Binder<'_> {
                 .level
                 .columns
                 .iter()
-                .filter(|it| {
-                    it.reach == Visibility::Plain
-                        || it.reach == Visibility::Synthetic && is_outermost
+                .filter(|column| {
+                    column.reach == Visibility::Plain
+                        || column.reach == Visibility::Synthetic && is_outermost
                 })
                 .collect(),
         };
@@ -215,7 +215,7 @@ impl Binder<'_> {
         let item = |column: &ScopeColumn| {
             let heading = column.source.as_ref().filter(|_| is_join).map_or_else(
                 || column.name.clone(),
-                |it| join_column_name(it, &column.name),
+                |source| join_column_name(source, &column.name),
             );
             Item {
                 heading,
@@ -249,7 +249,7 @@ impl Binder<'_> {
             self.level
                 .columns
                 .iter()
-                .any(|it| it.role == Role::Key && Some(it.id) == item.value.as_column())
+                .any(|column| column.role == Role::Key && Some(column.id) == item.value.as_column())
         };
         if !self.is_join() {
             all.shared_sort_by_key(is_old_key);

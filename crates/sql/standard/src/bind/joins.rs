@@ -80,9 +80,9 @@ impl Binder<'_> {
         if let JoinCondition::On(condition) = &join.condition {
             conditions
                 .push(self.within(&columns, |binder| binder.scalar_condition(condition, "ON"))?);
-            let is_of_bounds = columns
-                .iter()
-                .any(|it| is_window_bound(&it.name) && conditions[0].columns().contains(&it.id));
+            let is_of_bounds = columns.iter().any(|column| {
+                is_window_bound(&column.name) && conditions[0].columns().contains(&column.id)
+            });
             conditions.extend(windows.into_iter().filter(|_| !is_of_bounds));
         }
 
@@ -146,7 +146,7 @@ impl Binder<'_> {
             Some((
                 left.columns
                     .iter()
-                    .find(|it| it.role == Role::Key && it.name == own.name)?,
+                    .find(|column| column.role == Role::Key && column.name == own.name)?,
                 own,
             ))
         });

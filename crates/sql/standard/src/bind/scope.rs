@@ -119,9 +119,9 @@ pub(super) fn dotted_source_columns<'a>(
     types: &[Type],
     qualifier: &[Identifier],
 ) -> Vec<&'a ScopeColumn> {
-    if columns.iter().any(|it| {
-        matches!(types[it.id.0], Type::Struct(_) | Type::Map(..))
-            && equals_ignoring_case(&it.name, &qualifier[0].name)
+    if columns.iter().any(|column| {
+        matches!(types[column.id.0], Type::Struct(_) | Type::Map(..))
+            && equals_ignoring_case(&column.name, &qualifier[0].name)
     }) {
         return Vec::new();
     }

@@ -148,9 +148,9 @@ impl Binder<'_> {
         order_by: &[OrderItem],
     ) -> SqlResult<Relation> {
         let outputs = relation.outputs.clone();
-        let item = |it: &Output| Item {
-            heading: it.heading.clone(),
-            ..Item::new(self.column(it.id), it.name.clone(), Span::default())
+        let item = |output: &Output| Item {
+            heading: output.heading.clone(),
+            ..Item::new(self.column(output.id), output.name.clone(), Span::default())
         };
         let items: Vec<Item> = outputs.iter().map(item).collect();
         let mut source = to_derived_table(relation);
@@ -177,7 +177,7 @@ impl Binder<'_> {
                 return binder.expression(key);
             }
 
-            let is_column = matches!(&key.kind, ExprKind::Path(path) if resolve_unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
+            let is_column = matches!(&key.kind, ExprKind::Path(path) if resolve_unqualified(&binder.level.columns, &path[0]).is_ok_and(|column| column.is_some()));
             let value = if is_column {
                 binder.expression(key)?
             } else {
@@ -277,7 +277,7 @@ impl Binder<'_> {
         let mut condition = |condition: &Option<syntax::Expr>, clause| {
             condition
                 .as_ref()
-                .map(|it| self.condition(it, clause))
+                .map(|condition| self.condition(condition, clause))
                 .transpose()
         };
         let having = condition(&select.having, "HAVING")?;
@@ -330,9 +330,9 @@ impl Binder<'_> {
             let value = self.bind_item_or_expr(&key.expression, items, "ORDER BY")?;
             if let (None, ExprKind::Path(path)) = (item, &key.expression.kind)
                 && let [name] = &path[..]
-                && items.iter().any(|it| {
-                    it.cast_operand.as_ref() == Some(&name.name)
-                        && (it.value.ty == Type::String) != (value.ty == Type::String)
+                && items.iter().any(|other| {
+                    other.cast_operand.as_ref() == Some(&name.name)
+                        && (other.value.ty == Type::String) != (value.ty == Type::String)
                 })
             {
                 self.context.warnings.add(&format!(

@@ -90,7 +90,7 @@ fn difference(name: &str, arguments: &[Expr]) -> Option<(&'static str, Test)> {
         ("CONCAT" | "CONCAT_WS" | "ARRAY_TO_STRING", _)
             if arguments
                 .iter()
-                .any(|it| it.ty.contains(&|ty| *ty == Type::Boolean)) =>
+                .any(|argument| argument.ty.contains(&|ty| *ty == Type::Boolean)) =>
         {
             when(
                 "writes true and false, not t and f; cast to TEXT, for which both do",

@@ -143,7 +143,7 @@ impl Writer {
                 refusals
                     .iter()
                     .filter(|(at, _)| self.journal.entries[*at].target == index)
-                    .map(|(_, it)| it.flaw),
+                    .map(|(_, refusal)| refusal.flaw),
             );
             if flaws.is_empty() {
                 continue;

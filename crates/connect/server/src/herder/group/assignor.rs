@@ -414,10 +414,10 @@ mod tests {
             }
             for _ in 0..2 {
                 let before: Jobs = members.values().flat_map(|state| state.held.clone()).collect();
-                prop_assert!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND).values().all(|it| it.assigned.is_disjoint(&before)));
+                prop_assert!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND).values().all(|assignment| assignment.assigned.is_disjoint(&before)));
             }
-            prop_assert!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND).values().all(|it| *it == Assignment::default()));
-            let eager = assignor.assign(Protocol::Eager, &jobs, &members, SECOND).into_values().map(|it| it.assigned).collect();
+            prop_assert!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND).values().all(|assignment| *assignment == Assignment::default()));
+            let eager = assignor.assign(Protocol::Eager, &jobs, &members, SECOND).into_values().map(|assignment| assignment.assigned).collect();
             for shares in [members.into_values().map(|state| state.held).collect::<Vec<_>>(), eager] {
                 let mut all: Vec<&Job> = shares.iter().flatten().collect();
                 all.shared_sort();

@@ -187,12 +187,13 @@ impl<'a> Lease<'a> {
                 continue;
             };
 
-            let earlier = group.members.iter().filter(|it| {
-                it.member_id != own_id && (&it.client_id, &it.host) == (&own.client_id, &own.host)
+            let earlier = group.members.iter().filter(|member| {
+                member.member_id != own_id
+                    && (&member.client_id, &member.host) == (&own.client_id, &own.host)
             });
             let earlier: Vec<_> = earlier
-                .map(|it| MemberToRemove {
-                    member_id: it.member_id.clone(),
+                .map(|member| MemberToRemove {
+                    member_id: member.member_id.clone(),
                     group_instance_id: None,
                 })
                 .collect();

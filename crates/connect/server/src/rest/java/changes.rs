@@ -99,7 +99,7 @@ impl HybridRequest<'_> {
                 .as_array()
                 .into_iter()
                 .flatten()
-                .any(|it| it["definition"]["name"] == key)
+                .any(|entry| entry["definition"]["name"] == key)
         };
 
         let ignored = names.iter().filter(|(new, old)| has(new) && !has(old));
@@ -139,7 +139,8 @@ impl HybridRequest<'_> {
     pub(super) fn uses_java_provider(&self, config: &Properties) -> bool {
         let own = self.worker.values().list("config.providers");
         providers_in(config).into_iter().any(|name| {
-            self.java.providers().any(|it| it == name) && !own.iter().any(|it| it == name)
+            self.java.providers().any(|provider| provider == name)
+                && !own.iter().any(|provider| provider == name)
         })
     }
 

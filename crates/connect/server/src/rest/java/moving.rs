@@ -180,9 +180,9 @@ impl ConnectorMove<'_> {
             return Ok(both
                 .native_connector(name)
                 .await?
-                .map(|it| ExistingConnector {
-                    config: it.config,
-                    task_count: it.task_count,
+                .map(|native| ExistingConnector {
+                    config: native.config,
+                    task_count: native.task_count,
                     state,
                 }));
         }
@@ -566,15 +566,15 @@ impl ConnectorMove<'_> {
 
     async fn offsets_in_java(&self) -> Result<Offsets> {
         let answer = self.call_java_no_body(Method::GET, "/offsets").await?;
-        let entry = |it: &Value| {
+        let entry = |entry: &Value| {
             Some((
-                it["partition"].as_object()?.clone(),
-                it["offset"].as_object()?.clone(),
+                entry["partition"].as_object()?.clone(),
+                entry["offset"].as_object()?.clone(),
             ))
         };
         let offsets = answer["offsets"].as_array().and_then(|all| {
             all.iter()
-                .filter(|it| !it["offset"].is_null())
+                .filter(|entry| !entry["offset"].is_null())
                 .map(entry)
                 .collect()
         });

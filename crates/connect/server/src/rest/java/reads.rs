@@ -132,7 +132,7 @@ impl HybridRequest<'_> {
 
         let answer = match (self.host(), route) {
             (Some(url), ConnectorRoute::Info | ConnectorRoute::Status) => {
-                self.ask_leader(&url).await.map(|it| ok(&it))
+                self.ask_leader(&url).await.map(|body| ok(&body))
             }
             (Some(url), _) => return Err(RestError::Forward(url)),
             (None, _) => self.read_from_java(route, &connector).await?,
@@ -258,7 +258,7 @@ impl HybridRequest<'_> {
         let version = self
             .call
             .parameter("version")
-            .map(|it| format!("?version={}", encode_segment(it)))
+            .map(|version| format!("?version={}", encode_segment(version)))
             .unwrap_or_default();
         let (status, keys) = self
             .java

@@ -29,10 +29,12 @@ fn numbers(json: &str) -> impl Iterator<Item = &str> {
     let mut rest = json;
     std::iter::from_fn(move || {
         loop {
-            rest = &rest[rest.find(|it: char| it == '"' || it == '-' || it.is_ascii_digit())?..];
+            rest = &rest[rest.find(|character: char| {
+                character == '"' || character == '-' || character.is_ascii_digit()
+            })?..];
             let Some(string) = rest.strip_prefix('"') else {
                 let (number, after) = rest.split_at(
-                    rest.find(|it: char| !"+-.eE0123456789".contains(it))
+                    rest.find(|character: char| !"+-.eE0123456789".contains(character))
                         .unwrap_or(rest.len()),
                 );
                 rest = after;

@@ -258,7 +258,7 @@ pub(super) fn check_fraction_digits(text: String, digits: u8) -> Result<Cell, Co
     let (before, fraction) = text.rsplit_once('.').unwrap_or_default();
     let is_of_second = before.contains(':') || text.ends_with('S');
     let fraction = fraction
-        .split(|it: char| !it.is_ascii_digit())
+        .split(|character: char| !character.is_ascii_digit())
         .next()
         .unwrap_or_default()
         .trim_end_matches('0');

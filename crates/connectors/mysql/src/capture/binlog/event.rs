@@ -76,7 +76,9 @@ pub(in crate::capture) fn content(event: &Event) -> Decoded<Content> {
             let is_whole = name
                 .rsplit(|byte| *byte == b'.')
                 .next()
-                .is_some_and(|it| it.len() >= 6 && it.iter().all(u8::is_ascii_digit));
+                .is_some_and(|extension| {
+                    extension.len() >= 6 && extension.iter().all(u8::is_ascii_digit)
+                });
             Content::Rotate(
                 String::from_utf8_lossy(
                     &name[..name.len().saturating_sub(if is_whole { 0 } else { 4 })],

@@ -19,7 +19,7 @@ fn catalog(statements: &str) -> Catalog {
             .into_iter()
             .find(|(mark, _)| text.starts_with(*mark));
         let sql = Sql {
-            outcome: outcome.map_or(CreateOutcome::Untold, |it| it.1),
+            outcome: outcome.map_or(CreateOutcome::Untold, |marked| marked.1),
             ..Sql::new("d", text.trim_start_matches(['?', '!']))
         };
         if let Ok(statement) = parse(&sql, false, true) {

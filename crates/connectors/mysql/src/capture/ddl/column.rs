@@ -237,7 +237,7 @@ fn parse_column_type(name: String, tokens: &mut Tokens<'_>) -> Parsed<ColumnDefi
     match kind {
         Kind::Decimal => {
             (column.length, column.scale) = (
-                column.length.filter(|it| *it > 0).or(Some(10)),
+                column.length.filter(|length| *length > 0).or(Some(10)),
                 column.scale.or(Some(0)),
             )
         }

@@ -46,7 +46,9 @@ fn constant(tokens: &mut Tokens<'_>) -> Option<Literal> {
             Some(Literal::Number(digit.to_owned()))
         }
         Token::Word(word) if word.starts_with("0x") || word.starts_with("0b") => string(tokens),
-        Token::Word(word) if word.starts_with(|it: char| it.is_ascii_digit()) => number(tokens, ""),
+        Token::Word(word) if word.starts_with(|character: char| character.is_ascii_digit()) => {
+            number(tokens, "")
+        }
         Token::Sign('.') => number(tokens, ""),
         _ => string(tokens),
     }
@@ -110,7 +112,9 @@ fn number(tokens: &mut Tokens<'_>, sign: &str) -> Option<Literal> {
     };
     loop {
         match tokens.peek() {
-            Some(Token::Word(word)) if word.starts_with(|it: char| it.is_ascii_digit()) => {
+            Some(Token::Word(word))
+                if word.starts_with(|character: char| character.is_ascii_digit()) =>
+            {
                 text.push_str(word)
             }
             Some(Token::Word(word)) if text.ends_with('.') && is_exponent(word) => {

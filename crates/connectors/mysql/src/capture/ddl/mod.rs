@@ -181,9 +181,9 @@ pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statemen
         let lacks_charset =
             |new: &NewColumn| new.column.kind.has_charset() && new.column.charset.is_none();
         if sql.may_copy_temporary
-            && changes
-                .as_ref()
-                .is_ok_and(|it| it.charset.is_none() && it.columns.iter().any(lacks_charset))
+            && changes.as_ref().is_ok_and(|changes| {
+                changes.charset.is_none() && changes.columns.iter().any(lacks_charset)
+            })
         {
             *changes =
                 Err("it copies a temporary table, whose character set it leaves out".to_owned());

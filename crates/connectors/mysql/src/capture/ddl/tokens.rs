@@ -73,7 +73,7 @@ impl<'a> Tokens<'a> {
         if is_word_character(first) {
             let (word, rest) = self.rest.split_at(
                 self.rest
-                    .find(|it| !is_word_character(it))
+                    .find(|character| !is_word_character(character))
                     .unwrap_or(self.rest.len()),
             );
             self.rest = rest;
@@ -104,12 +104,15 @@ impl<'a> Tokens<'a> {
 
     fn skip_comments(&mut self) {
         loop {
-            let rest = self
-                .rest
-                .trim_start_matches(|it: char| it.is_ascii_whitespace() || it == '\x0b');
-            let is_dashes = rest
-                .strip_prefix("--")
-                .is_some_and(|after| after.chars().next().is_none_or(|it| it <= ' '));
+            let rest = self.rest.trim_start_matches(|character: char| {
+                character.is_ascii_whitespace() || character == '\x0b'
+            });
+            let is_dashes = rest.strip_prefix("--").is_some_and(|after| {
+                after
+                    .chars()
+                    .next()
+                    .is_none_or(|character| character <= ' ')
+            });
 
             // The binlog replaces the `!` with a space in versioned comments that were not
             // executed.
@@ -118,7 +121,7 @@ impl<'a> Tokens<'a> {
                 .or_else(|| rest.strip_prefix("/*M!").filter(|_| self.is_mariadb))
             {
                 self.is_in_code_comment = true;
-                code.trim_start_matches(|it: char| it.is_ascii_digit())
+                code.trim_start_matches(|character: char| character.is_ascii_digit())
             } else if let Some(comment) = rest.strip_prefix("/*") {
                 comment.split_once("*/").map_or("", |(_, after)| after)
             } else if let Some(after) = rest.strip_prefix("*/").filter(|_| self.is_in_code_comment)

@@ -109,7 +109,7 @@ fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
     let form = KeyEncoding::from_column(column)?;
     let has_only = |others: &str| {
         text.chars()
-            .all(|it| it.is_ascii_hexdigit() || others.contains(it))
+            .all(|character| character.is_ascii_hexdigit() || others.contains(character))
     };
     match (form, &column.charset) {
         (KeyEncoding::Number | KeyEncoding::Ordinal | KeyEncoding::Double, _)
@@ -362,8 +362,9 @@ impl Reader for ChunkReader {
                 .unwrap_or_default()
                 .join(" "),
             is_required: !column.is_optional,
-            is_unique: table.indexes.iter().any(|it| {
-                it.is_unique && matches!(&it.columns[..], [only] if same_name(only, &column.name))
+            is_unique: table.indexes.iter().any(|index| {
+                index.is_unique
+                    && matches!(&index.columns[..], [only] if same_name(only, &column.name))
             }),
         };
 

@@ -402,7 +402,7 @@ impl Schemas {
                 .map(|(_, column)| Some(column.name.clone()))
                 .collect::<Vec<_>>(),
         )
-        .filter(|it| !it.is_empty())
+        .filter(|names| !names.is_empty())
         .map(ReplaceReason::Misread)
     }
 }

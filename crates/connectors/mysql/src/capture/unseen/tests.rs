@@ -12,12 +12,13 @@ const TABLE: &str = "CREATE TABLE t (id INT KEY, n INT, v VARCHAR(9), e ENUM('a'
 const STRICT: u64 = 1 << 21;
 
 fn format_discrepancies(found: &[Discrepancy]) -> String {
-    let show = |it: &Discrepancy| {
+    let show = |discrepancy: &Discrepancy| {
         format!(
             "{} {}{}",
-            it.kind,
-            &it.table[2..],
-            it.column
+            discrepancy.kind,
+            &discrepancy.table[2..],
+            discrepancy
+                .column
                 .as_ref()
                 .map_or(String::new(), |name| format!(".{name}"))
         )
@@ -208,9 +209,9 @@ fn a_cascade_reaches_captured_tables_through_others() {
         format_discrepancies(
             &triggered_by
                 .iter()
-                .flat_map(|it| {
+                .flat_map(|trigger| {
                     cascades
-                        .discrepancies(it, |_| true, &events(&settings).unwrap())
+                        .discrepancies(trigger, |_| true, &events(&settings).unwrap())
                         .unwrap()
                 })
                 .collect::<Vec<_>>(),

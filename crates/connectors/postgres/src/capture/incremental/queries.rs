@@ -272,7 +272,7 @@ impl Reader for ChunkReader {
         let (attributes, details): (Vec<_>, Vec<_>) = attributes
             .into_iter()
             .zip(details)
-            .filter(|(it, _)| narrowing.keeps(it))
+            .filter(|(attribute, _)| narrowing.keeps(attribute))
             .unzip();
 
         let column = |(attribute, detail): (&Attribute, &Row)| SortColumn {
@@ -307,7 +307,7 @@ impl Reader for ChunkReader {
         self.columns = attributes
             .iter()
             .zip(&details)
-            .map(|(it, detail)| (quoted(&it.name), detail.text(0).to_owned()))
+            .map(|(attribute, detail)| (quoted(&attribute.name), detail.text(0).to_owned()))
             .collect();
         self.filter = narrowing.filter.unwrap_or_else(|| "true".to_owned());
 
@@ -394,7 +394,7 @@ impl Reader for ChunkReader {
             let text = |column: &usize| {
                 Some(
                     String::from_utf8_lossy(
-                        (*cells.get(columns.iter().position(|it| it == column)?)?)?,
+                        (*cells.get(columns.iter().position(|candidate| candidate == column)?)?)?,
                     )
                     .into_owned(),
                 )

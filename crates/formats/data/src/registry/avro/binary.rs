@@ -110,7 +110,7 @@ impl<'a> Reader<'a> {
                 .branch(branches.len())
                 .map_err(to_connect_error)?]
             .as_ref()
-            .map_or(Ok(Value::Null), |it| self.value(it)),
+            .map_or(Ok(Value::Null), |branch| self.value(branch)),
             NodeKind::Union(branches) => {
                 let index = self
                     .input
@@ -193,8 +193,9 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
         (NodeKind::Primitive | NodeKind::FineTime, _) => write_primitive(&node.schema, value, out),
         (NodeKind::Fixed(size), _) => {
             let bytes = to_bytes(value, &node.schema)?;
-            let padding = size.checked_sub(bytes.len()).filter(|it| {
-                *it == 0 || (*it < 1024 && node.schema.logical() == Some(Logical::Decimal))
+            let padding = size.checked_sub(bytes.len()).filter(|padding| {
+                *padding == 0
+                    || (*padding < 1024 && node.schema.logical() == Some(Logical::Decimal))
             });
             out.resize(
                 out.len() + padding.ok_or_else(unfit)?,

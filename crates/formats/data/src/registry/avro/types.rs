@@ -79,9 +79,9 @@ impl TypeMapper<'_> {
                 NodeKind::Fixed(*size),
             ),
             Kind::Long
-                if avro
-                    .text_property("logicalType")
-                    .is_some_and(|it| it.ends_with("-micros") || it.ends_with("-nanos")) =>
+                if avro.text_property("logicalType").is_some_and(|logical| {
+                    logical.ends_with("-micros") || logical.ends_with("-nanos")
+                }) =>
             {
                 (Schema::new(Type::Int64), NodeKind::FineTime)
             }

@@ -78,10 +78,10 @@ fn non_null_schema(
             )
         }
         Type::Struct(fields) => {
-            let properties = fields.iter().enumerate().map(|(index, it)| {
+            let properties = fields.iter().enumerate().map(|(index, field)| {
                 Ok((
-                    it.name.clone(),
-                    nullable_schema(&it.schema, Some(index), options, depth)?,
+                    field.name.clone(),
+                    nullable_schema(&field.schema, Some(index), options, depth)?,
                 ))
             });
             let mut json =

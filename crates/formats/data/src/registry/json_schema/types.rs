@@ -24,7 +24,7 @@ pub(super) fn to_connect_schema(
 
     let others = dependencies
         .iter()
-        .map(|it| Ok((it.name.as_str(), parse(&it.text)?)))
+        .map(|dependency| Ok((dependency.name.as_str(), parse(&dependency.text)?)))
         .collect::<Result<Vec<_>>>()?;
     let mut reader = Reader {
         options,
@@ -115,7 +115,7 @@ impl<'a> Reader<'a> {
         let types: Vec<&str> = json["type"]
             .as_str()
             .into_iter()
-            .chain(place.list("type").filter_map(|it| it.json.as_str()))
+            .chain(place.list("type").filter_map(|item| item.json.as_str()))
             .collect();
         let mut properties = Properties::default();
         self.collect(place, &mut properties, depth)?;
@@ -150,17 +150,17 @@ impl<'a> Reader<'a> {
         } else if has_type(json) {
             let first = place
                 .list("enum")
-                .map(|it| it.json)
+                .map(|item| item.json)
                 .chain(json.get("const"))
-                .find(|it| !it.is_null())
+                .find(|value| !value.is_null())
                 .unwrap_or(&Json::Null);
             let ty = [
                 (first.is_boolean(), "boolean"),
                 (first.is_number(), "number"),
             ]
             .iter()
-            .find(|it| it.0)
-            .map_or("string", |it| it.1);
+            .find(|candidate| candidate.0)
+            .map_or("string", |candidate| candidate.1);
             self.typed(ty, place, &properties, depth)?
         } else {
             return Err(ConnectError::data("the schema has no type"));
@@ -225,7 +225,7 @@ impl<'a> Reader<'a> {
                     .map(|symbol| symbol.json.as_str().unwrap_or(NULL_SYMBOL));
                 let schema = Schema::new(Type::String)
                     .with_parameter(ENUM, "")
-                    .with_optional(place.list("enum").any(|it| it.json.is_null()));
+                    .with_optional(place.list("enum").any(|item| item.json.is_null()));
                 return Ok(symbols.fold(schema, |schema, symbol| {
                     schema.with_parameter(format!("{ENUM}.{symbol}"), symbol)
                 }));

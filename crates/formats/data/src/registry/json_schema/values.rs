@@ -338,7 +338,7 @@ pub(super) fn write(
                 out,
                 b"{}",
                 members.filter(|(_, schema, value)| {
-                    !value.is_null() || schema.is_none_or(|it| it.optional)
+                    !value.is_null() || schema.is_none_or(|schema| schema.optional)
                 }),
                 named,
             )

@@ -212,8 +212,8 @@ impl<'a> Reader<'a> {
 
         let integer = |number: u32, scalar: Scalar| {
             part(number, scalar).map(|plain| {
-                if let ScalarValue::Int(it) | ScalarValue::Long(it) = plain {
-                    it
+                if let ScalarValue::Int(integer) | ScalarValue::Long(integer) = plain {
+                    integer
                 } else {
                     0
                 }

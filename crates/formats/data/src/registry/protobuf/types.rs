@@ -279,7 +279,7 @@ impl TypeMapper<'_> {
                 .iter()
                 .flat_map(|(key, value)| [key, value])
                 .chain([&name])
-                .map(|it| 1 + it.len() / 64)
+                .map(|text| 1 + text.len() / 64)
                 .sum(),
         )?;
 

@@ -109,7 +109,7 @@ impl Generator {
         let depth = self.draw(0..4_usize);
         Type::Record(
             "Root".to_owned(),
-            self.several(1..=2 + 2 * depth, |it| it.field(depth)),
+            self.several(1..=2 + 2 * depth, |generator| generator.field(depth)),
         )
     }
 
@@ -220,7 +220,7 @@ impl Generator {
         match self.draw(0..8) {
             0 | 1 if depth > 0 => Type::Record(
                 self.name("Record"),
-                self.several(0..=3, |it| it.field(depth - 1)),
+                self.several(0..=3, |generator| generator.field(depth - 1)),
             ),
             2 if depth > 0 && !self.dialect.is_protobuf() => {
                 Type::Array(self.any_type(depth - 1).into())
@@ -302,9 +302,13 @@ impl Generator {
             Type::Timestamp { .. } => self.integer(range_of("int64")),
             Type::Optional(..) if self.one_in(3) => Datum::Null,
             Type::Optional(inner, _) | Type::Wrapper(_, inner) => self.datum(inner),
-            Type::Array(items) => Datum::List(self.several(0..=3, |it| it.datum(items))),
+            Type::Array(items) => {
+                Datum::List(self.several(0..=3, |generator| generator.datum(items)))
+            }
             Type::Map(keys, values) => {
-                let mut entries = self.several(0..=3, |it| (it.datum(keys), it.datum(values)));
+                let mut entries = self.several(0..=3, |generator| {
+                    (generator.datum(keys), generator.datum(values))
+                });
                 entries.shared_sort_by_key(|(key, _)| format!("{key:?}"));
                 entries.dedup_by(|one, other| one.0 == other.0);
                 Datum::Map(entries)
@@ -375,8 +379,8 @@ impl Generator {
     }
 
     fn bytes(&mut self, lengths: RangeInclusive<usize>) -> Datum {
-        Datum::Bytes(self.several(lengths, |it| {
-            it.pick(&[0, b'1', b'"', 0x7f, 0x80, 0xfb, 0xff])
+        Datum::Bytes(self.several(lengths, |generator| {
+            generator.pick(&[0, b'1', b'"', 0x7f, 0x80, 0xfb, 0xff])
         }))
     }
 }

@@ -39,13 +39,16 @@ impl Json {
                 other.parse().map(f64::to_bits) == Ok(own.to_bits())
             }
             (Json::Array(own), Json::Array(other)) => {
-                own.len() == other.len() && own.iter().zip(other).all(|(own, it)| own.matches(it))
+                own.len() == other.len()
+                    && own.iter().zip(other).all(|(own, other)| own.matches(other))
             }
             (Json::Object(own), Json::Object(other)) => {
                 own.len() == other.len()
-                    && own
-                        .iter()
-                        .all(|(key, own)| other.iter().any(|it| it.0 == *key && own.matches(&it.1)))
+                    && own.iter().all(|(key, own)| {
+                        other
+                            .iter()
+                            .any(|member| member.0 == *key && own.matches(&member.1))
+                    })
             }
             (Json::Branch(name, own), Json::Object(other))
                 if other.len() == 1 && other[0].0 == *name =>
@@ -124,11 +127,11 @@ fn parse_string(rest: &mut &str) -> Option<String> {
 }
 
 fn quoted(text: &str) -> String {
-    let escaped = |it: char| {
-        if it < ' ' || it == '"' || it == '\\' {
-            format!("\\u{:04x}", u32::from(it))
+    let escaped = |character: char| {
+        if character < ' ' || character == '"' || character == '\\' {
+            format!("\\u{:04x}", u32::from(character))
         } else {
-            it.to_string()
+            character.to_string()
         }
     };
     format!("\"{}\"", String::from_iter(text.chars().map(escaped)))

@@ -65,7 +65,7 @@ impl Notation {
             (_, Datum::Real(number)) => self.real(ty, *number),
             (Type::Uuid(_), Datum::Bytes(bytes)) if self.is_plain => {
                 let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| {
-                    String::from_iter(bytes[group].iter().map(|it| format!("{it:02x}")))
+                    String::from_iter(bytes[group].iter().map(|byte| format!("{byte:02x}")))
                 });
                 Json::Text(groups.join("-"))
             }

@@ -121,12 +121,12 @@ fn avro(ty: &Type) -> String {
         Type::Array(items) => format!(r#"{{"type":"array","items":{}}}"#, avro(items)),
         Type::Map(_, values) => format!(r#"{{"type":"map","values":{}}}"#, avro(values)),
         Type::Record(name, fields) => {
-            let field = |it: &Field| {
+            let field = |field: &Field| {
                 format!(
                     r#"{{"name":"{}","type":{}{}}}"#,
-                    it.name,
-                    avro(&it.ty),
-                    default_member(Dialect::Avro, it)
+                    field.name,
+                    avro(&field.ty),
+                    default_member(Dialect::Avro, field)
                 )
             };
             format!(
@@ -182,12 +182,12 @@ fn json_schema(ty: &Type) -> String {
         Type::Array(items) => format!(r#","items":{{{}}}"#, json_schema(items)),
         Type::Map(_, values) => format!(r#","additionalProperties":{{{}}}"#, json_schema(values)),
         Type::Record(_, fields) => {
-            let property = |it: &Field| {
+            let property = |field: &Field| {
                 format!(
                     r#""{}":{{{}{}}}"#,
-                    it.name,
-                    json_schema(&it.ty),
-                    default_member(Dialect::Json, it)
+                    field.name,
+                    json_schema(&field.ty),
+                    default_member(Dialect::Json, field)
                 )
             };
 

@@ -112,7 +112,7 @@ fn encode_avro(ty: &Type, datum: &Datum, has_sizes: bool) -> Vec<u8> {
         (Type::Record(_, fields), Datum::List(values)) => fields
             .iter()
             .zip(values)
-            .flat_map(|(field, it)| below(&field.ty, it))
+            .flat_map(|(field, value)| below(&field.ty, value))
             .collect(),
         (Type::Enum(_), Datum::Text(symbol)) => {
             encode_long(SYMBOLS.iter().position(|known| known.0 == symbol).unwrap() as i128)
@@ -258,10 +258,10 @@ fn prost_value(ty: &Type, datum: &Datum, kind: &Kind) -> Value {
             Value::Map(
                 entries
                     .iter()
-                    .map(|it| {
+                    .map(|pair| {
                         (
-                            key(&it.0),
-                            prost_value(values, &it.1, &entry.map_entry_value_field().kind()),
+                            key(&pair.0),
+                            prost_value(values, &pair.1, &entry.map_entry_value_field().kind()),
                         )
                     })
                     .collect(),
@@ -308,13 +308,17 @@ fn prost_value(ty: &Type, datum: &Datum, kind: &Kind) -> Value {
 fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::List(one), Value::List(other)) => {
-            one.len() == other.len() && one.iter().zip(other).all(|(one, it)| is_same(one, it))
+            one.len() == other.len()
+                && one
+                    .iter()
+                    .zip(other)
+                    .all(|(one, other)| is_same(one, other))
         }
         (Value::Map(one), Value::Map(other)) => {
             one.len() == other.len()
                 && one
                     .iter()
-                    .all(|(key, one)| other.get(key).is_some_and(|it| is_same(one, it)))
+                    .all(|(key, one)| other.get(key).is_some_and(|other| is_same(one, other)))
         }
         (Value::Message(one), Value::Message(other)) => {
             let has_same = |field: FieldDescriptor| {
