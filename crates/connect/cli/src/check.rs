@@ -233,8 +233,14 @@ fn doc_page_for_class(class: &str) -> Option<String> {
 
 impl CompatReport<'_> {
     fn to_json(&self) -> Value {
-        json!({"name": self.name, "class": self.class, "runs": self.runs.name(), "reasons": self.reasons,
-               "differences": self.differences, "page": self.page})
+        json!({
+            "name": self.name,
+            "class": self.class,
+            "runs": self.runs.name(),
+            "reasons": self.reasons,
+            "differences": self.differences,
+            "page": self.page,
+        })
     }
 }
 

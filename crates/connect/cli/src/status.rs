@@ -193,10 +193,18 @@ pub(crate) async fn run(
 
     if session.format() == Format::Json {
         let row = |connector: &Connector| {
-            json!({"name": connector.name(), "type": connector.info["type"], "state": connector.state(), "lag": lags.get(connector.name()),
-                   "last_error": connector.last_error(), "connector": connector.status["connector"], "tasks": connector.tasks(),
-                   "snapshots": snapshots::snapshots_of(&connector.status), "progress": connector.progress,
-                   "next_attempt": connector.next_attempt()})
+            json!({
+                "name": connector.name(),
+                "type": connector.info["type"],
+                "state": connector.state(),
+                "lag": lags.get(connector.name()),
+                "last_error": connector.last_error(),
+                "connector": connector.status["connector"],
+                "tasks": connector.tasks(),
+                "snapshots": snapshots::snapshots_of(&connector.status),
+                "progress": connector.progress,
+                "next_attempt": connector.next_attempt(),
+            })
         };
         print_json(session, &connectors.iter().map(row).collect::<Value>())?;
     } else if connectors.is_empty() {

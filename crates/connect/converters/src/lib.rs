@@ -79,7 +79,15 @@ pub fn plugins() -> Vec<Plugin> {
         simple::STRING_KEYS,
         StringConverter::new
     );
-    binary!("ByteArray" Bytes, "Boolean" Boolean, "Short" Int16, "Integer" Int32, "Long" Int64, "Float" Float32, "Double" Float64);
+    binary!(
+        "ByteArray" Bytes,
+        "Boolean" Boolean,
+        "Short" Int16,
+        "Integer" Int32,
+        "Long" Int64,
+        "Float" Float32,
+        "Double" Float64
+    );
 
     let class = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
     plugins.push(Plugin::header_converter(class, ConfigDef::default, |_| {

@@ -269,7 +269,9 @@ async fn serve(
 
     tokio::select! {
         () = server.stop() => result.inspect(|()| info!(target: LOGGER, "Kafka Connect stopped")),
-        () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
+        () = stop.interrupted() => {
+            Err(anyhow!("interrupted again: stopped without a clean shutdown"))
+        }
     }
 }
 

@@ -16,7 +16,8 @@ const SLOW_BACKOFF_FACTOR: u32 = 60;
 /// Multiplies the length of a run that resets the slow backoff. A sink can spend ten minutes on its
 /// retries before it fails again.
 const SLOW_RESET_FACTOR: u32 = 15;
-pub(super) const PERMANENT_ERROR_HINT: &str = "it does not restart by itself, because waiting cannot fix this; change its config or its secret, or restart it";
+pub(super) const PERMANENT_ERROR_HINT: &str = "it does not restart by itself, \
+    because waiting cannot fix this; change its config or its secret, or restart it";
 
 pub(super) struct RestartPolicy {
     pub(super) is_enabled: bool,

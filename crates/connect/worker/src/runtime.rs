@@ -280,9 +280,8 @@ impl Worker {
     }
 
     pub async fn reads_tables_again(&self, config: &Properties) -> Result<bool> {
-        Ok(
-            matches!(&self.resolve(config).await?.plugin.factory, Factory::Source(make) if make().reads_tables_again()),
-        )
+        let resolved = self.resolve(config).await?;
+        Ok(matches!(&resolved.plugin.factory, Factory::Source(make) if make().reads_tables_again()))
     }
 
     pub async fn offsets(

@@ -257,7 +257,13 @@ impl<'a> Member<'a> {
             tokio::select! {
                 biased;
                 result = &mut poll => result,
-                _ = run.control.wait_for_change(order) => if is_in_task.load(Ordering::Relaxed) { poll.await } else { Ok(Vec::new()) },
+                _ = run.control.wait_for_change(order) => {
+                    if is_in_task.load(Ordering::Relaxed) {
+                        poll.await
+                    } else {
+                        Ok(Vec::new())
+                    }
+                }
             }
         };
 
@@ -441,7 +447,10 @@ impl<'a> Member<'a> {
         }
         offsets.extend(self.committed.clone());
         // Drop offsets ahead of the consumer's position, which occur if the topic was re-created.
-        offsets.retain(|partition, offset| matches!(self.resets.position(consumer, partition), Ok(Some(now)) if now >= *offset));
+        offsets.retain(|partition, offset| {
+            let position = self.resets.position(consumer, partition);
+            matches!(position, Ok(Some(now)) if now >= *offset)
+        });
         offsets
     }
 

@@ -119,7 +119,12 @@ fn print(session: &mut Session, queue: &Queue, causes: &[Cause]) -> anyhow::Resu
         let row = |cause: &Cause| {
             let last =
                 json!({"topic": queue.topic, "partition": cause.partition, "offset": cause.offset});
-            json!({"count": cause.count, "stage": Some(&cause.stage).filter(|stage| *stage != MISSING), "cause": cause.message, "last": last})
+            json!({
+                "count": cause.count,
+                "stage": Some(&cause.stage).filter(|stage| *stage != MISSING),
+                "cause": cause.message,
+                "last": last,
+            })
         };
         return print_json(session, &causes.iter().map(row).collect::<Value>());
     }

@@ -278,7 +278,14 @@ pub(crate) async fn resend(
     }
 
     if session.format() == Format::Json {
-        let row = |(topic, target): (&String, &TargetTopic)| json!({"topic": topic, "count": target.count, "other_groups": target.other_groups, "dry_run": is_dry});
+        let row = |(topic, target): (&String, &TargetTopic)| {
+            json!({
+                "topic": topic,
+                "count": target.count,
+                "other_groups": target.other_groups,
+                "dry_run": is_dry,
+            })
+        };
         print_json(session, &plan.iter().map(row).collect::<Vec<_>>())?;
         return Ok(Exit::SUCCESS);
     }

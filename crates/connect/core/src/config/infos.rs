@@ -219,7 +219,13 @@ impl ConfigInfos {
             .filter_map(|info| Some(info.place.as_ref()?.0.as_str()))
             .collect();
         let config = |(name, info): (&String, &KeyInfo)| {
-            let mut value = json!({"name": name, "value": info.value, "recommended_values": info.recommended, "errors": info.errors, "visible": true});
+            let mut value = json!({
+                "name": name,
+                "value": info.value,
+                "recommended_values": info.recommended,
+                "errors": info.errors,
+                "visible": true,
+            });
             if !info.warnings.is_empty() {
                 value["warnings"] = json!(info.warnings);
             }

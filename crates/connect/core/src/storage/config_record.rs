@@ -81,7 +81,12 @@ impl ConfigRecord {
                 };
                 (
                     format!("target-state-{name}"),
-                    state.map(|state| json!({"state": state_name(older(state)), "state.v2": state_name(state)})),
+                    state.map(|state| {
+                        json!({
+                            "state": state_name(older(state)),
+                            "state.v2": state_name(state),
+                        })
+                    }),
                 )
             }
             ConfigRecord::Task(name, task, config) => (
@@ -109,9 +114,11 @@ impl ConfigRecord {
                 created,
             }) => (
                 "session-key".to_owned(),
-                Some(
-                    json!({"key": STANDARD.encode(bytes), "algorithm": algorithm, "creation-timestamp": created}),
-                ),
+                Some(json!({
+                    "key": STANDARD.encode(bytes),
+                    "algorithm": algorithm,
+                    "creation-timestamp": created,
+                })),
             ),
             ConfigRecord::LogLevel { logger, level } => (
                 format!("logger-cluster-{logger}"),

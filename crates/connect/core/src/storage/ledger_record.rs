@@ -54,8 +54,19 @@ impl Entry {
     }
 
     pub fn to_json(&self) -> Value {
-        let sighting = |occurrence: &Occurrence| json!({"offset": occurrence.offset, "timestamp": occurrence.timestamp});
-        json!({"problem": self.problem, "cure": self.suggested_fix, "count": self.count, "first": sighting(&self.first), "last": sighting(&self.last)})
+        let sighting = |occurrence: &Occurrence| {
+            json!({
+                "offset": occurrence.offset,
+                "timestamp": occurrence.timestamp,
+            })
+        };
+        json!({
+            "problem": self.problem,
+            "cure": self.suggested_fix,
+            "count": self.count,
+            "first": sighting(&self.first),
+            "last": sighting(&self.last),
+        })
     }
 
     pub(super) fn from_json(json: &Value) -> Option<Entry> {
@@ -133,7 +144,14 @@ impl Snapshot {
             timestamp,
             is_signal,
         } = self;
-        json!({"table": table, "state": state.name(), "rows": rows, "error": error, "timestamp": timestamp, "signal": is_signal})
+        json!({
+            "table": table,
+            "state": state.name(),
+            "rows": rows,
+            "error": error,
+            "timestamp": timestamp,
+            "signal": is_signal,
+        })
     }
 
     pub(super) fn from_json(json: &Value) -> Option<Snapshot> {

@@ -354,9 +354,14 @@ async fn run_consumer_loop(
 ) {
     loop {
         let is_watched = shared.progress.receiver_count() > 0;
+        let timeout = if is_watched {
+            ACTIVE_POLL_TIMEOUT
+        } else {
+            IDLE_POLL_TIMEOUT
+        };
         let polled = tokio::select! {
             biased;
-            polled = consumer.poll(if is_watched { ACTIVE_POLL_TIMEOUT } else { IDLE_POLL_TIMEOUT }) => polled,
+            polled = consumer.poll(timeout) => polled,
             () = shared.watched.notified() => Ok(Vec::new()),
         };
 

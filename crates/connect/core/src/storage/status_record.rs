@@ -101,7 +101,16 @@ impl StatusRecord {
                 topic,
                 discovery,
             } => {
-                let to_json = |TopicFirstUse { task, timestamp }| json!({"topic": {"name": topic, "connector": connector, "task": task, "discoverTimestamp": timestamp}});
+                let to_json = |TopicFirstUse { task, timestamp }| {
+                    json!({
+                        "topic": {
+                            "name": topic,
+                            "connector": connector,
+                            "task": task,
+                            "discoverTimestamp": timestamp,
+                        },
+                    })
+                };
                 (
                     format!("status-topic-{topic}:connector-{connector}"),
                     discovery.map(to_json),
@@ -202,7 +211,13 @@ fn to_json(status: &Status) -> Value {
         version,
         last_error,
     } = status;
-    let mut json = json!({"state": state.name(), "trace": trace, "worker_id": worker_id, "generation": generation, "version": version});
+    let mut json = json!({
+        "state": state.name(),
+        "trace": trace,
+        "worker_id": worker_id,
+        "generation": generation,
+        "version": version,
+    });
     if let Some(LastError { message, timestamp }) = last_error {
         json["last_error"] = json!({"message": message, "timestamp": timestamp});
     }

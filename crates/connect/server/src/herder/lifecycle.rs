@@ -64,8 +64,8 @@ impl Herder {
             match self.start().await {
                 Err(error) if error.kind() == ErrorKind::Retriable => {
                     let reason = error.to_string();
-                    if !matches!(self.phase.send_replace(Phase::Starting(reason.clone())), Phase::Starting(last) if last == reason)
-                    {
+                    let previous = self.phase.send_replace(Phase::Starting(reason.clone()));
+                    if !matches!(previous, Phase::Starting(last) if last == reason) {
                         warn!("{reason}; trying again");
                     }
                     sleep(backoff.pause(failures)).await;

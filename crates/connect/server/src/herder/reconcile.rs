@@ -38,9 +38,13 @@ impl Core {
                 Some(notice) = notices.recv() => match notice {
                     ConfigEvent::Restart(request) => {
                         let plan = self.restart_plan(&request);
-                        self.reschedule(&mut |schedule| plan.iter().for_each(|job| _ = schedule.restart(job)));
+                        self.reschedule(&mut |schedule| {
+                            plan.iter().for_each(|job| _ = schedule.restart(job))
+                        });
                     }
-                    ConfigEvent::LogLevel { logger, level } => (self.context.set_log_level)(&logger, &level),
+                    ConfigEvent::LogLevel { logger, level } => {
+                        (self.context.set_log_level)(&logger, &level)
+                    }
                     ConfigEvent::LostRecords => {
                         let topic = self.worker.config().internal_topic("config").name;
                         return anyhow::anyhow!(

@@ -18,15 +18,18 @@ pub(super) const LOG4J_CONFIGS: [(&str, &str, &str); 2] = [
         "log4j2.properties",
         "-Dlog4j2.configurationFile=",
         "appender.out.type=Console\nappender.out.name=out\nappender.out.layout.type=PatternLayout\n\
-         appender.out.layout.pattern=%p %X{connector.context}%m (%c)%n\nrootLogger.level=INFO\nrootLogger.appenderRef.out.ref=out\n\
-         logger.kafka.name=org.apache.kafka\nlogger.kafka.level=WARN\nlogger.jetty.name=org.eclipse.jetty\nlogger.jetty.level=WARN\n",
+         appender.out.layout.pattern=%p %X{connector.context}%m (%c)%n\n\
+         rootLogger.level=INFO\nrootLogger.appenderRef.out.ref=out\n\
+         logger.kafka.name=org.apache.kafka\nlogger.kafka.level=WARN\n\
+         logger.jetty.name=org.eclipse.jetty\nlogger.jetty.level=WARN\n",
     ),
     (
         "log4j.properties",
         "-Dlog4j.configuration=file:",
         "log4j.rootLogger=INFO,out\nlog4j.appender.out=org.apache.log4j.ConsoleAppender\n\
          log4j.appender.out.layout=org.apache.log4j.PatternLayout\n\
-         log4j.appender.out.layout.ConversionPattern=%p %X{connector.context}%m (%c)%n\nlog4j.logger.org.apache.kafka=WARN\n\
+         log4j.appender.out.layout.ConversionPattern=%p %X{connector.context}%m (%c)%n\n\
+         log4j.logger.org.apache.kafka=WARN\n\
          log4j.logger.org.eclipse.jetty=WARN\nlog4j.logger.org.reflections=ERROR\n",
     ),
 ];

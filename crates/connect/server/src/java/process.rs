@@ -170,7 +170,10 @@ impl Process {
     /// Waits until the child or its guard exits, and describes the exit for the log.
     pub(super) async fn ended(&mut self) -> String {
         tokio::select! {
-            status = self.java.wait() => status.map_or_else(|error| format!("is lost ({error})"), |status| format!("has ended ({status})")),
+            status = self.java.wait() => match status {
+                Ok(status) => format!("has ended ({status})"),
+                Err(error) => format!("is lost ({error})"),
+            },
             _ = self.guard.wait() => "has lost its watchdog shell".to_owned(),
         }
     }

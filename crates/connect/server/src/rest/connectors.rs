@@ -184,9 +184,9 @@ impl Connectors<'_> {
                     "This request accepts only the parameter table, repeated per table",
                 ));
             }
-            ConnectorRoute::ClearLedger => ok(
-                &json!({"cleared": herder.clear_ledger(name, &self.call.parameters("table")).await?}),
-            ),
+            ConnectorRoute::ClearLedger => ok(&json!({
+                "cleared": herder.clear_ledger(name, &self.call.parameters("table")).await?,
+            })),
             ConnectorRoute::RequestSnapshots => {
                 let tables =
                     bodies::parse_tables(self.call.body()?).map_err(RestError::bad_request)?;
@@ -201,9 +201,12 @@ impl Connectors<'_> {
                 let cancelled = herder
                     .cancel_snapshots(name, &self.call.parameters("table"))
                     .await?;
-                ok(
-                    &json!({"snapshots": cancelled.iter().map(|(id, snapshot)| entities::snapshot(id, snapshot)).collect::<Value>()}),
-                )
+                ok(&json!({
+                    "snapshots": cancelled
+                        .iter()
+                        .map(|(id, snapshot)| entities::snapshot(id, snapshot))
+                        .collect::<Value>(),
+                }))
             }
             ConnectorRoute::Move => {
                 return Err(RestError::bad_request(
@@ -244,7 +247,12 @@ impl Connectors<'_> {
 
     async fn tasks(&self, name: &str) -> Result<Response<Bytes>> {
         let configs = self.herder.task_configs(name).await?;
-        let task = |(task, config)| json!({"id": entities::task_id(name, task), "config": config_for_display(self.worker, self.plugins, config)});
+        let task = |(task, config)| {
+            json!({
+                "id": entities::task_id(name, task),
+                "config": config_for_display(self.worker, self.plugins, config),
+            })
+        };
         Ok(ok(&configs.iter().enumerate().map(task).collect()))
     }
 

@@ -17,7 +17,12 @@ pub(super) fn connector(worker: &WorkerConfig, plugins: &Plugins, info: &Connect
     let tasks: Vec<Value> = (0..info.task_count as usize)
         .map(|task| task_id(&info.name, task))
         .collect();
-    json!({"name": info.name, "config": config_for_display(worker, plugins, &info.config), "tasks": tasks, "type": info.kind})
+    json!({
+        "name": info.name,
+        "config": config_for_display(worker, plugins, &info.config),
+        "tasks": tasks,
+        "type": info.kind,
+    })
 }
 
 /// Differs: Java has no `ledger` and no `snapshots`. Both are left out while they are empty.
@@ -27,7 +32,12 @@ pub(super) fn connector_status(info: &ConnectorStateInfo) -> Value {
         .iter()
         .map(|(task, task_status)| status(Some(*task), task_status))
         .collect();
-    let mut json = json!({"name": info.name, "connector": status(None, &info.connector), "tasks": tasks, "type": info.kind});
+    let mut json = json!({
+        "name": info.name,
+        "connector": status(None, &info.connector),
+        "tasks": tasks,
+        "type": info.kind,
+    });
 
     if !info.ledger.is_empty() {
         json["connector"]["ledger"] = info

@@ -19,7 +19,13 @@ pub(super) fn list(plugins: &Plugins, call: &Call<'_>) -> Result<Response<Bytes>
     let listed = plugins
         .iter()
         .filter(|plugin| has_all || PluginType::from_spec(plugin).is_connector());
-    let info = |plugin: &PluginSpec| json!({"class": plugin.class, "type": PluginType::from_spec(plugin).name(), "version": PLUGIN_VERSION});
+    let info = |plugin: &PluginSpec| {
+        json!({
+            "class": plugin.class,
+            "type": PluginType::from_spec(plugin).name(),
+            "version": PLUGIN_VERSION,
+        })
+    };
     Ok(ok(&listed.map(info).collect()))
 }
 

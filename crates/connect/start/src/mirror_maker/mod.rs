@@ -169,7 +169,11 @@ async fn serve(
     }
 
     tokio::select! {
-        () = flows.stop() => result.inspect(|()| info!(target: LOGGER, "Kafka MirrorMaker stopped.")),
-        () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
+        () = flows.stop() => {
+            result.inspect(|()| info!(target: LOGGER, "Kafka MirrorMaker stopped."))
+        }
+        () = stop.interrupted() => {
+            Err(anyhow!("interrupted again: stopped without a clean shutdown"))
+        }
     }
 }

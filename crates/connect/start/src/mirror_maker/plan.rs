@@ -28,8 +28,8 @@ const ROLES: [&str; 3] = ["consumer.", "producer.", "admin."];
 /// Prefixes of the top-level keys that every worker receives.
 #[rustfmt::skip]
 const WORKER_PREFIXES: [&str; 11] = [
-    "offset.storage.", "config.storage.", "status.storage.", "key.converter", "value.converter", "header.converter", "task.", "worker.",
-    "config.providers", "connector.tasks.max", "state.dir",
+    "offset.storage.", "config.storage.", "status.storage.", "key.converter", "value.converter",
+    "header.converter", "task.", "worker.", "config.providers", "connector.tasks.max", "state.dir",
 ];
 /// Bounded because every pair of clusters is examined.
 const MAX_CLUSTERS: usize = 200;

@@ -36,7 +36,8 @@ const HTTP: &[Rule] = &[
         JAVA_TUNING,
     ),
     (
-        "oauth2.request.client.id.property=client_id oauth2.request.client.secret.property=client_secret \
+        "oauth2.request.client.id.property=client_id \
+         oauth2.request.client.secret.property=client_secret \
          oauth2.request.grant.type.property=grant_type",
         Unsupported(
             "a request for a token has the standard names. Remove it if the issuer takes those",
@@ -102,7 +103,8 @@ const MONGODB_SINK: &[Rule] = &[
         ),
     ),
     (
-        "delete.writemodel.strategy=com.mongodb.kafka.connect.sink.writemodel.strategy.DeleteOneDefaultStrategy",
+        "delete.writemodel.strategy=\
+         com.mongodb.kafka.connect.sink.writemodel.strategy.DeleteOneDefaultStrategy",
         Unsupported(
             "a tombstone deletes the document with its _id. Remove it if that is the right one",
         ),

@@ -44,7 +44,8 @@ const REPORTER_RULES: &[Rule] = &[
 
 const JDBC: &[Rule] = &[
     (
-        "max.buffer.size poll.linger.ms table.monitoring.startup.polling.limit.ms mssql.use.merge.holdlock",
+        "max.buffer.size poll.linger.ms table.monitoring.startup.polling.limit.ms \
+         mssql.use.merge.holdlock",
         JAVA_TUNING,
     ),
     (
@@ -60,7 +61,8 @@ const JDBC: &[Rule] = &[
         Ignored("messages leave out the failing row, but the database may quote one value"),
     ),
     (
-        "jdbc.credentials.provider.class=io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
+        "jdbc.credentials.provider.class=\
+         io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
         Unsupported(
             "Java classes do not run here. Set connection.user and connection.password instead",
         ),

@@ -158,7 +158,8 @@ const POSTGRES: &[Rule] = &[
         NoEffect("only database.dbname is captured"),
     ),
     (
-        "create.slot.command.timeout lsn.flush.timeout.* slot.seek.to.known.offset.on.start schema.refresh.mode",
+        "create.slot.command.timeout lsn.flush.timeout.* slot.seek.to.known.offset.on.start \
+         schema.refresh.mode",
         JAVA_TUNING,
     ),
     (
@@ -193,7 +194,8 @@ const POSTGRES: &[Rule] = &[
         Unsupported("each table has its topic. Join topics with ByLogicalTableRouter instead"),
     ),
     (
-        "database.sslfactory=org.postgresql.ssl.NonValidatingFactory|org.postgresql.ssl.LibPQFactory",
+        "database.sslfactory=org.postgresql.ssl.NonValidatingFactory|\
+         org.postgresql.ssl.LibPQFactory",
         Unsupported(
             "there is no JDBC driver to take it. Replace it with database.sslmode=verify-full",
         ),
@@ -236,8 +238,10 @@ const MYSQL: &[Rule] = &[
         &[("true", "minimal"), ("false", "extended")],
     ),
     (
-        "schema.history.internal.producer.key.serializer schema.history.internal.producer.value.serializer \
-         schema.history.internal.consumer.key.deserializer schema.history.internal.consumer.value.deserializer",
+        "schema.history.internal.producer.key.serializer \
+         schema.history.internal.producer.value.serializer \
+         schema.history.internal.consumer.key.deserializer \
+         schema.history.internal.consumer.value.deserializer",
         NoEffect("the history is always text"),
     ),
     ("schema.history.internal.producer.*", ClientPrefix(Producer)),
@@ -281,7 +285,8 @@ const MYSQL: &[Rule] = &[
         NoEffect("database.ssl.mode alone asks for TLS, as in Debezium"),
     ),
     (
-        "database.trustCertificateKeyStoreUrl database.clientCertificateKeyStoreUrl database.serverSslCert",
+        "database.trustCertificateKeyStoreUrl database.clientCertificateKeyStoreUrl \
+         database.serverSslCert",
         Unsupported(
             "there is no JDBC driver to take it. Name PEM files in database.ssl.truststore and \
              database.ssl.keystore instead",

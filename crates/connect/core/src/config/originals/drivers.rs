@@ -9,7 +9,8 @@ use super::KeyPolicy::Unsupported;
 use super::{Rule, RuleKey, entries};
 
 /// The parameters that our drivers for the JDBC connectors read.
-pub(in crate::config) const SUPPORTED: &str = "user password options currentSchema ApplicationName tcpKeepAlive connectTimeout loginTimeout \
+pub(in crate::config) const SUPPORTED: &str = "user password options currentSchema \
+    ApplicationName tcpKeepAlive connectTimeout loginTimeout \
      socketTimeout ssl sslmode sslfactory sslrootcert sslcert sslkey sslpassword useSSL requireSSL \
      verifyServerCertificate trustServerCertificate trustCertificateKeyStoreUrl serverSslCert \
      clientCertificateKeyStoreUrl keyStore characterEncoding zeroDateTimeBehavior sessionVariables \

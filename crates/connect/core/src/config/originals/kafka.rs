@@ -42,7 +42,8 @@ const MIRROR: &[Rule] = &[
     rename_rule("config.properties.blacklist", "config.properties.exclude"),
     ("use.incremental.alter.configs", JAVA_TUNING),
     (
-        "metric.reporters metric.names.formats add.source.alias.to.metrics auto.include.jmx.reporter",
+        "metric.reporters metric.names.formats add.source.alias.to.metrics \
+         auto.include.jmx.reporter",
         NO_JMX,
     ),
     (

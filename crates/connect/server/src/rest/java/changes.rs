@@ -424,7 +424,12 @@ impl HybridRequest<'_> {
 }
 
 pub(super) fn offsets_body(changes: OffsetChanges) -> Value {
-    json!({"offsets": changes.into_iter().map(|(partition, offset)| json!({"partition": partition, "offset": offset})).collect::<Value>()})
+    json!({
+        "offsets": changes
+            .into_iter()
+            .map(|(partition, offset)| json!({"partition": partition, "offset": offset}))
+            .collect::<Value>(),
+    })
 }
 
 /// Rejects masked values, which Java would use as the actual password.

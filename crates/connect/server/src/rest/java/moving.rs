@@ -83,9 +83,12 @@ impl HybridRequest<'_> {
         };
 
         let answer = |is_moved: bool, state: TargetState| {
-            ok(
-                &json!({"name": name, "runtime": body["to"], "moved": is_moved, "state": state.name()}),
-            )
+            ok(&json!({
+                "name": name,
+                "runtime": body["to"],
+                "moved": is_moved,
+                "state": state.name(),
+            }))
         };
         let (old, new) = match (moving.find(from).await?, moving.find(to).await?) {
             (Some(old), new) => (old, new),

@@ -205,7 +205,14 @@ impl HybridRequest<'_> {
     }
 
     fn unassigned_status(&self, name: &str, connector: &JavaConnector, reason: &str) -> Value {
-        let task = |id| json!({"id": id, "state": "UNASSIGNED", "worker_id": self.worker_id, "trace": reason});
+        let task = |id| {
+            json!({
+                "id": id,
+                "state": "UNASSIGNED",
+                "worker_id": self.worker_id,
+                "trace": reason,
+            })
+        };
         let tasks: Vec<Value> = (0..connector.task_count).map(task).collect();
         let mut own = json!({"state": "UNASSIGNED", "worker_id": self.worker_id, "trace": reason});
         if !self.worker.like_kafka() {
