@@ -80,8 +80,11 @@ impl Placeholder {
                     .bytes
                     .iter()
                     .map(|byte| Some(i64::from(byte.cast_signed())));
-                matches!(&items[..], [only] if self.matches_item(only) || only.as_str() == Some(&self.uuid))
-                    || items.iter().map(Value::as_i64).eq(numbers)
+                let is_single_match = match &items[..] {
+                    [only] => self.matches_item(only) || only.as_str() == Some(&self.uuid),
+                    _ => false,
+                };
+                is_single_match || items.iter().map(Value::as_i64).eq(numbers)
             }
             _ => self.matches_item(value),
         }

@@ -61,10 +61,18 @@ impl OnBadRecord {
         match self {
             OnBadRecord::Fail | OnBadRecord::Report => return Some(Rejection { index, error }),
             OnBadRecord::Warn => {
-                tracing::warn!(target: LOGGER, "Skipped {}: {error}", describe_record(&records[index]))
+                tracing::warn!(
+                    target: LOGGER,
+                    "Skipped {}: {error}",
+                    describe_record(&records[index])
+                )
             }
             OnBadRecord::Ignore => {
-                tracing::debug!(target: LOGGER, "Skipped {}: {error}", describe_record(&records[index]))
+                tracing::debug!(
+                    target: LOGGER,
+                    "Skipped {}: {error}",
+                    describe_record(&records[index])
+                )
             }
         }
 

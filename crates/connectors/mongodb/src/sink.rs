@@ -250,7 +250,12 @@ impl Task {
             .collect();
         let count = documents.len();
 
-        let request = doc! {command: collection, list: documents, "ordered": true, "writeConcern": self.concern.clone()};
+        let request = doc! {
+            command: collection,
+            list: documents,
+            "ordered": true,
+            "writeConcern": self.concern.clone(),
+        };
         let reply = self
             .connection
             .call(

@@ -134,7 +134,10 @@ impl Task {
         let mut questions = Pipeline::new();
         keys.iter()
             .for_each(|key| _ = questions.cmd("TYPE").arg(&key[..]));
-        let is_foreign = |reply: &Value| matches!(reply, Value::SimpleString(name) if name != "none" && name != self.layout.kind.type_name());
+        let is_foreign = |reply: &Value| match reply {
+            Value::SimpleString(name) => name != "none" && name != self.layout.kind.type_name(),
+            _ => false,
+        };
         Ok(keys
             .into_iter()
             .zip(connection.send(&questions).await?)

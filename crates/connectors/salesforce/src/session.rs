@@ -67,7 +67,11 @@ impl Session {
                 password: config
                     .optional("salesforce.jwt.keystore.password")
                     .map(str::to_owned),
-                claims: json!({"iss": client_id, "sub": needed("salesforce.username")?, "aud": audience}),
+                claims: json!({
+                    "iss": client_id,
+                    "sub": needed("salesforce.username")?,
+                    "aud": audience,
+                }),
             }
         } else {
             let grant_type = kind.to_lowercase();

@@ -215,7 +215,11 @@ async fn create_template(
             Err(response_error(&found))
         };
     }
-    let body = json!({"index_patterns": [stream], "priority": 200, "data_stream": {"timestamp_field": {"name": time_field}}});
+    let body = json!({
+        "index_patterns": [stream],
+        "priority": 200,
+        "data_stream": {"timestamp_field": {"name": time_field}},
+    });
     create(cluster, &path, Some(&body)).await
 }
 

@@ -39,7 +39,10 @@ fn nested_mapping(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> s
         (Type::Boolean, _) => "boolean",
         (Type::Bytes, _) => "binary",
         (Type::String, _) => {
-            return json!({"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": 256}}});
+            return json!({
+                "type": "text",
+                "fields": {"keyword": {"type": "keyword", "ignore_above": 256}},
+            });
         }
         (Type::Array(items), _) => return inner(items),
         (Type::Map(keys, values), _) if is_written_as_entry_list(keys, has_compact_maps) => {
@@ -47,7 +50,12 @@ fn nested_mapping(schema: &Schema, has_compact_maps: bool, is_in_map: bool) -> s
         }
         (Type::Map(..), _) => "object",
         (Type::Struct(fields), _) => {
-            return json!({"properties": fields.iter().map(|field| (field.name.clone(), inner(&field.schema))).collect::<Map<_, _>>()});
+            return json!({
+                "properties": fields
+                    .iter()
+                    .map(|field| (field.name.clone(), inner(&field.schema)))
+                    .collect::<Map<_, _>>(),
+            });
         }
     };
 

@@ -30,7 +30,12 @@ pub(crate) async fn find_clearing_updates(
     for some in upserts.chunks(DOCUMENTS_PER_READ) {
         let wanted: Vec<Value> = some
             .iter()
-            .map(|(_, operation)| json!({"_index": &*operation.address.0, "_id": operation.address.1}))
+            .map(|(_, operation)| {
+                json!({
+                    "_index": &*operation.address.0,
+                    "_id": operation.address.1,
+                })
+            })
             .collect();
         let found = cluster
             .call(Method::POST, "/_mget", Some(&json!({"docs": wanted})))

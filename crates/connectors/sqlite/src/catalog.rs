@@ -39,9 +39,11 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
     let Some(word) = word else { return Ok(None) };
 
     let mut statement = connection.prepare(
-        "SELECT name, type, `notnull`, dflt_value IS NOT NULL OR hidden > 0, pk > 0 AND max(pk) OVER () = 1 AND upper(type) = 'INTEGER',
+        "SELECT name, type, `notnull`, dflt_value IS NOT NULL OR hidden > 0, pk > 0 \
+         AND max(pk) OVER () = 1 AND upper(type) = 'INTEGER',
              hidden > 1,
-             cid IN (SELECT x.cid FROM pragma_index_list(?1) l, pragma_index_xinfo(l.name) x WHERE l.`unique` AND upper(x.coll) <> 'BINARY')
+             cid IN (SELECT x.cid FROM pragma_index_list(?1) l, pragma_index_xinfo(l.name) x \
+             WHERE l.`unique` AND upper(x.coll) <> 'BINARY')
          FROM pragma_table_xinfo(?1) ORDER BY cid",
     )?;
     let columns = statement.query_map([id.name()], |row| {

@@ -137,7 +137,12 @@ impl Format {
                 out.extend_from_slice(match &data.value {
                     Value::Bytes(bytes) => bytes,
                     Value::String(text) => text.as_bytes(),
-                    _ => return Err(ConnectError::config("ByteArrayFormat needs bytes: set value.converter to ByteArrayConverter")),
+                    _ => {
+                        return Err(ConnectError::config(
+                            "ByteArrayFormat needs bytes: set value.converter to \
+                             ByteArrayConverter",
+                        ));
+                    }
                 });
                 out.extend_from_slice(separator.as_bytes());
                 Ok(())

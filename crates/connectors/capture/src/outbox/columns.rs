@@ -33,8 +33,8 @@ impl AdditionalField {
                 "{PLACEMENT} has {entry}: write COLUMN:header, envelope or partition[:ALIAS]"
             ))
         };
-        let (column, placement, alias) = match entry.split(':').map(str::trim).collect::<Vec<_>>()[..]
-        {
+        let parts: Vec<_> = entry.split(':').map(str::trim).collect();
+        let (column, placement, alias) = match parts[..] {
             ["", ..] => return Err(invalid()),
             [column, placement] | [column, placement, ""] => (column, placement, column),
             [column, placement, alias] => (column, placement, alias),

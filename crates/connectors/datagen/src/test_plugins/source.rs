@@ -147,7 +147,13 @@ impl SourceTask for Task {
         let end = self.next.saturating_add(self.due());
         for seqno in self.next..end {
             batch.records.push(self.record(seqno, time_ms));
-            sent.push(json!({"name": self.name, "task": self.id, "topic": &*self.topic, "time_ms": time_ms, SEQNO: seqno}));
+            sent.push(json!({
+                "name": self.name,
+                "task": self.id,
+                "topic": &*self.topic,
+                "time_ms": time_ms,
+                SEQNO: seqno,
+            }));
         }
 
         if end > self.next {

@@ -83,7 +83,8 @@ impl<'a> Event<'a> {
         }
 
         if value.get("updateDescription").is_some() {
-            let advice = "add the transform io.debezium.connector.mongodb.transforms.ExtractNewDocumentState";
+            let advice = "add the transform \
+                io.debezium.connector.mongodb.transforms.ExtractNewDocumentState";
             return Err(ConnectError::failed(format!(
                 "a MongoDB event carries its document as a JSON string; {advice}"
             )));

@@ -262,7 +262,8 @@ async fn related(
                 false => ("conrelid", "confrelid"),
             };
             format!(
-                "SELECT concat(({is_delete} AND confdeltype IN ('c', 'n', 'd'))::int, (conrelid = confrelid)::int,
+                "SELECT concat(({is_delete} AND confdeltype IN ('c', 'n', 'd'))::int, \
+                 (conrelid = confrelid)::int,
                      coalesce(pg_partition_root({other}), {other}::regclass))
                  FROM pg_constraint WHERE contype = 'f' AND {own} = ANY ({}) ORDER BY 1 DESC",
                 with_partitions(id)
@@ -275,8 +276,10 @@ async fn related(
             };
             format!(
                 "SELECT CONCAT({is_delete} AND delete_rule NOT IN ('RESTRICT', 'NO ACTION'),
-                     constraint_schema = unique_constraint_schema AND table_name = referenced_table_name,
-                     '`', REPLACE({}constraint_schema, '`', '``'), '`.`', REPLACE({}table_name, '`', '``'), '`')
+                     constraint_schema = unique_constraint_schema \
+                     AND table_name = referenced_table_name,
+                     '`', REPLACE({}constraint_schema, '`', '``'), '`.`', \
+                     REPLACE({}table_name, '`', '``'), '`')
                  FROM information_schema.referential_constraints
                  WHERE {}constraint_schema = {} AND {}table_name = {name} ORDER BY 1 DESC",
                 other.0,
@@ -287,7 +290,8 @@ async fn related(
             )
         }
         Dialect::Sqlite => format!(
-            "SELECT (k.on_delete NOT IN ('RESTRICT', 'NO ACTION')) || (t.name = {name} COLLATE NOCASE)
+            "SELECT (k.on_delete NOT IN ('RESTRICT', 'NO ACTION')) \
+             || (t.name = {name} COLLATE NOCASE)
                  || '`' || replace(t.name, '`', '``') || '`'
              FROM pragma_foreign_keys p, sqlite_master t, pragma_foreign_key_list(t.name) k
              WHERE p.foreign_keys AND t.type = 'table' AND k.`table` = {name} COLLATE NOCASE"
@@ -387,7 +391,8 @@ async fn foreign_keys(
 ) -> Result<Vec<String>> {
     let query = match dialect {
         Dialect::Postgres => format!(
-            "SELECT CASE conparentid WHEN 0 THEN format('ALTER TABLE %s DROP CONSTRAINT %I; ', conrelid::regclass, conname) END
+            "SELECT CASE conparentid WHEN 0 THEN format('ALTER TABLE %s DROP CONSTRAINT %I; ', \
+             conrelid::regclass, conname) END
              FROM pg_constraint WHERE contype = 'f' AND ARRAY[conrelid, confrelid] && {}",
             with_partitions(id)
         ),
@@ -414,7 +419,8 @@ async fn triggers(
         Dialect::Postgres => format!(
             "SELECT DISTINCT tgname, ((tgtype & 60) + CASE WHEN tgtype & 2 = 0 THEN {RUNS_AFTER}
                  WHEN tgtype = 19 AND (proname = 'moddatetime'
-                     OR prosrc ~* '(?w)(^|;|begin|then|else)[[:space:]]*new[.][^ ]+ *:?=') THEN {OVERWRITES}
+                     OR prosrc ~* '(?w)(^|;|begin|then|else)[[:space:]]*new[.][^ ]+ *:?=') \
+                     THEN {OVERWRITES}
                  ELSE 0 END)::text
              FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
              WHERE NOT tgisinternal AND tgenabled = 'O' AND tgrelid = ANY ({})",
@@ -441,7 +447,8 @@ async fn advice(connection: &mut Connection, drops: &[String], dialect: Dialect)
         ));
     }
     let query = "SELECT format(CASE WHEN current_setting('server_version_num')::int < 150000
-        THEN 'ALTER ROLE %I SET session_replication_role = replica' ELSE 'GRANT SET ON PARAMETER session_replication_role TO %I' END, current_user)";
+        THEN 'ALTER ROLE %I SET session_replication_role = replica' \
+        ELSE 'GRANT SET ON PARAMETER session_replication_role TO %I' END, current_user)";
     let grant = connection.texts(query, 0).await?.concat();
     let drops = drops.concat();
     let as_owner = if drops.is_empty() {

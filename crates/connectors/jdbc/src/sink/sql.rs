@@ -321,7 +321,8 @@ impl StatementLayout<'_> {
             // A floating-point overflow marks keys that only the collation makes equal.
             let exact = |key| {
                 format!(
-                    "{key}=IF(EXP(1000*({open}{key}{close}<>{open}VALUES({key}){close})),{key},{key})"
+                    "{key}=IF(EXP(1000*({open}{key}{close}<>{open}VALUES({key}){close})),\
+                     {key},{key})"
                 )
             };
             let guards = guards.chain(loose_keys().map(exact));

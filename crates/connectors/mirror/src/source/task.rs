@@ -534,7 +534,10 @@ async fn warn_of_earlier_copies(
     )
     .await;
 
-    let has_records = |id: &&TopicPartition| matches!(copies.remove(&flow.remote_partition(id)), Some(Ok(range)) if !range.is_empty());
+    let has_records = |id: &&TopicPartition| {
+        let copied = copies.remove(&flow.remote_partition(id));
+        matches!(copied, Some(Ok(range)) if !range.is_empty())
+    };
     let filled: Vec<_> = partitions.iter().filter(has_records).collect();
     let Some(first) = filled.first() else { return };
     let of_topic = offsets

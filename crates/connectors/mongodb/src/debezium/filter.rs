@@ -101,7 +101,11 @@ impl NamePatterns {
 
     /// Returns the server-side expression that matches `name` against the list.
     fn test(&self, name: &Bson) -> Document {
-        let one = |NamePattern { expression, .. }: &NamePattern| doc! {"$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")}};
+        let one = |NamePattern { expression, .. }: &NamePattern| {
+            doc! {
+                "$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")},
+            }
+        };
         doc! {"$or": self.0.iter().map(one).collect::<Vec<_>>()}
     }
 }
@@ -273,7 +277,11 @@ impl Filter {
             self.databases.test("$ns.db".into()),
             self.collections.test(doc! {"$concat": ["$ns.db", ".", "$ns.coll"]}.into()),
         ]};
-        doc! {"$match": {"$expr": {"$or": [is_among(vec!["drop", "rename", "invalidate"]), is_captured]}}}
+        doc! {
+            "$match": {
+                "$expr": {"$or": [is_among(vec!["drop", "rename", "invalidate"]), is_captured]},
+            },
+        }
     }
 }
 

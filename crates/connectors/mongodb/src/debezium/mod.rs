@@ -202,7 +202,12 @@ fn pipeline(config: &Config) -> Result<Vec<Document>> {
 /// Debezium drops an oversized event. Here a stub replaces it, so the ledger can record it.
 fn oversize_filter_stage(threshold: i64) -> Document {
     let is_large = |field: &str| doc! {"$gt": [{"$bsonSize": field}, threshold]};
-    let stand_in = doc! {"_id": "$_id", "ns": "$ns", "clusterTime": "$clusterTime", "operationType": OVERSIZED};
+    let stand_in = doc! {
+        "_id": "$_id",
+        "ns": "$ns",
+        "clusterTime": "$clusterTime",
+        "operationType": OVERSIZED,
+    };
     let either = doc! {"$or": [is_large("$fullDocument"), is_large("$fullDocumentBeforeChange")]};
     doc! {"$replaceRoot": {"newRoot": {"$cond": [either, stand_in, "$$ROOT"]}}}
 }

@@ -274,7 +274,14 @@ impl ExtractNewDocumentState {
 }
 
 fn id_text(key: &Value) -> Option<&str> {
-    let is_key = matches!(key, Value::Struct(key) if key.schema().name.as_ref().is_some_and(|name| name.ends_with(".Key")));
+    let is_key = match key {
+        Value::Struct(key) => key
+            .schema()
+            .name
+            .as_ref()
+            .is_some_and(|name| name.ends_with(".Key")),
+        _ => false,
+    };
     key.get("id").filter(|_| is_key)?.as_str()
 }
 

@@ -46,7 +46,11 @@ impl Entry {
             "ts_ms": now_nanos() / 1_000_000,
             "databaseName": self.sql.database,
             "ddl": self.sql.text,
-            "session": {"sql_mode": self.sql.sql_mode, "character_set_server": self.sql.charset, "time_zone": self.sql.time_zone},
+            "session": {
+                "sql_mode": self.sql.sql_mode,
+                "character_set_server": self.sql.charset,
+                "time_zone": self.sql.time_zone,
+            },
             "may_copy_temporary": self.sql.may_copy_temporary,
         });
         if self.sql.outcome != CreateOutcome::Untold {

@@ -10,8 +10,10 @@ pub(super) type TextRow = Vec<String>;
 const BINARY: u16 = 63;
 
 pub(super) const TABLES: &str = "
-    SELECT table_schema, table_name, table_type, table_schema <> DATABASE() FROM information_schema.tables
-    WHERE table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') AND table_type <> 'SEQUENCE'";
+    SELECT table_schema, table_name, table_type, table_schema <> DATABASE() \
+    FROM information_schema.tables
+    WHERE table_schema NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') \
+    AND table_type <> 'SEQUENCE'";
 
 fn field(row: &TextRow, at: usize) -> &str {
     row.get(at).map_or("", String::as_str)
@@ -48,13 +50,16 @@ pub(super) fn describe_queries(id: &TableId) -> [String; 3] {
 
     [
         format!(
-            "SELECT table_type, (SELECT transactions FROM information_schema.engines e WHERE e.engine = t.engine)
+            "SELECT table_type, (SELECT transactions FROM information_schema.engines e \
+             WHERE e.engine = t.engine)
              FROM information_schema.tables t WHERE {condition}"
         ),
         // MariaDB shows the word NULL for a nullable column without a default.
         format!(
-            "SELECT column_name, data_type, character_maximum_length, numeric_precision, numeric_scale, datetime_precision,
-                 is_nullable, column_default IS NOT NULL AND (is_nullable = 'NO' OR column_default <> 'NULL'),
+            "SELECT column_name, data_type, character_maximum_length, numeric_precision, \
+             numeric_scale, datetime_precision,
+                 is_nullable, column_default IS NOT NULL \
+                 AND (is_nullable = 'NO' OR column_default <> 'NULL'),
                  extra, column_type, TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW()), collation_name
              FROM information_schema.columns WHERE {condition} ORDER BY ordinal_position"
         ),

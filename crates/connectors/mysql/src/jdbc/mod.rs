@@ -19,7 +19,8 @@ use crate::connection::{classify, code};
 /// The session rejects values instead of truncating them, stores a key of 0 as 0, allows zero
 /// timestamps and honors backslash escapes. Other modes are kept for the user's query.
 const SQL_MODE: &str = "SET sql_mode = CONCAT(
-    REPLACE(REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', 'STRICT_ALL_TABLES'), 'NO_ZERO_DATE', 'STRICT_ALL_TABLES'),
+    REPLACE(REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', 'STRICT_ALL_TABLES'), 'NO_ZERO_DATE', \
+    'STRICT_ALL_TABLES'),
     IF(@@sql_mode = '', '', ','), 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')";
 
 pub struct MysqlDriver;

@@ -118,8 +118,10 @@ impl Baseline {
             .collect();
 
         let digests = format!(
-            "SELECT t, (SELECT hashtext(indkey::text) FROM pg_index WHERE indrelid = t AND {KEY_INDEX_SQL}),
-               (SELECT sum(hashtext(concat(attnum, ' ', xmin))) FROM pg_attribute WHERE attrelid = t AND attnum > 0)
+            "SELECT t, (SELECT hashtext(indkey::text) FROM pg_index WHERE indrelid = t \
+             AND {KEY_INDEX_SQL}),
+               (SELECT sum(hashtext(concat(attnum, ' ', xmin))) FROM pg_attribute \
+               WHERE attrelid = t AND attnum > 0)
              FROM unnest(ARRAY{:?}::oid[]) t",
             now.tables.keys().collect::<Vec<_>>()
         );
@@ -237,8 +239,10 @@ async fn fetch_table_details(
 ) -> Result<HashMap<i64, TableDetails>> {
     // The catalog row of system column -1 never changes, so it identifies the creating transaction.
     let query = format!(
-        "SELECT attrelid, attnum, attname, a.xmin, attisdropped, attnum = ANY (indkey), atthasmissing, array_to_string(attmissingval, ''),
-             CASE WHEN atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype) THEN attlen ELSE 0 END
+        "SELECT attrelid, attnum, attname, a.xmin, attisdropped, attnum = ANY (indkey), \
+         atthasmissing, array_to_string(attmissingval, ''),
+             CASE WHEN atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype) \
+             THEN attlen ELSE 0 END
          FROM pg_attribute a LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary
          WHERE attrelid = ANY (ARRAY{tables:?}::oid[]) AND attnum >= -1 ORDER BY 1, 2"
     );
@@ -356,8 +360,9 @@ impl TableState {
     fn from_json(text: &str) -> Option<TableState> {
         type SerializedState = (String, String, [i64; 6], Vec<(u16, u16, u8)>, Vec<u16>);
 
-        let (namespace, name, [carrier, membership, link, file, key, shape], columns, former): SerializedState =
+        let (namespace, name, numbers, columns, former): SerializedState =
             serde_json::from_str(text).ok()?;
+        let [carrier, membership, link, file, key, shape] = numbers;
         let column = |(name, version, flags): (u16, u16, u8)| ColumnState {
             name,
             version,

@@ -86,17 +86,24 @@ pub(super) fn sql_name(id: &TableId) -> String {
 
 /// Returns the non-system tables, sorted by name.
 pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result<Vec<PgTable>> {
-    const QUERY: &str = "SELECT c.oid, nspname, relname, coalesce(pg_partition_root(c.oid)::oid, c.oid),
+    const QUERY: &str = "SELECT c.oid, nspname, relname, \
+        coalesce(pg_partition_root(c.oid)::oid, c.oid),
           relpersistence = 'p' AND (relkind = 'r' OR version >= 130000), relreplident,
-          (relkind = 'r' AND relreplident <> 'f' OR relkind = 'p' AND NOT relhassubclass) AND i.indrelid IS NULL,
-          (SELECT relname FROM pg_class WHERE oid = indexrelid), inhparent, h.xmin, relnamespace, relkind = 'r', relfilenode,
+          (relkind = 'r' AND relreplident <> 'f' OR relkind = 'p' AND NOT relhassubclass) \
+          AND i.indrelid IS NULL,
+          (SELECT relname FROM pg_class WHERE oid = indexrelid), inhparent, h.xmin, relnamespace, \
+          relkind = 'r', relfilenode,
           c.oid IN (SELECT indrelid FROM pg_index WHERE indisprimary AND NOT indimmediate),
-          (SELECT string_agg(attgenerated::text, '') FROM pg_attribute WHERE version >= 180000 AND attrelid = c.oid AND NOT attisdropped
+          (SELECT string_agg(attgenerated::text, '') FROM pg_attribute WHERE version >= 180000 \
+          AND attrelid = c.oid AND NOT attisdropped
              AND (relreplident = 'f' OR attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])))
-        FROM CAST(current_setting('server_version_num') AS int) version, pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        FROM CAST(current_setting('server_version_num') AS int) version, pg_class c \
+        JOIN pg_namespace n ON n.oid = relnamespace
           LEFT JOIN pg_inherits h ON inhrelid = c.oid AND relispartition
-          LEFT JOIN pg_index i ON indrelid = c.oid AND indimmediate AND (indisreplident OR indisprimary AND relreplident = 'd')
-        WHERE relkind IN ('r', 'p') AND relpersistence <> 't' AND nspname NOT IN ('pg_catalog', 'information_schema')";
+          LEFT JOIN pg_index i ON indrelid = c.oid AND indimmediate \
+          AND (indisreplident OR indisprimary AND relreplident = 'd')
+        WHERE relkind IN ('r', 'p') AND relpersistence <> 't' \
+        AND nspname NOT IN ('pg_catalog', 'information_schema')";
 
     let mut tables = Vec::new();
     for row in session.query(QUERY).await? {
@@ -176,11 +183,15 @@ pub(super) async fn attributes_by_name(
 /// `pg_get_expr`, which would wait for the table's lock.
 pub(super) async fn attributes(session: &mut Session, oid: i64) -> Result<Vec<Attribute>> {
     let query = format!(
-        "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, 0) END,
-           (SELECT place FROM unnest(indkey::int2[]) WITH ORDINALITY k(number, place) WHERE number = attnum AND place <= indnkeyatts LIMIT 1),
+        "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, \
+         CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, 0) END,
+           (SELECT place FROM unnest(indkey::int2[]) WITH ORDINALITY k(number, place) \
+           WHERE number = attnum AND place <= indnkeyatts LIMIT 1),
             attgenerated <> ''
-         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
-           LEFT JOIN (SELECT indkey, indnkeyatts FROM pg_index WHERE indrelid = {oid} AND {KEY_INDEX_SQL}) i ON true
+         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef \
+         ON adrelid = attrelid AND adnum = attnum
+           LEFT JOIN (SELECT indkey, indnkeyatts FROM pg_index WHERE indrelid = {oid} \
+           AND {KEY_INDEX_SQL}) i ON true
          WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
     );
     let attribute = |row: &Row| Attribute {
@@ -230,10 +241,13 @@ pub(super) async fn types(session: &mut Session, attributes: &[Attribute]) -> Re
         .collect();
     let query = format!(
         "WITH RECURSIVE used(id) AS (SELECT unnest('{{{}}}'::oid[])
-           UNION SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END FROM used, pg_type t WHERE t.oid = id)
-         SELECT t.oid, typname, CASE WHEN typinput = 'array_in'::regproc THEN 'a' WHEN typtype = 'r' AND t.oid < 16384 THEN 'b' ELSE typtype::text END,
+           UNION SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END FROM used, \
+           pg_type t WHERE t.oid = id)
+         SELECT t.oid, typname, CASE WHEN typinput = 'array_in'::regproc \
+         THEN 'a' WHEN typtype = 'r' AND t.oid < 16384 THEN 'b' ELSE typtype::text END,
            typbasetype, typtypmod, typelem, typdelim,
-           (SELECT string_agg(enumlabel, ',' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid), scale(1::money::numeric)
+           (SELECT string_agg(enumlabel, ',' ORDER BY enumsortorder) FROM pg_enum \
+           WHERE enumtypid = t.oid), scale(1::money::numeric)
          FROM pg_type t WHERE t.oid = ANY (ARRAY(SELECT id FROM used))",
         oids.join(",")
     );

@@ -11,7 +11,8 @@ use crate::connection::quoted;
 /// The maximum number of tables listed in a message.
 const MAX_NAMES: usize = 5;
 
-pub(super) const GENERATED_COLUMN_HINT: &str = "give the publication publish_generated_columns = stored, or, for a virtual column, choose \
+pub(super) const GENERATED_COLUMN_HINT: &str = "give the publication publish_generated_columns = \
+    stored, or, for a virtual column, choose \
      another REPLICA IDENTITY";
 
 pub(super) fn check(coverage: &PublicationView, settings: &Settings, events: &mut Events) {

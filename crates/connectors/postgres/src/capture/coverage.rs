@@ -38,7 +38,8 @@ impl Publication {
     ) -> Result<Option<Publication>> {
         // Older servers lack some of the columns.
         let query = format!(
-            "SELECT pubinsert, pubupdate, pubdelete, pubtruncate, puballtables, oid, j->>'pubviaroot' = 'true', j->>'pubgencols' = 's',
+            "SELECT pubinsert, pubupdate, pubdelete, pubtruncate, puballtables, oid, \
+             j->>'pubviaroot' = 'true', j->>'pubgencols' = 's',
                p.xmin, hashtext(j::text)
              FROM pg_publication p, to_jsonb(p) j WHERE pubname = {}",
             literal(settings.publication())
@@ -117,7 +118,8 @@ impl PublicationView {
         let mut coverage =
             PublicationView::new(publication, catalog::tables(session, settings).await?);
         let members = format!(
-            "SELECT prrelid, oid, coalesce(j->>'prqual', j->>'prattrs') IS NOT NULL FROM pg_publication_rel r, to_jsonb(r) j
+            "SELECT prrelid, oid, coalesce(j->>'prqual', j->>'prattrs') IS NOT NULL \
+             FROM pg_publication_rel r, to_jsonb(r) j
              WHERE prpubid = {oid}"
         );
 

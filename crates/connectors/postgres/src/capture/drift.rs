@@ -541,8 +541,10 @@ impl Comparison<'_> {
     /// Reports the columns of an enum type whose label was renamed.
     async fn report_enum_rename(&mut self, enum_oid: i64, now: &Baseline) -> Result<()> {
         let query = format!(
-            "WITH RECURSIVE users(id) AS (SELECT {enum_oid}::oid UNION SELECT t.oid FROM users, pg_type t WHERE id IN (typbasetype, typelem))
-             SELECT attrelid, attname, attnum = ANY (indkey) FROM pg_attribute LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary
+            "WITH RECURSIVE users(id) AS (SELECT {enum_oid}::oid UNION SELECT t.oid FROM users, \
+             pg_type t WHERE id IN (typbasetype, typelem))
+             SELECT attrelid, attname, attnum = ANY (indkey) FROM pg_attribute LEFT JOIN pg_index \
+             ON indrelid = attrelid AND indisprimary
              WHERE atttypid IN (SELECT id FROM users) AND NOT attisdropped"
         );
         for row in self.session.query(&query).await? {

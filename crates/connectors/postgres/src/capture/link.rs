@@ -150,7 +150,11 @@ impl ReplicationLink {
                 Ok(())
             }
             () = sleep_until(deadline.min(self.next_report)) => {
-                if self.last_heard.elapsed() > self.limit { self.check_liveness(outlet, settings).await } else { Ok(()) }
+                if self.last_heard.elapsed() > self.limit {
+                    self.check_liveness(outlet, settings).await
+                } else {
+                    Ok(())
+                }
             }
         }
     }
@@ -241,7 +245,8 @@ impl ReplicationLink {
 async fn is_sender_busy(settings: &Settings, pid: i64) -> Result<bool> {
     let query = format!(
         "SELECT FROM pg_replication_slots JOIN pg_stat_activity ON pid = active_pid
-         WHERE slot_name = {} AND pid = {pid} AND coalesce(wait_event_type, '') NOT IN ('Client', 'Activity')",
+         WHERE slot_name = {} AND pid = {pid} AND coalesce(wait_event_type, '') \
+         NOT IN ('Client', 'Activity')",
         literal(settings.slot())
     );
     let mut session = settings.connect().await?;

@@ -32,12 +32,16 @@ impl PublicationFilter {
         }
 
         let query = format!(
-            "SELECT pg_get_expr(prqual, prrelid), CASE WHEN attnum = ANY (prattrs::int2[]) THEN attname END,
-               (SELECT attname FROM pg_index WHERE indrelid = attrelid AND indisreplident AND attnum = ANY (indkey[0:indnkeyatts - 1]))
-             FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid
+            "SELECT pg_get_expr(prqual, prrelid), CASE WHEN attnum = ANY (prattrs::int2[]) \
+             THEN attname END,
+               (SELECT attname FROM pg_index WHERE indrelid = attrelid AND indisreplident \
+               AND attnum = ANY (indkey[0:indnkeyatts - 1]))
+             FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c \
+             ON c.oid = prrelid
                LEFT JOIN pg_attribute ON attrelid = prrelid AND attnum > 0
              WHERE pubname = {} AND prrelid = {oid}
-               AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid AND pnnspid = relnamespace)",
+               AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid \
+               AND pnnspid = relnamespace)",
             literal(settings.publication())
         );
 

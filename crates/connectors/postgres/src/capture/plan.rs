@@ -243,7 +243,8 @@ async fn snapshot_only(mut session: Session, stored: Option<Position>) -> Result
         return Ok(Plan::default());
     }
     const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ;
-        SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END";
+        SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
+        ELSE pg_current_wal_lsn() END";
     let lsn = Lsn::parse(session.query_one(BEGIN).await?.text(0))?;
     Ok(Plan {
         snapshot: Some((session, lsn)),

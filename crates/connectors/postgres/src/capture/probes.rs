@@ -54,7 +54,8 @@ pub(super) async fn has_rows_before(
     marks: &str,
 ) -> Result<bool> {
     let condition = format!(
-        "EXISTS (SELECT FROM {}, ({marks}) mark WHERE age(mark.xmin) >= 0 AND (age(sampled.xmin) NOT BETWEEN 0 AND age(mark.xmin)
+        "EXISTS (SELECT FROM {}, ({marks}) mark WHERE age(mark.xmin) >= 0 \
+         AND (age(sampled.xmin) NOT BETWEEN 0 AND age(mark.xmin)
            OR sampled.xmin = mark.xmin AND sampled.cmin::text::bigint < mark.cmin::text::bigint))",
         sample_query(table)
     );
@@ -78,7 +79,8 @@ pub(super) async fn had_rows_before_capture(
     // Publishing does not block writers, so a row's age proves nothing here.
     let is_published_later = format!(
         "EXISTS (SELECT FROM pg_publication_rel r, pg_attribute birth
-           WHERE r.oid = {membership} AND attrelid = {} AND attnum = -1 AND age(r.xmin) BETWEEN 0 AND age(birth.xmin) - 1)",
+           WHERE r.oid = {membership} AND attrelid = {} AND attnum = -1 \
+           AND age(r.xmin) BETWEEN 0 AND age(birth.xmin) - 1)",
         leaf.oid
     );
     if may_be_true(session, &is_published_later).await? {
@@ -86,8 +88,10 @@ pub(super) async fn had_rows_before_capture(
     }
 
     let marks = format!(
-        "SELECT xmin, cmin FROM pg_type WHERE typrelid = {} UNION ALL SELECT xmin, cmin FROM pg_namespace WHERE oid = {}
-         UNION ALL SELECT xmin, cmin FROM pg_inherits WHERE inhrelid = ANY (ARRAY{partitions:?}::oid[])
+        "SELECT xmin, cmin FROM pg_type WHERE typrelid = {} UNION ALL SELECT xmin, cmin \
+         FROM pg_namespace WHERE oid = {}
+         UNION ALL SELECT xmin, cmin FROM pg_inherits WHERE inhrelid = ANY \
+         (ARRAY{partitions:?}::oid[])
          UNION ALL SELECT xmin, cmin FROM pg_publication_rel WHERE oid = {membership}",
         carrier.oid, carrier.namespace
     );
@@ -121,8 +125,10 @@ pub(super) async fn last_vacuum_full_xid(
     // Check the indexes: a rewrite rebuilds them, while a later GRANT does not touch them.
     let query = format!(
         "SELECT xmin FROM pg_class WHERE oid = {oid} AND (
-           SELECT bool_and(sampled.xmin <> renewed.xmin) AND bool_or(age(sampled.xmin) NOT BETWEEN 0 AND age(renewed.xmin))
-           FROM {}, pg_class renewed WHERE renewed.oid = ANY ({oid}::oid || ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = {oid})))",
+           SELECT bool_and(sampled.xmin <> renewed.xmin) \
+           AND bool_or(age(sampled.xmin) NOT BETWEEN 0 AND age(renewed.xmin))
+           FROM {}, pg_class renewed WHERE renewed.oid = ANY ({oid}::oid || ARRAY(SELECT \
+           indexrelid FROM pg_index WHERE indrelid = {oid})))",
         sample_query(table),
         oid = table.oid
     );
@@ -153,7 +159,8 @@ pub(super) async fn has_old_toast(
 ) -> Result<bool> {
     let query = format!(
         "SELECT age(birth.xmin) NOT BETWEEN 0 AND age({horizon})
-         FROM pg_class c JOIN pg_attribute birth ON attrelid = reltoastrelid AND attnum = -1 WHERE c.oid = {}",
+         FROM pg_class c JOIN pg_attribute birth ON attrelid = reltoastrelid AND attnum = -1 \
+         WHERE c.oid = {}",
         table.oid
     );
     Ok(probe(session, &query).await?.as_deref() == Some("t"))

@@ -96,8 +96,10 @@ async fn set_identity(session: &mut Session, table: &PgTable, identity: &str) ->
     let oid = table.oid;
     let statement = format!("ALTER TABLE {name} REPLICA IDENTITY {identity}");
     let update = format!(
-        "(SELECT format('EXPLAIN UPDATE ONLY %s SET %2$I = %2$I', attrelid::regclass, attname) FROM pg_attribute
-          WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped AND attgenerated = '' AND attidentity = '' LIMIT 1)"
+        "(SELECT format('EXPLAIN UPDATE ONLY %s SET %2$I = %2$I', attrelid::regclass, attname) \
+         FROM pg_attribute
+          WHERE attrelid = {oid} AND attnum > 0 AND NOT attisdropped AND attgenerated = '' \
+          AND attidentity = '' LIMIT 1)"
     );
     let trials = [update, literal(&format!("EXPLAIN DELETE FROM ONLY {name}"))].map(|trial| {
         format!(

@@ -25,8 +25,10 @@ pub(super) async fn look_up(session: &mut Session, settings: &Settings) -> Resul
 
     // Older servers lack some of the columns.
     let query = format!(
-        "SELECT plugin = 'pgoutput', database = current_database(), coalesce(confirmed_flush_lsn, '0/0'), active_pid,
-           j->>'wal_status' = 'lost' OR j->>'conflicting' = 'true' OR j->>'invalidation_reason' IS NOT NULL
+        "SELECT plugin = 'pgoutput', database = current_database(), \
+         coalesce(confirmed_flush_lsn, '0/0'), active_pid,
+           j->>'wal_status' = 'lost' OR j->>'conflicting' = 'true' \
+           OR j->>'invalidation_reason' IS NOT NULL
          FROM pg_replication_slots s, to_jsonb(s) j WHERE slot_name = {}",
         literal(name)
     );

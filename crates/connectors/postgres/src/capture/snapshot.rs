@@ -307,8 +307,10 @@ impl SnapshotReader<'_> {
             .query(&format!("SELECT FROM {name} LIMIT 0"))
             .await?;
         let query = format!(
-            "SELECT FROM pg_class WHERE oid = ANY ({oid}::oid || ARRAY(SELECT relid::oid FROM pg_partition_tree({oid})))
-               AND (relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid) OR {}::regclass::oid <> {oid})",
+            "SELECT FROM pg_class WHERE oid = ANY ({oid}::oid || ARRAY(SELECT relid::oid \
+             FROM pg_partition_tree({oid})))
+               AND (relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid) \
+               OR {}::regclass::oid <> {oid})",
             literal(&name)
         );
         if self.session.query(&query).await?.is_empty() {

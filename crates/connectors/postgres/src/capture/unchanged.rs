@@ -531,7 +531,8 @@ impl LookupBatch {
 fn invisible_xids_sql(xids: &[u32]) -> String {
     // The stream has only the low 32 bits of an id. The snapshot's xmax supplies the high bits.
     format!(
-        "SELECT NULL, id FROM unnest(ARRAY{xids:?}::bigint[]) id, txid_current_snapshot() now, txid_snapshot_xmax(now) edge
+        "SELECT NULL, id FROM unnest(ARRAY{xids:?}::bigint[]) id, txid_current_snapshot() now, \
+         txid_snapshot_xmax(now) edge
          WHERE NOT txid_visible_in_snapshot(edge + (id - edge)::bit(32)::int, now)"
     )
 }

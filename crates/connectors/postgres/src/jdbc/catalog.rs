@@ -7,7 +7,8 @@ use tokio_postgres::types::{Kind, Type};
 pub(super) const TABLES: &str = "
     SELECT n.nspname, c.relname, c.relkind, current_database()
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-    WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'";
+    WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND n.nspname !~ '^pg_' \
+    AND n.nspname <> 'information_schema'";
 
 pub(super) fn field(row: &SimpleQueryRow, at: usize) -> &str {
     row.try_get(at).ok().flatten().unwrap_or_default()
@@ -39,16 +40,22 @@ pub(super) fn columns_sql(id: &TableId) -> String {
 
     format!(
         "WITH RECURSIVE resolved AS (
-             SELECT a.attnum, a.atttypid AS type, a.atttypmod AS modifier, a.attrelid, false AS is_array FROM pg_catalog.pg_attribute a
+             SELECT a.attnum, a.atttypid AS type, a.atttypmod AS modifier, a.attrelid, \
+             false AS is_array FROM pg_catalog.pg_attribute a
              WHERE a.attrelid = to_regclass({}) AND a.attnum > 0 AND NOT a.attisdropped
              UNION ALL
              SELECT r.attnum, CASE t.typtype WHEN 'd' THEN t.typbasetype ELSE t.typelem END,
-                 CASE t.typtype WHEN 'd' THEN t.typtypmod ELSE r.modifier END, r.attrelid, r.is_array OR t.typtype <> 'd'
+                 CASE t.typtype WHEN 'd' THEN t.typtypmod ELSE r.modifier END, r.attrelid, \
+                 r.is_array OR t.typtype <> 'd'
              FROM resolved r JOIN pg_catalog.pg_type t ON t.oid = r.type WHERE {HAS_INNER})
-         SELECT c.relkind, a.attname, r.type, r.modifier, t.typname, r.is_array, a.attnotnull, a.atthasdef,
-             a.attidentity <> '' OR pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%', a.attgenerated <> '', a.attidentity = 'a',
-             scale(0::money::numeric), substring(1.5::money::text FROM '1([^0-9]+)5'), c.relhastriggers OR c.relkind = 'p',
-             t.typname = 'citext' OR (SELECT NOT collisdeterministic FROM pg_catalog.pg_collation WHERE oid = a.attcollation)
+         SELECT c.relkind, a.attname, r.type, r.modifier, t.typname, r.is_array, a.attnotnull, \
+         a.atthasdef,
+             a.attidentity <> '' OR pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%', \
+             a.attgenerated <> '', a.attidentity = 'a',
+             scale(0::money::numeric), substring(1.5::money::text FROM '1([^0-9]+)5'), \
+             c.relhastriggers OR c.relkind = 'p',
+             t.typname = 'citext' OR (SELECT NOT collisdeterministic FROM pg_catalog.pg_collation \
+             WHERE oid = a.attcollation)
          FROM resolved r
          JOIN pg_catalog.pg_type t ON t.oid = r.type AND NOT {HAS_INNER}
          JOIN pg_catalog.pg_class c ON c.oid = r.attrelid

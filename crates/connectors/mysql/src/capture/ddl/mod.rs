@@ -138,7 +138,13 @@ impl Statement {
 
     /// Returns whether this is a CREATE … IF NOT EXISTS that may have been a no-op.
     pub(super) fn may_be_noop(&self) -> bool {
-        matches!(self, Statement::CreateTable { condition, .. } | Statement::CreateDatabase { condition, .. } if *condition == Some(CreateOutcome::Uncertain))
+        match self {
+            Statement::CreateTable { condition, .. }
+            | Statement::CreateDatabase { condition, .. } => {
+                *condition == Some(CreateOutcome::Uncertain)
+            }
+            _ => false,
+        }
     }
 
     /// Returns the database whose definition this statement changes.

@@ -164,7 +164,12 @@ impl<'a> Tokens<'a> {
 
     /// Returns whether the next token is one of the space-separated `keywords`.
     pub(super) fn is_any(&self, keywords: &str) -> bool {
-        matches!(self.next, Some(Token::Word(word)) if keywords.split(' ').any(|keyword| keyword.eq_ignore_ascii_case(word)))
+        match self.next {
+            Some(Token::Word(word)) => keywords
+                .split(' ')
+                .any(|keyword| keyword.eq_ignore_ascii_case(word)),
+            _ => false,
+        }
     }
 
     pub(super) fn eat_any(&mut self, keywords: &str) -> bool {

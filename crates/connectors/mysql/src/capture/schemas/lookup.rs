@@ -268,7 +268,10 @@ impl Schemas {
                 if !self.catalog.has_table(table) && self.settings.follows(table)? =>
             {
                 self.ask(vec![table.clone()], place, events).await?;
-                let may_have_other_engine = !matches!(body, CreateTableBody::Changes(Ok(changes)) if !changes.has_other_engine);
+                let may_have_other_engine = match body {
+                    CreateTableBody::Changes(Ok(changes)) => changes.has_other_engine,
+                    _ => true,
+                };
                 let has_other_default = self.facts.variable("default_storage_engine") != "InnoDB";
                 !self.catalog.has_table(table)
                     && (!would_prove || may_have_other_engine || has_other_default)

@@ -151,8 +151,10 @@ async fn writer_xids(session: &mut Session, tables: &str) -> Result<Vec<u32>> {
         "WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)
          SELECT own.transactionid FROM locks own JOIN locks held USING (virtualtransaction)
          WHERE own.locktype = 'transactionid' AND own.mode = 'ExclusiveLock'
-           AND held.mode NOT IN ('AccessShareLock', 'RowShareLock', 'ShareUpdateExclusiveLock', 'SIReadLock')
-           AND held.database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND held.relation IN ({tables})"
+           AND held.mode NOT IN ('AccessShareLock', 'RowShareLock', 'ShareUpdateExclusiveLock', \
+           'SIReadLock')
+           AND held.database = (SELECT oid FROM pg_database WHERE datname = current_database()) \
+           AND held.relation IN ({tables})"
     );
     Ok(session
         .query(&query)

@@ -27,7 +27,8 @@ use crate::capture::session::{Row, Session, literal};
 use crate::connection::quoted;
 
 /// Selects the current snapshot, the WAL end (null on a standby), and `wal_writer_delay`.
-const VISIBILITY_SQL: &str = "SELECT txid_current_snapshot(), CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_insert_lsn() END,
+const VISIBILITY_SQL: &str = "SELECT txid_current_snapshot(), CASE WHEN NOT pg_is_in_recovery() \
+    THEN pg_current_wal_insert_lsn() END,
     (extract(epoch FROM current_setting('wal_writer_delay')::interval) * 1000)::int";
 
 pub(super) struct ChunkReader {
@@ -185,8 +186,10 @@ impl Reader for ChunkReader {
         let settings = self.settings.clone();
         let session = self.session().await?;
         let query = format!(
-            "SELECT c.oid, ancestor.relid::oid FROM pg_publication_tables JOIN pg_namespace n ON nspname = schemaname
-               JOIN pg_class c ON relnamespace = n.oid AND relname = tablename LEFT JOIN pg_partition_ancestors(c.oid) ancestor ON true
+            "SELECT c.oid, ancestor.relid::oid FROM pg_publication_tables JOIN pg_namespace n \
+             ON nspname = schemaname
+               JOIN pg_class c ON relnamespace = n.oid AND relname = tablename \
+               LEFT JOIN pg_partition_ancestors(c.oid) ancestor ON true
              WHERE pubname = {} ORDER BY schemaname, tablename",
             literal(settings.publication())
         );
@@ -246,7 +249,8 @@ impl Reader for ChunkReader {
         commits.wait(session, &tree).await?;
         let query = format!(
             "BEGIN ISOLATION LEVEL READ COMMITTED, READ ONLY; SELECT FROM {name} LIMIT 0;
-             SELECT oid, relkind, (SELECT string_agg(relfilenode::text, ',' ORDER BY oid) FROM pg_class WHERE oid IN ({tree}))
+             SELECT oid, relkind, (SELECT string_agg(relfilenode::text, ',' ORDER BY oid) \
+             FROM pg_class WHERE oid IN ({tree}))
              FROM pg_class WHERE oid = {oid}"
         );
         let facts = session.query_one(&query).await?;
@@ -255,10 +259,13 @@ impl Reader for ChunkReader {
 
         let query = format!(
             "SELECT format_type(atttypid, atttypmod), attcollation,
-               EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique AND indisvalid AND indpred IS NULL
+               EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique \
+               AND indisvalid AND indpred IS NULL
                  AND indnkeyatts = 1 AND indkey[0] = attnum),
-               EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisreplident AND attnum = ANY (indkey[0:indnkeyatts - 1]))
-             FROM pg_attribute WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
+               EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisreplident \
+               AND attnum = ANY (indkey[0:indnkeyatts - 1]))
+             FROM pg_attribute WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped \
+             ORDER BY attnum",
             facts.number(0)
         );
 
