@@ -190,7 +190,9 @@ async fn serve(config: Config, until_stdin_ends: bool) -> anyhow::Result<()> {
     info!("shutting down");
     tokio::select! {
         () = running.stop => Ok(()),
-        () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
+        () = stop.interrupted() => {
+            Err(anyhow!("interrupted again: stopped without a clean shutdown"))
+        }
     }
 }
 

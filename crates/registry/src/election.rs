@@ -21,7 +21,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, error, info};
 
-pub(crate) const ELECTION_PENDING_REASON: &str = "the instances are electing their leader; if this lasts, check that the topic \
+pub(crate) const ELECTION_PENDING_REASON: &str = "the instances are electing their leader; \
+    if this lasts, check that the topic \
      __consumer_offsets is available, which needs as many brokers as \
      offsets.topic.replication.factor says";
 /// The assignment error code for two members that advertise the same URL.
@@ -83,7 +84,14 @@ impl Identity {
             is_eligible,
             is_leader,
         } = self;
-        json!({"host": host, "port": port, "master_eligibility": is_eligible, "scheme": scheme, "version": 1, "leader": is_leader})
+        json!({
+            "host": host,
+            "port": port,
+            "master_eligibility": is_eligible,
+            "scheme": scheme,
+            "version": 1,
+            "leader": is_leader,
+        })
     }
 
     fn from_json(json: &Value) -> Option<Identity> {
@@ -130,7 +138,12 @@ fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
     } else {
         0
     };
-    json!({"error": error, "master": leader.map(|leader| leader.0), "master_identity": leader.map(|leader| leader.1.to_json()), "version": 1})
+    json!({
+        "error": error,
+        "master": leader.map(|leader| leader.0),
+        "master_identity": leader.map(|leader| leader.1.to_json()),
+        "version": 1,
+    })
 }
 
 /// This instance's membership in the leader election group.

@@ -215,7 +215,10 @@ impl Api {
 
     fn cluster_id(&self) -> String {
         let group_id = self.schemas().read().settings().group_id.clone();
-        let clusters = json!({"kafka-cluster": self.backend.kafka_cluster_id(), "schema-registry-cluster": group_id});
+        let clusters = json!({
+            "kafka-cluster": self.backend.kafka_cluster_id(),
+            "schema-registry-cluster": group_id,
+        });
         json!({"scope": {"path": [], "clusters": clusters}}).to_string()
     }
 

@@ -15,8 +15,11 @@ pub struct Quickstart {
 macro_rules! quickstarts {
     ($($name:literal => $key_field:literal,)*) => {
         pub const NAMES: &[&str] = &[$($name),*];
-        pub(crate) const ALL: &[Quickstart] =
-            &[$(Quickstart { name: $name, key_field: $key_field, schema: include_str!(concat!($name, ".avsc")) }),*];
+        pub(crate) const ALL: &[Quickstart] = &[$(Quickstart {
+            name: $name,
+            key_field: $key_field,
+            schema: include_str!(concat!($name, ".avsc")),
+        }),*];
     };
 }
 

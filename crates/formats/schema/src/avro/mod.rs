@@ -150,7 +150,10 @@ impl Schema for AvroSchema {
     }
 
     fn has_top_level_field(&self, name: &str) -> bool {
-        matches!(&self.types[self.types.root].kind, Kind::Record(record) if record.fields.contains_key(name))
+        match &self.types[self.types.root].kind {
+            Kind::Record(record) => record.fields.contains_key(name),
+            _ => false,
+        }
     }
 
     fn incompatibilities(

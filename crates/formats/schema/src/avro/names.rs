@@ -101,7 +101,10 @@ pub(super) fn may_redefine(types: &Types, first: Id, second: Id) -> bool {
         (Kind::Enum(a), Kind::Enum(b)) => a.symbols.iter().eq(&b.symbols),
         (Kind::Fixed(a), Kind::Fixed(b)) => a == b,
         (Kind::Record(a), Kind::Record(b)) => {
-            let is_nan = |field: &Field| matches!(field.default, Some(Json::Double(number)) if number.is_nan());
+            let is_nan = |field: &Field| match field.default {
+                Some(Json::Double(number)) => number.is_nan(),
+                _ => false,
+            };
             a.fields.keys().eq(b.fields.keys())
                 && a.fields.values().zip(b.fields.values()).all(|(a, b)| {
                     let same_default = a.default == b.default || (is_nan(a) && is_nan(b));

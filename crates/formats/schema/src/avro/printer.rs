@@ -91,7 +91,10 @@ impl<'a> Printer<'a> {
         namespace: Option<&str>,
         depth: usize,
     ) -> Result<(), SchemaError> {
-        let is_error = matches!(&node.kind, Kind::Record(record) if record.is_error && self.style != PrintStyle::Sorted);
+        let is_error = match &node.kind {
+            Kind::Record(record) => record.is_error && self.style != PrintStyle::Sorted,
+            _ => false,
+        };
         self.out.extend_from_slice(b"{\"type\":");
         text::string(
             &mut self.out,

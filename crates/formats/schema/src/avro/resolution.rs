@@ -242,8 +242,11 @@ impl<'a> Comparison<'a> {
         writer: Id,
         place: PathId,
     ) -> FindingsRef {
-        if !matches!(&self.reader[field.id].kind, Kind::Enum(enumeration) if enumeration.default.is_some())
-        {
+        let has_enum_default = match &self.reader[field.id].kind {
+            Kind::Enum(enumeration) => enumeration.default.is_some(),
+            _ => false,
+        };
+        if !has_enum_default {
             return self
                 .findings
                 .add(Mismatch::Default(name), reader, writer, place);

@@ -73,7 +73,10 @@ pub(super) fn bundle(
 
     // Nest under a custom keyword to skip meta-schema validation, which is stricter than a
     // registry.
-    let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
+    let schema = serde_json::json!({
+        "$ref": format!("#/subschemas/{root}"),
+        "subschemas": Value::Object(definitions),
+    });
     let visits = if copier.has_alternatives {
         count_visits(&copier.subschemas, &order, root)
     } else {

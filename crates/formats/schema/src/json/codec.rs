@@ -74,7 +74,8 @@ impl JsonCodec {
         text: &str,
     ) -> Result<(), String> {
         let steps = limits::json_validation_steps(text.len());
-        let is_valid = meter::with_budget(steps, || validator.is_valid(MeteredValue(record))).ok_or_else(|| {
+        let verdict = meter::with_budget(steps, || validator.is_valid(MeteredValue(record)));
+        let is_valid = verdict.ok_or_else(|| {
             format!(
                 "validating the record takes more than the limit of {steps} steps; simplify the \
                  schema's alternatives, patterns and unevaluated keywords, or turn validation off"

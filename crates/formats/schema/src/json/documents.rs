@@ -296,7 +296,10 @@ impl<'a> Documents<'a> {
             let address = without_fragment(reference);
             resolve_uri(self.base(schema), address).map(|uri| (schema, address, uri))
         });
-        resolved.filter(|found| !matches!(found, Ok((_, _, uri)) if self.resources.contains_key(uri) || meta_schema_url(uri).is_some()))
+        resolved.filter(|found| match found {
+            Ok((_, _, uri)) => !self.resources.contains_key(uri) && meta_schema_url(uri).is_none(),
+            Err(_) => true,
+        })
     }
 }
 

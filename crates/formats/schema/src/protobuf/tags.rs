@@ -223,8 +223,10 @@ fn merge_options(mut same: Vec<ProtoOption>, repeats_are_lists: bool) -> Vec<Pro
         .map(|option| option.value.clone().into_aggregate())
         .collect();
     let mut seen = HashSet::new();
-    let can_join =
-        values.iter().all(|value| matches!(value, Value::Map(map) if repeats_are_lists || map.keys().all(|key| seen.insert(key))));
+    let can_join = values.iter().all(|value| match value {
+        Value::Map(map) => repeats_are_lists || map.keys().all(|key| seen.insert(key)),
+        _ => false,
+    });
     let Some(last) = same.pop_if(|last| last.custom && can_join) else {
         return same;
     };

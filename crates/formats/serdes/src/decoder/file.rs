@@ -200,13 +200,29 @@ impl FileReader {
         let id = Some(framed.id);
         match writer {
             WriterSchema::Unusable(error) => Err(error.clone()),
-            WriterSchema::Avro(resolver) => self.reader.read(id, &[], &resolve_to_vec(resolver, framed.data())?, out),
-            WriterSchema::Protobuf(written, places) => written.read(framed, notices, |path, data| {
-                let name = written.names.get(path).ok_or_else(|| invalid_record("the schema has no message at the record's indexes"))?;
-                let lacking = || invalid_record(format_args!("the schema file has no message {name}; specify which message type to use"));
-                let place: &[i32] = if self.has_chosen_message { &[] } else { places.get(path).ok_or_else(lacking)? };
-                self.reader.read(id, place, data, out)
-            }),
+            WriterSchema::Avro(resolver) => {
+                self.reader
+                    .read(id, &[], &resolve_to_vec(resolver, framed.data())?, out)
+            }
+            WriterSchema::Protobuf(written, places) => {
+                written.read(framed, notices, |path, data| {
+                    let name = written.names.get(path).ok_or_else(|| {
+                        invalid_record("the schema has no message at the record's indexes")
+                    })?;
+                    let lacking = || {
+                        invalid_record(format_args!(
+                            "the schema file has no message {name}; specify which message type \
+                             to use"
+                        ))
+                    };
+                    let place: &[i32] = if self.has_chosen_message {
+                        &[]
+                    } else {
+                        places.get(path).ok_or_else(lacking)?
+                    };
+                    self.reader.read(id, place, data, out)
+                })
+            }
             WriterSchema::Alike => self.decode_with_file_schema(framed, notices, out),
         }
     }

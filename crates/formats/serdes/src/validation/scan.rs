@@ -106,7 +106,10 @@ fn has_only_accepted_ids(
     ) else {
         return false;
     };
-    let passes = |part, id| matches!(topic.id_status((part, id), arrived), IdStatus::Accepted(accepted) if accepted.permit.codec.is_none());
+    let passes = |part, id| match topic.id_status((part, id), arrived) {
+        IdStatus::Accepted(accepted) => accepted.permit.codec.is_none(),
+        _ => false,
+    };
     key.is_none_or(|id| passes(Part::Key, id)) && value.is_none_or(|id| passes(Part::Value, id))
 }
 

@@ -303,7 +303,10 @@ fn write_branch(
         .filter(has_type_name)
         .or_else(|| typed.clone().find(has_type_name))
         .or(by_field);
-    let same_name = |(_, branch): &(usize, &Node)| matches!(value, Value::Struct(own) if own.schema().name == branch.schema.name);
+    let same_name = |(_, branch): &(usize, &Node)| match value {
+        Value::Struct(own) => own.schema().name == branch.schema.name,
+        _ => false,
+    };
     let start = out.len();
     let mut failure = None;
     let chosen = named.or_else(|| typed.clone().find(same_name));

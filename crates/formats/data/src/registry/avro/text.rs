@@ -31,7 +31,11 @@ pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Resu
 }
 
 fn schemaless_record_schema() -> Json {
-    let entry = json!({"type": "record", "name": "MapEntry", "fields": [{"name": "key", "type": "Anything"}, {"name": "value", "type": "Anything"}]});
+    let entry = json!({
+        "type": "record",
+        "name": "MapEntry",
+        "fields": [{"name": "key", "type": "Anything"}, {"name": "value", "type": "Anything"}],
+    });
     let field = |name: &str| {
         let ty = match name {
             "array" => json!({"type": "array", "items": "Anything"}),
@@ -40,7 +44,12 @@ fn schemaless_record_schema() -> Json {
         };
         json!({"name": name, "type": ["null", ty], "default": null})
     };
-    json!({"type": "record", "name": "Anything", "namespace": NAMESPACE, "fields": SCHEMALESS_FIELDS.map(field)})
+    json!({
+        "type": "record",
+        "name": "Anything",
+        "namespace": NAMESPACE,
+        "fields": SCHEMALESS_FIELDS.map(field),
+    })
 }
 
 struct SchemaWriter {
@@ -276,7 +285,10 @@ impl SchemaWriter {
         doc: Option<&String>,
         depth: usize,
     ) -> Result<Json> {
-        let mut field = json!({"name": to_identifier(name, self.options)?, "type": self.nullable_type(schema, depth)?});
+        let mut field = json!({
+            "name": to_identifier(name, self.options)?,
+            "type": self.nullable_type(schema, depth)?,
+        });
         if let Some(doc) = doc {
             field["doc"] = doc.as_str().into();
         }

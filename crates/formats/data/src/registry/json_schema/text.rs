@@ -67,11 +67,17 @@ fn non_null_schema(
             None,
         ),
         Type::Map(key, value) if is_plain_key(key) => (
-            json!({"type": "object", "additionalProperties": nullable_schema(value, None, options, depth)?}),
+            json!({
+                "type": "object",
+                "additionalProperties": nullable_schema(value, None, options, depth)?,
+            }),
             Some(own),
         ),
         Type::Map(key, value) => {
-            let entry = json!({"key": nullable_schema(key, Some(0), options, depth)?, "value": nullable_schema(value, Some(1), options, depth)?});
+            let entry = json!({
+                "key": nullable_schema(key, Some(0), options, depth)?,
+                "value": nullable_schema(value, Some(1), options, depth)?,
+            });
             (
                 json!({"type": "array", "items": {"type": "object", "properties": entry}}),
                 Some(own),

@@ -284,8 +284,10 @@ impl TypeMapper<'_> {
         )?;
 
         let (schema, shape) = self.item(member)?;
-        let is_map = member.is_list
-            && matches!(member.kind, Kind::Message(index) if is_map_entry(&self.types.messages[index]));
+        let is_map = match member.kind {
+            Kind::Message(index) => member.is_list && is_map_entry(&self.types.messages[index]),
+            _ => false,
+        };
         let is_scalar = !matches!(member.kind, Kind::Message(_));
 
         // A missing map key or value reads as zero. Only proto3 omits zeros when writing.

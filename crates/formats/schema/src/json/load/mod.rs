@@ -430,9 +430,23 @@ impl<'a> Loader<'a> {
             let Some((keyword, of)) = typed_keyword(name, draft) else {
                 continue;
             };
-            match parts.iter_mut().find(|part| matches!(part, Part::Types(types) if types.iter().any(|typed| typed.of == of))) {
-                Some(Part::Types(types)) => types.iter_mut().filter(|typed| typed.of == of).for_each(|t| t.keywords.push((keyword, value))),
-                _ => merge(&mut parts, TypedKeywords { of, is_integer: false, keywords: vec![(keyword, value)] }),
+            let existing = parts.iter_mut().find(|part| match part {
+                Part::Types(types) => types.iter().any(|typed| typed.of == of),
+                _ => false,
+            });
+            match existing {
+                Some(Part::Types(types)) => types
+                    .iter_mut()
+                    .filter(|typed| typed.of == of)
+                    .for_each(|typed| typed.keywords.push((keyword, value))),
+                _ => merge(
+                    &mut parts,
+                    TypedKeywords {
+                        of,
+                        is_integer: false,
+                        keywords: vec![(keyword, value)],
+                    },
+                ),
             }
         }
 

@@ -307,7 +307,10 @@ impl<'a> Builder<'a> {
         }
 
         let is_list = field.label == Some(Label::Repeated) || matches!(field.kind, Type::Map(..));
-        let is_map = matches!(kind, Kind::Message(index) if is_list && self.types.messages[index].is_map_entry);
+        let is_map = match kind {
+            Kind::Message(index) => is_list && self.types.messages[index].is_map_entry,
+            _ => false,
+        };
         let is_single_scalar = !is_list && !matches!(kind, Kind::Message(_));
         let is_filled_by_java =
             self.purpose == OutputFormat::JavaJson && place.oneof.is_none() && !features.is_proto3;
