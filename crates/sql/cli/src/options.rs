@@ -55,47 +55,104 @@ pub(crate) enum Action<'a> {
 
 pub fn command() -> Command {
     let command = args::command("sql", "Query topics with SQL, or run a SQL server")
-        .override_usage("ottla sql [URL] [STATEMENTS]\n       ottla sql server [FILE]\n       ottla sql test PATH...")
-        .arg(Arg::new("sql-action").value_name("STATEMENTS").num_args(0..).help("Statements to run [default: standard input, or a shell]"))
+        .override_usage(
+            "ottla sql [URL] [STATEMENTS]\n       \
+             ottla sql server [FILE]\n       \
+             ottla sql test PATH...",
+        )
+        .arg(
+            Arg::new("sql-action")
+                .value_name("STATEMENTS")
+                .num_args(0..)
+                .help("Statements to run [default: standard input, or a shell]"),
+        )
         .next_help_heading("Query options")
         .args([
             value("execute", "TEXT", "Run these statements and exit").short('e'),
             file("file", "Run the statements in a file and exit").short('f'),
-            value("define", "NAME=VALUE", "Define a variable for ${NAME}. May be repeated").short('d'),
-            flag("keep-case", "Spell column and field names as the records do, not in upper case"),
+            value(
+                "define",
+                "NAME=VALUE",
+                "Define a variable for ${NAME}. May be repeated",
+            )
+            .short('d'),
+            flag(
+                "keep-case",
+                "Spell column and field names as the records do, not in upper case",
+            ),
             value("query-row-limit", "COUNT", "Maximum rows per query"),
             value("query-timeout", "MS", "Maximum run time per query"),
-            value("max-memory", "MB", "Memory limit for local aggregations, joins and sorts before \
-                                       they spill to disk [default: 1024]"),
+            value(
+                "max-memory",
+                "MB",
+                "Memory limit for local aggregations, joins and sorts before \
+                 they spill to disk [default: 1024]",
+            ),
             file("config-file", "Properties file with TLS and query settings"),
             flag("as-ksql", "Match the output of ksqlDB's tools").hide(true),
         ])
         .next_help_heading("Server options")
         .args([
-            value("listeners", "URLS", "URLs to listen on, such as http://0.0.0.0:8088 [default: \
-                                        http://localhost:8088]"),
-            value("port", "PORT", "Port to listen on at localhost. Use 0 to pick a free port"),
-            value("override", "KEY=VALUE", "Override a property. Takes precedence over the file \
-                                            and other options; may be repeated"),
-            file("queries-file", "Run this file in headless mode, without a REST API"),
-            value("log-format", "FORMAT", "Log format [default: text]").value_parser(["text", "json"]),
-            flag("from-environment", "Read Confluent's KSQL_* environment variables. They override \
-                                      the file"),
-            flag("until-stdin-ends", "Exit when standard input is closed. Use it to stop together \
-                                      with a parent process"),
+            value(
+                "listeners",
+                "URLS",
+                "URLs to listen on, such as http://0.0.0.0:8088 [default: \
+                 http://localhost:8088]",
+            ),
+            value(
+                "port",
+                "PORT",
+                "Port to listen on at localhost. Use 0 to pick a free port",
+            ),
+            value(
+                "override",
+                "KEY=VALUE",
+                "Override a property. Takes precedence over the file \
+                 and other options; may be repeated",
+            ),
+            file(
+                "queries-file",
+                "Run this file in headless mode, without a REST API",
+            ),
+            value("log-format", "FORMAT", "Log format [default: text]")
+                .value_parser(["text", "json"]),
+            flag(
+                "from-environment",
+                "Read Confluent's KSQL_* environment variables. They override \
+                 the file",
+            ),
+            flag(
+                "until-stdin-ends",
+                "Exit when standard input is closed. Use it to stop together \
+                 with a parent process",
+            ),
         ])
         .next_help_heading("Test options")
         .args([
             value("filter", "REGEX", "Run only tests whose names match"),
             file("inputs", "With --outputs: JSON file with input records"),
-            file("outputs", "JSON file with the expected output of a single SQL file"),
+            file(
+                "outputs",
+                "JSON file with the expected output of a single SQL file",
+            ),
         ])
         .next_help_heading("Connection")
         .args([
-            value("url", "URL,...", "SQL server URL [default: KSQL_URL, or the profile's]").value_hint(ValueHint::Url),
+            value(
+                "url",
+                "URL,...",
+                "SQL server URL [default: KSQL_URL, or the profile's]",
+            )
+            .value_hint(ValueHint::Url),
             value("user", "USER", "SQL server username").short('u'),
-            file("password-file", "Read the password from a file [default: KSQL_PASSWORD]"),
-            file("ca", "CA certificate (PEM) for the server [default: system trust store]"),
+            file(
+                "password-file",
+                "Read the password from a file [default: KSQL_PASSWORD]",
+            ),
+            file(
+                "ca",
+                "CA certificate (PEM) for the server [default: system trust store]",
+            ),
         ])
         .args(args::connection_args())
         .args(schema_registry::args())

@@ -159,9 +159,11 @@ impl RemoteBackend {
     }
 
     fn body(&self, statement: &str, properties: &Properties) -> Option<Value> {
-        Some(
-            json!({"ksql": statement, "streamsProperties": properties, "commandSequenceNumber": self.sequence}),
-        )
+        Some(json!({
+            "ksql": statement,
+            "streamsProperties": properties,
+            "commandSequenceNumber": self.sequence,
+        }))
     }
 
     fn unreachable(error: &HttpError) -> Failure {

@@ -105,7 +105,8 @@ async fn serve(properties: BTreeMap<String, String>, until_stdin_ends: bool) -> 
     let mut stop = StopSignals::new(until_stdin_ends)?;
     let server = tokio::select! {
         started = Server::start(properties) => started.map_err(|error| match error.port_in_use {
-            Some(_) => Failure::new(error.message).advise("stop it, or choose another port with --port PORT or listeners"),
+            Some(_) => Failure::new(error.message)
+                .advise("stop it, or choose another port with --port PORT or listeners"),
             None => Failure::new(error.message),
         })?,
         () = stop.received() => return Ok(()),
@@ -117,6 +118,8 @@ async fn serve(properties: BTreeMap<String, String>, until_stdin_ends: bool) -> 
     }
     tokio::select! {
         () = server.stop() => Ok(()),
-        () = stop.interrupted() => Err(anyhow!("interrupted again: stopped without a clean shutdown")),
+        () = stop.interrupted() => {
+            Err(anyhow!("interrupted again: stopped without a clean shutdown"))
+        }
     }
 }

@@ -209,7 +209,11 @@ impl<'a> Shell<'a> {
             .unwrap_or(Duration::MAX);
 
         let done = tokio::select! {
-            is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? { StepOutcome::Complete } else { StepOutcome::WithGaps },
+            is_whole = backend.execute(&mut self.screen, shown, &self.properties) => if is_whole? {
+                StepOutcome::Complete
+            } else {
+                StepOutcome::WithGaps
+            },
             () = tokio::time::sleep(limit) => if has_end {
                 self.screen.warn("the result is incomplete, because --query-timeout has ended the \
                                   query")?;

@@ -362,7 +362,8 @@ fn check_stores(query: &PersistentQuery, situation: StatementEnv<'_>) -> SqlResu
             continue;
         };
         let subject = subject(&topic.name, Part::Value);
-        require_registry(situation, &topic.name, &topic.value_format)?.check(&subject, &schema).map_err(|error| {
+        let registry = require_registry(situation, &topic.name, &topic.value_format)?;
+        registry.check(&subject, &schema).map_err(|error| {
             SqlError::new(format!(
                 "Query is not upgradeable, because the Schema Registry rejects the new state store \
                  schema. Set the compatibility of the subject {subject} to NONE, or create a table \

@@ -56,7 +56,12 @@ pub(crate) struct Property {
 
 macro_rules! properties {
     ($($constant:ident: $name:literal, $default:expr, $kind:ident, $reach:ident;)*) => {
-        $(pub(crate) const $constant: Property = Property { name: $name, default: $default, kind: PropertyType::$kind, reach: PropertyScope::$reach };)*
+        $(pub(crate) const $constant: Property = Property {
+            name: $name,
+            default: $default,
+            kind: PropertyType::$kind,
+            reach: PropertyScope::$reach,
+        };)*
         const ALL: &[Property] = &[$($constant),*];
     };
 }
@@ -94,7 +99,8 @@ properties! {
 }
 
 /// The topics of the brokers, the registry, Connect and this server, as regular expressions.
-pub const SYSTEM_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,__transaction_state,__share_group_state,\
+pub const SYSTEM_TOPICS: &str = "_confluent.*,__confluent.*,_schemas,__consumer_offsets,\
+    __transaction_state,__share_group_state,\
                              connect-configs,connect-offsets,connect-status,connect-statuses,\
                              ottla-connect-configs,ottla-connect-offsets,ottla-connect-status";
 

@@ -29,7 +29,10 @@ pub enum OverBudget {
          {LARGE_ROWS_BYTES}."
     )]
     LargeRows(usize),
-    #[error("A row takes more than {} ms to compute. Simplify the query, or raise {ROW_TIMEOUT}.", .0.as_millis())]
+    #[error(
+        "A row takes more than {} ms to compute. Simplify the query, or raise {ROW_TIMEOUT}.",
+        .0.as_millis()
+    )]
     RowTime(Duration),
     /// The deadline given to [`Meter::with_deadline`] has passed.
     #[error("The query has run out of time.")]

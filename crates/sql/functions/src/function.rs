@@ -182,9 +182,20 @@ impl Function {
 
 /// Lists functions of one category. Each has a name, overloads, a description, a body and options.
 macro_rules! functions {
-    ($category:literal: $($name:literal $overloads:tt $description:literal $kind:ident($body:expr) $(.$option:ident($($argument:expr)?))*;)*) => {
-        &[$($crate::function::Function::new($category, $name, &$overloads, $description, $crate::function::Body::$kind($body))
-            $(.$option($($argument)?))*),*]
+    ($category:literal: $(
+        $name:literal $overloads:tt $description:literal
+        $kind:ident($body:expr) $(.$option:ident($($argument:expr)?))*;
+    )*) => {
+        &[$(
+            $crate::function::Function::new(
+                $category,
+                $name,
+                &$overloads,
+                $description,
+                $crate::function::Body::$kind($body),
+            )
+            $(.$option($($argument)?))*
+        ),*]
     };
 }
 pub(crate) use functions;

@@ -154,7 +154,8 @@ macro_rules! value_from {
     )*};
 }
 
-value_from!(bool => Boolean, i32 => Integer, i64 => BigInt, f64 => Double, BigDecimal => Decimal, Bytes => Bytes);
+value_from!(bool => Boolean, i32 => Integer, i64 => BigInt, f64 => Double);
+value_from!(BigDecimal => Decimal, Bytes => Bytes);
 value_from!(&str => String, String => String, Arc<str> => String);
 
 impl<T: Into<Value>> From<Option<T>> for Value {

@@ -75,7 +75,13 @@ impl ApiError {
             return json!({ "@type": "generic_error", "error_code": code, "message": message });
         };
 
-        let mut error = json!({ "@type": "statement_error", "error_code": code, "message": message, "statementText": statement, "entities": entities });
+        let mut error = json!({
+            "@type": "statement_error",
+            "error_code": code,
+            "message": message,
+            "statementText": statement,
+            "entities": entities,
+        });
         if let Some(Span {
             start,
             end,

@@ -304,7 +304,12 @@ impl ConnectClient<'_> {
             .flatten()
             .filter(|(_, connector)| kind.is_none_or(|kind| type_of(connector) == kind_name(kind)));
         let listed = wanted.map(|(name, connector)| {
-            json!({ "name": name, "type": type_of(connector), "className": connector["info"]["config"]["connector.class"], "state": format_state(&connector["status"]) })
+            json!({
+                "name": name,
+                "type": type_of(connector),
+                "className": connector["info"]["config"]["connector.class"],
+                "state": format_state(&connector["status"]),
+            })
         });
         Ok(json!({ "@type": "connector_list", "connectors": listed.collect::<Vec<_>>() }))
     }
@@ -313,12 +318,17 @@ impl ConnectClient<'_> {
         let all = self
             .get("/connector-plugins", "Failed to list connector plugins")
             .await?;
-        let listed = all.as_array().into_iter().flatten().map(
-            |plugin| json!({ "className": plugin["class"], "type": plugin["type"], "version": plugin["version"] }),
-        );
-        Ok(
-            json!({ "@type": "connector_plugins_list", "connectorsPlugins": listed.collect::<Vec<_>>() }),
-        )
+        let listed = all.as_array().into_iter().flatten().map(|plugin| {
+            json!({
+                "className": plugin["class"],
+                "type": plugin["type"],
+                "version": plugin["version"],
+            })
+        });
+        Ok(json!({
+            "@type": "connector_plugins_list",
+            "connectorsPlugins": listed.collect::<Vec<_>>(),
+        }))
     }
 
     /// Builds the DESCRIBE CONNECTOR entity, except for its `sources` field.
@@ -337,9 +347,12 @@ impl ConnectClient<'_> {
             .as_array()
             .cloned()
             .unwrap_or_default();
-        Ok(
-            json!({ "@type": "connector_description", "connectorClass": info["config"]["connector.class"], "status": status, "topics": topics }),
-        )
+        Ok(json!({
+            "@type": "connector_description",
+            "connectorClass": info["config"]["connector.class"],
+            "status": status,
+            "topics": topics,
+        }))
     }
 }
 

@@ -66,8 +66,12 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
         } => {
             let info = |source: &Arc<Source>| {
                 json!({
-                    "type": kind.keyword(), "name": &*source.name, "topic": source.topic, "keyFormat": source.key_format.format.name(),
-                    "valueFormat": source.value_format.format.name(), "isWindowed": source.window.is_some(),
+                    "type": kind.keyword(),
+                    "name": &*source.name,
+                    "topic": source.topic,
+                    "keyFormat": source.key_format.format.name(),
+                    "valueFormat": source.value_format.format.name(),
+                    "isWindowed": source.window.is_some(),
                 })
             };
             let name = if kind == SourceKind::Stream {
@@ -75,28 +79,69 @@ pub(crate) async fn list(node: &Node, listing: Listing, session: &Session) -> Re
             } else {
                 "tables"
             };
-            json!({ "@type": name, name: engine.sources().filter(|source| source.kind == kind && can_see_topic(caller, &source.topic)).map(info).collect::<Value>() })
+            json!({
+                "@type": name,
+                name: engine
+                    .sources()
+                    .filter(|source| source.kind == kind && can_see_topic(caller, &source.topic))
+                    .map(info)
+                    .collect::<Value>(),
+            })
         }
         Listing::Queries { extended: false } => {
             let push = push_queries()
                 .map(|query| summary(&query.id, &query.text, None, "RUNNING", "PUSH"));
-            json!({ "@type": "queries", "queries": queries().map(|query| running_query(node, query)).chain(push).collect::<Value>() })
+            json!({
+                "@type": "queries",
+                "queries": queries()
+                    .map(|query| running_query(node, query))
+                    .chain(push)
+                    .collect::<Value>(),
+            })
         }
         Listing::Queries { extended: true } => {
             let push = push_queries().filter_map(|transient| push_query(node, &transient));
-            json!({ "@type": "query_descriptions", "queryDescriptions": queries().map(|query| persistent_query(node, query)).chain(push).collect::<Value>() })
+            json!({
+                "@type": "query_descriptions",
+                "queryDescriptions": queries()
+                    .map(|query| persistent_query(node, query))
+                    .chain(push)
+                    .collect::<Value>(),
+            })
         }
         Listing::Functions => {
-            let info = |function: &Function| json!({ "name": function.name, "type": kind_of(function), "category": function.category });
-            json!({ "@type": "function_names", "functions": functions().iter().map(info).collect::<Value>() })
+            let info = |function: &Function| {
+                json!({
+                    "name": function.name,
+                    "type": kind_of(function),
+                    "category": function.category,
+                })
+            };
+            json!({
+                "@type": "function_names",
+                "functions": functions().iter().map(info).collect::<Value>(),
+            })
         }
         Listing::Connectors(kind) => node.connectors.of(caller).list(kind).await?,
         Listing::ConnectorPlugins => node.connectors.of(caller).plugins().await?,
         Listing::Types => {
-            json!({ "@type": "type_list", "types": engine.types().map(|(name, sql_type)| (name.to_string(), schema_info(sql_type))).collect::<Map<_, _>>() })
+            json!({
+                "@type": "type_list",
+                "types": engine
+                    .types()
+                    .map(|(name, sql_type)| (name.to_string(), schema_info(sql_type)))
+                    .collect::<Map<_, _>>(),
+            })
         }
         Listing::Variables => {
-            json!({ "@type": "variables", "variables": session.variables.iter().map(|(name, value)| json!({ "name": name, "value": value })).collect::<Value>() })
+            json!({
+                "@type": "variables",
+                "variables": session
+                    .variables
+                    .iter()
+                    .map(|(name, value)| json!({ "name": name, "value": value }))
+                    .collect::<Value>(),
+            })
         }
     })
 }
@@ -141,10 +186,21 @@ fn properties(node: &Node, overrides: &Properties) -> Value {
         let is_secret = is_secret_name(name)
             || name.ends_with("command")
             || value.is_some_and(|value| value.contains('@'));
-        json!({ "name": name, "scope": "KSQL", "value": value.map(|value| if is_secret { "[hidden]" } else { value }), "editable": false, "level": null })
+        json!({
+            "name": name,
+            "scope": "KSQL",
+            "value": value.map(|value| if is_secret { "[hidden]" } else { value }),
+            "editable": false,
+            "level": null,
+        })
     };
     let overwritten: Value = overrides.keys().map(|name| long(name)).collect();
-    json!({ "@type": "properties", "properties": all.iter().map(property).collect::<Value>(), "overwrittenProperties": overwritten, "defaultProperties": defaults })
+    json!({
+        "@type": "properties",
+        "properties": all.iter().map(property).collect::<Value>(),
+        "overwrittenProperties": overwritten,
+        "defaultProperties": defaults,
+    })
 }
 
 async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Result<Value> {
@@ -166,7 +222,14 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
         BTreeMap::new()
     };
     let info = |topic: ottla_client::admin::TopicDescription| {
-        let mut info = json!({ "name": topic.name, "replicaInfo": topic.partitions.iter().map(|partition| partition.replicas.len()).collect::<Value>() });
+        let mut info = json!({
+            "name": topic.name,
+            "replicaInfo": topic
+                .partitions
+                .iter()
+                .map(|partition| partition.replicas.len())
+                .collect::<Value>(),
+        });
         if extended {
             let groups = readers.get(&topic.name);
             info["consumerCount"] = groups
@@ -184,9 +247,10 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
         .flatten()
         .map(info)
         .collect();
-    Ok(
-        json!({ "@type": if extended { "kafka_topics_extended" } else { "kafka_topics" }, "topics": topics }),
-    )
+    Ok(json!({
+        "@type": if extended { "kafka_topics_extended" } else { "kafka_topics" },
+        "topics": topics,
+    }))
 }
 
 /// Counts consumers by topic and consumer group.
@@ -254,8 +318,13 @@ async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String
 
 fn summary(id: &str, text: &str, sink: Option<&Arc<Source>>, state: &str, kind: &str) -> Value {
     json!({
-        "queryString": text, "sinks": sink.iter().map(|sink| &*sink.name).collect::<Value>(),
-        "sinkKafkaTopics": sink.iter().map(|sink| &*sink.topic).collect::<Value>(), "id": id, "statusCount": { state: 1 }, "queryType": kind, "state": state,
+        "queryString": text,
+        "sinks": sink.iter().map(|sink| &*sink.name).collect::<Value>(),
+        "sinkKafkaTopics": sink.iter().map(|sink| &*sink.topic).collect::<Value>(),
+        "id": id,
+        "statusCount": { state: 1 },
+        "queryType": kind,
+        "state": state,
     })
 }
 
@@ -300,9 +369,11 @@ pub(crate) async fn describe_source(
         &mut warnings,
     )
     .await;
-    Ok(
-        json!({ "@type": "sourceDescription", "sourceDescription": description, "warnings": warnings }),
-    )
+    Ok(json!({
+        "@type": "sourceDescription",
+        "sourceDescription": description,
+        "warnings": warnings,
+    }))
 }
 
 pub(crate) async fn all_sources(
@@ -376,7 +447,9 @@ async fn source(
     if extended {
         match node.kafka.describe(&source.topic).await {
             Ok(Some(topic)) => partitions = topic.partitions,
-            Ok(None) => warnings.push(json!({ "message": format!("The topic {} does not exist any more.", source.topic) })),
+            Ok(None) => warnings.push(json!({
+                "message": format!("The topic {} does not exist any more.", source.topic),
+            })),
             Err(error) => warnings.push(json!({ "message": format!("Error from Kafka: {error}") })),
         }
 
@@ -387,7 +460,11 @@ async fn source(
             let seen = node.persistent.seen(&query.id);
             let lag = lag(&node.kafka, query, &seen).await;
             statistics += &format!("{}: {}\n", query.id, format_progress(&seen, lag));
-            warnings.extend(seen.stall().map(|stall| json!({ "message": format!("The query {} makes no progress: {stall}", query.id) })));
+            warnings.extend(seen.stall().map(|stall| {
+                json!({
+                    "message": format!("The query {} makes no progress: {stall}", query.id),
+                })
+            }));
 
             if let Some(streams) = seen.streams.clone() {
                 let own = Arc::clone(query);
@@ -432,15 +509,31 @@ async fn source(
     };
 
     json!({
-        "name": &*source.name, "windowType": source.window.map(|window| window.kind.name().to_uppercase()),
-        "readQueries": summaries(&readers), "writeQueries": summaries(&writers), "fields": fields(&source.schema.columns),
-        "type": source.kind.keyword(), "timestamp": source.timestamp.as_ref().map_or("", |timestamp| &timestamp.column),
-        "statistics": statistics.trim_end(), "errorStats": errors.trim_end(), "extended": extended,
-        "keyFormat": source.key_format.format.name(), "valueFormat": source.value_format.format.name(), "topic": source.topic,
-        "partitions": partitions.len(), "replication": partitions.first().map_or(0, |partition| partition.replicas.len()),
-        "statement": if shows_statement { &*source.statement } else { "" }, "queryOffsetSummaries": offsets,
-        "sourceConstraints": engine.dependents(&source.name).iter().map(|name| &**name).filter(|name| is_seen(name)).collect::<Value>(),
-        "clusterStatistics": [], "clusterErrorStats": [],
+        "name": &*source.name,
+        "windowType": source.window.map(|window| window.kind.name().to_uppercase()),
+        "readQueries": summaries(&readers),
+        "writeQueries": summaries(&writers),
+        "fields": fields(&source.schema.columns),
+        "type": source.kind.keyword(),
+        "timestamp": source.timestamp.as_ref().map_or("", |timestamp| &timestamp.column),
+        "statistics": statistics.trim_end(),
+        "errorStats": errors.trim_end(),
+        "extended": extended,
+        "keyFormat": source.key_format.format.name(),
+        "valueFormat": source.value_format.format.name(),
+        "topic": source.topic,
+        "partitions": partitions.len(),
+        "replication": partitions.first().map_or(0, |partition| partition.replicas.len()),
+        "statement": if shows_statement { &*source.statement } else { "" },
+        "queryOffsetSummaries": offsets,
+        "sourceConstraints": engine
+            .dependents(&source.name)
+            .iter()
+            .map(|name| &**name)
+            .filter(|name| is_seen(name))
+            .collect::<Value>(),
+        "clusterStatistics": [],
+        "clusterErrorStats": [],
     })
 }
 
@@ -501,8 +594,16 @@ async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
             kafka.offsets(&partitions, OffsetSpec::Latest)
         );
         let offsets = partitions.iter().filter_map(|partition| {
-            let consumed = committed.get(partition).and_then(|offset| Some(offset.as_ref().ok()?.as_ref()?.offset)).unwrap_or(0);
-            Some(json!({ "partition": partition.partition, "logStartOffset": starts.get(partition)?, "logEndOffset": ends.get(partition)?, "consumerOffset": consumed }))
+            let consumed = committed
+                .get(partition)
+                .and_then(|offset| Some(offset.as_ref().ok()?.as_ref()?.offset))
+                .unwrap_or(0);
+            Some(json!({
+                "partition": partition.partition,
+                "logStartOffset": starts.get(partition)?,
+                "logEndOffset": ends.get(partition)?,
+                "consumerOffset": consumed,
+            }))
         });
         summaries.push(json!({ "kafkaTopic": topic, "offsets": offsets.collect::<Value>() }));
     }
@@ -519,10 +620,20 @@ pub(crate) fn explanation(
     kind: &str,
 ) -> Value {
     json!({
-        "id": id, "statementText": text, "windowType": explanation.window.map(|window| window.kind.name().to_uppercase()),
-        "fields": fields(&explanation.schema.columns), "sources": explanation.sources.iter().map(|name| &**name).collect::<Value>(),
-        "sinks": explanation.sink.iter().map(|sink| &*sink.name).collect::<Value>(), "topology": "", "executionPlan": explanation.execution_plan,
-        "overriddenProperties": overrides, "ksqlHostQueryStatus": {}, "queryType": kind, "queryErrors": [], "tasksMetadata": [], "state": null,
+        "id": id,
+        "statementText": text,
+        "windowType": explanation.window.map(|window| window.kind.name().to_uppercase()),
+        "fields": fields(&explanation.schema.columns),
+        "sources": explanation.sources.iter().map(|name| &**name).collect::<Value>(),
+        "sinks": explanation.sink.iter().map(|sink| &*sink.name).collect::<Value>(),
+        "topology": "",
+        "executionPlan": explanation.execution_plan,
+        "overriddenProperties": overrides,
+        "ksqlHostQueryStatus": {},
+        "queryType": kind,
+        "queryErrors": [],
+        "tasksMetadata": [],
+        "state": null,
     })
 }
 
@@ -556,13 +667,25 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
     let denial = seen.denial.iter().map(|reason| {
         json!({ "timestamp": node.kafka.clock.now_ms(), "errorMessage": reason, "type": "USER" })
     });
-    let tasks = seen.streams.iter().flat_map(|streams| streams.tasks()).map(|task| {
-        let offsets = task.inputs.iter().map(|input| {
-            let partition = json!({ "topic": input.topic, "partition": task.id.partition });
-            json!({ "topicPartitionEntity": partition, "endOffset": input.end_offset, "committedOffset": input.offset })
+    let tasks = seen
+        .streams
+        .iter()
+        .flat_map(|streams| streams.tasks())
+        .map(|task| {
+            let offsets = task.inputs.iter().map(|input| {
+                let partition = json!({ "topic": input.topic, "partition": task.id.partition });
+                json!({
+                    "topicPartitionEntity": partition,
+                    "endOffset": input.end_offset,
+                    "committedOffset": input.offset,
+                })
+            });
+            json!({
+                "taskId": task.id.to_string(),
+                "topicOffsets": offsets.collect::<Value>(),
+                "timeCurrentIdlingStarted": null,
+            })
         });
-        json!({ "taskId": task.id.to_string(), "topicOffsets": offsets.collect::<Value>(), "timeCurrentIdlingStarted": null })
-    });
 
     let mut description = explanation(
         &query.id,
@@ -659,14 +782,28 @@ pub(crate) fn describe_function(name: &Identifier) -> Result<Value> {
         );
     };
     let variants = function.variants().into_iter().map(|variant| {
-        let arguments = variant
-            .parameters
-            .iter()
-            .map(|parameter| json!({ "name": parameter.name, "type": parameter.type_name, "description": "", "isVariadic": parameter.is_variadic }));
-        json!({ "arguments": arguments.collect::<Value>(), "returnType": variant.return_type, "description": "" })
+        let arguments = variant.parameters.iter().map(|parameter| {
+            json!({
+                "name": parameter.name,
+                "type": parameter.type_name,
+                "description": "",
+                "isVariadic": parameter.is_variadic,
+            })
+        });
+        json!({
+            "arguments": arguments.collect::<Value>(),
+            "returnType": variant.return_type,
+            "description": "",
+        })
     });
     Ok(json!({
-        "@type": "describe_function", "name": function.name, "description": function.description, "author": "", "version": "", "path": "internal",
-        "functions": variants.collect::<Value>(), "type": kind_of(function),
+        "@type": "describe_function",
+        "name": function.name,
+        "description": function.description,
+        "author": "",
+        "version": "",
+        "path": "internal",
+        "functions": variants.collect::<Value>(),
+        "type": kind_of(function),
     }))
 }

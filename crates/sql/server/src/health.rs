@@ -28,10 +28,15 @@ pub(crate) fn info(node: &Node) -> Value {
     } else {
         "RUNNING"
     };
-    json!({ "KsqlServerInfo": {
-        "version": KSQLDB_VERSION, "kafkaClusterId": node.kafka.cluster_id, "ksqlServiceId": node.config.service_id, "serverStatus": status,
-        "ottlaVersion": env!("CARGO_PKG_VERSION"),
-    } })
+    json!({
+        "KsqlServerInfo": {
+            "version": KSQLDB_VERSION,
+            "kafkaClusterId": node.kafka.cluster_id,
+            "ksqlServiceId": node.config.service_id,
+            "serverStatus": status,
+            "ottlaVersion": env!("CARGO_PKG_VERSION"),
+        },
+    })
 }
 
 pub(crate) fn cluster_id(node: &Node) -> Value {
@@ -50,12 +55,24 @@ pub(crate) async fn check(node: &Node) -> Value {
         Ok(Ok(_))
     );
     let commands = node.commands.progress.borrow().problem.is_none();
-    let details = json!({ "metastore": { "isHealthy": true }, "kafka": { "isHealthy": kafka }, "commandRunner": { "isHealthy": commands } });
+    let details = json!({
+        "metastore": { "isHealthy": true },
+        "kafka": { "isHealthy": kafka },
+        "commandRunner": { "isHealthy": commands },
+    });
     json!({ "isHealthy": kafka && commands, "details": details })
 }
 
 pub(crate) fn statuses(node: &Node) -> Value {
-    json!({ "commandStatuses": node.commands.ledger().statuses.keys().map(|id| (id.clone(), "SUCCESS".into())).collect::<Map<_, _>>() })
+    json!({
+        "commandStatuses": node
+            .commands
+            .ledger()
+            .statuses
+            .keys()
+            .map(|id| (id.clone(), "SUCCESS".into()))
+            .collect::<Map<_, _>>(),
+    })
 }
 
 /// Returns a command's status. Backquotes in `id` are optional.
@@ -193,8 +210,10 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
             ((*id).clone(), held)
         });
         let status = json!({
-            "hostAlive": address == node.address || alive.contains(&address), "lastStatusUpdateMs": now,
-            "activeStandbyPerQuery": queries.collect::<Map<_, _>>(), "hostStoreLags": { "stateStoreLags": {}, "updateTimeMs": 0 },
+            "hostAlive": address == node.address || alive.contains(&address),
+            "lastStatusUpdateMs": now,
+            "activeStandbyPerQuery": queries.collect::<Map<_, _>>(),
+            "hostStoreLags": { "stateStoreLags": {}, "updateTimeMs": 0 },
         });
         (address, status)
     });

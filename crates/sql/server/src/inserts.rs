@@ -264,8 +264,14 @@ impl Acks {
         while self.sent < self.written {
             self.send().await?;
         }
-        let error =
-            outcome.err().map(|error| json!({ "status": "error", "seq": self.sent, "error_code": error.code, "message": error.message }));
+        let error = outcome.err().map(|error| {
+            json!({
+                "status": "error",
+                "seq": self.sent,
+                "error_code": error.code,
+                "message": error.message,
+            })
+        });
         let last = error
             .map(|error| self.element(self.sent, &error.to_string()))
             .unwrap_or_default()
@@ -349,7 +355,9 @@ async fn insert_streamed_rows(
         rows = loop {
             tokio::select! {
                 biased;
-                _ = stopping.wait_for(|stopping| *stopping) => return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down.")),
+                _ = stopping.wait_for(|stopping| *stopping) => {
+                    return Err(ApiError::new(SHUTTING_DOWN, "The server is shutting down."))
+                }
                 denied = &mut lost => return Err(denied.into()),
                 sent = acks.send(), if acks.sent < acks.written => if sent.is_none() {
                     return Ok(());

@@ -332,9 +332,14 @@ impl QuerySupervisor {
                 self.query_env.jobs.clear_crashes(&query.application_id);
             }
 
-            if is_resumed
-                || !matches!(&*run.desired.borrow(), DesiredState::Run { query: known, is_paused: was } if Arc::ptr_eq(known, query) && was == is_paused)
-            {
+            let is_unchanged = || match &*run.desired.borrow() {
+                DesiredState::Run {
+                    query: known,
+                    is_paused: was,
+                } => Arc::ptr_eq(known, query) && was == is_paused,
+                _ => false,
+            };
+            if is_resumed || !is_unchanged() {
                 run.desired.send_replace(desired);
             }
         }
@@ -641,7 +646,10 @@ async fn run_query_once(
 
         tokio::select! {
             changed = checking => denial = changed,
-            ended = streams.ended() => return ended.and(Err(StreamsError::State("the application has stopped".to_owned()))),
+            ended = streams.ended() => {
+                let stopped = StreamsError::State("the application has stopped".to_owned());
+                return ended.and(Err(stopped));
+            }
             () = recovers => {}
             changed = desired_rx.changed() => if changed.is_err() {
                 return Err(StreamsError::State("the server has shut down".to_owned()));

@@ -155,9 +155,14 @@ pub(crate) async fn start(
         let ended = tokio::select! {
             () = outbox.events.closed() => Ok(()),
             ended = slot.transient.await_end_request() => ended,
-            denied = caller.wait_until_revoked(AclOperation::Read, std::slice::from_ref(&print.topic)) => Err(denied.into()),
+            denied = caller.wait_until_revoked(
+                AclOperation::Read,
+                std::slice::from_ref(&print.topic),
+            ) => Err(denied.into()),
             ended = follow_partitions(&kafka, &consumer, &print.topic) => ended,
-            ended = poll_blocking(run(&consumer, &print, hides_secrets, &mut sides, &outbox)) => ended,
+            ended = poll_blocking(
+                run(&consumer, &print, hides_secrets, &mut sides, &outbox),
+            ) => ended,
         };
         drop((consumer, files));
         let Ok(room) = outbox.events.reserve().await else {

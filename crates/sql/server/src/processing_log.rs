@@ -163,15 +163,35 @@ fn entry(
     let message = match kind {
         IncidentKind::Deserialization { topic, is_key } => json!({
             "type": 0,
-            "deserializationError": { "target": target(is_key), "errorMessage": message, "recordB64": record, "cause": [], "topic": topic },
+            "deserializationError": {
+                "target": target(is_key),
+                "errorMessage": message,
+                "recordB64": record,
+                "cause": [],
+                "topic": topic,
+            },
         }),
         IncidentKind::Processing => {
-            json!({ "type": 1, "recordProcessingError": { "errorMessage": message, "record": record, "cause": [] } })
+            json!({
+                "type": 1,
+                "recordProcessingError": { "errorMessage": message, "record": record, "cause": [] },
+            })
         }
         IncidentKind::Serialization { topic, is_key } => json!({
             "type": 3,
-            "serializationError": { "target": target(is_key), "errorMessage": message, "record": record, "cause": [], "topic": topic },
+            "serializationError": {
+                "target": target(is_key),
+                "errorMessage": message,
+                "record": record,
+                "cause": [],
+                "topic": topic,
+            },
         }),
     };
-    json!({ "level": "ERROR", "logger": format!("processing.{logger}"), "time": time, "message": message })
+    json!({
+        "level": "ERROR",
+        "logger": format!("processing.{logger}"),
+        "time": time,
+        "message": message,
+    })
 }

@@ -250,7 +250,10 @@ async fn forward_to_owners(
             .map(i32::to_string)
             .collect::<Vec<_>>()
             .join(",");
-        let share = json!({ PARTITIONS_PROPERTY: partitions, APPLICATION_PROPERTY: application(node, pull) });
+        let share = json!({
+            PARTITIONS_PROPERTY: partitions,
+            APPLICATION_PROPERTY: application(node, pull),
+        });
         let body =
             json!({ "sql": pull.text, "properties": pull.properties, "requestProperties": share });
         let request = Request::post(format!("{}://{server}/query-stream", node.scheme))

@@ -182,7 +182,9 @@ impl BodyWriter {
 
                 let text = schema_of(&FormatSpec::new(Format::Protobuf), &columns)?
                     .map(|schema| schema.text.to_string());
-                writer.json(&json!({ "header": { "queryId": id, "schema": schema.to_string(), "protoSchema": text } }));
+                writer.json(&json!({
+                    "header": { "queryId": id, "schema": schema.to_string(), "protoSchema": text },
+                }));
             }
         }
 
@@ -221,19 +223,28 @@ impl BodyWriter {
             Event::Row(row) => match self.protobuf.as_ref().map(|serde| serde.to_bytes("", &row)) {
                 None if has_objects => self.element(|out| write_object(out, &row, columns, false)),
                 None => self.element(|out| write_row(out, &row, columns)),
-                Some(Ok(bytes)) => self.json(&json!({ "row": { "protobufBytes": STANDARD.encode(bytes.unwrap_or_default()) } })),
-                Some(Err(error)) => {
-                    self.write(Event::Failed(ApiError::new(SERVER_ERROR, format!("Cannot write a row in Protobuf: {error}"))))
-                }
+                Some(Ok(bytes)) => self.json(&json!({
+                    "row": { "protobufBytes": STANDARD.encode(bytes.unwrap_or_default()) },
+                })),
+                Some(Err(error)) => self.write(Event::Failed(ApiError::new(
+                    SERVER_ERROR,
+                    format!("Cannot write a row in Protobuf: {error}"),
+                ))),
             },
-            Event::Tombstone(row) if has_objects => self.element(|out| write_object(out, &row, columns, true)),
+            Event::Tombstone(row) if has_objects => {
+                self.element(|out| write_object(out, &row, columns, true))
+            }
             Event::Line(line) => self.element(|out| out.extend(line.bytes())),
             Event::Large(event, charge) => {
                 run_blocking(|| self.write(*event));
                 self.charge = Some(charge);
             }
-            Event::End(Some(message)) if has_objects => self.json(&json!({ "finalMessage": message })),
-            Event::Failed(refusal) if has_objects => self.json(&json!({ "errorMessage": refusal.to_json() })),
+            Event::End(Some(message)) if has_objects => {
+                self.json(&json!({ "finalMessage": message }))
+            }
+            Event::Failed(refusal) if has_objects => {
+                self.json(&json!({ "errorMessage": refusal.to_json() }))
+            }
             Event::Failed(refusal) => self.json(&refusal.to_json()),
             Event::Tombstone(_) | Event::End(_) => {}
         }

@@ -511,9 +511,16 @@ async fn command(node: &Arc<Node>, text: &str, session: &Session) -> Result<Valu
     }
 
     Ok(json!({
-        "@type": "currentStatus", "statementText": plan.command.statement, "commandId": plan.command.id,
-        "commandStatus": { "status": "SUCCESS", "message": message, "queryId": applied.started.as_ref().map(|query| &query.id) },
-        "commandSequenceNumber": offset, "warnings": warnings.iter().map(|message| json!({ "message": message })).collect::<Value>(),
+        "@type": "currentStatus",
+        "statementText": plan.command.statement,
+        "commandId": plan.command.id,
+        "commandStatus": {
+            "status": "SUCCESS",
+            "message": message,
+            "queryId": applied.started.as_ref().map(|query| &query.id),
+        },
+        "commandSequenceNumber": offset,
+        "warnings": warnings.iter().map(|message| json!({ "message": message })).collect::<Value>(),
     }))
 }
 

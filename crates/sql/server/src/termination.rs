@@ -120,7 +120,15 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
         .await
         .map_err(|error| failed(&error))?;
     Ok(json!([{
-        "@type": "currentStatus", "statementText": "TERMINATE CLUSTER;", "commandId": COMMAND_ID, "commandSequenceNumber": offset, "warnings": [],
-        "commandStatus": { "status": "SUCCESS", "message": "The KSQL cluster has been terminated", "queryId": null },
+        "@type": "currentStatus",
+        "statementText": "TERMINATE CLUSTER;",
+        "commandId": COMMAND_ID,
+        "commandSequenceNumber": offset,
+        "warnings": [],
+        "commandStatus": {
+            "status": "SUCCESS",
+            "message": "The KSQL cluster has been terminated",
+            "queryId": null,
+        },
     }]))
 }

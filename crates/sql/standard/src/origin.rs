@@ -7,8 +7,11 @@ impl Origin {
     /// Returns the origin of a value of type `ty` that is computed from `inputs`.
     pub(crate) fn derive(ty: &Type, inputs: &[Expr]) -> Origin {
         let is_local = |input: &Expr| {
-            input.origin == Origin::LocalTime
-                || matches!(input.ty, Type::TimeText(form) if form.without_epoch() == TimeForm::Local)
+            let is_local_text = match input.ty {
+                Type::TimeText(form) => form.without_epoch() == TimeForm::Local,
+                _ => false,
+            };
+            input.origin == Origin::LocalTime || is_local_text
         };
         let is_inferred = |input: &Expr| {
             let is_same_kind =

@@ -131,7 +131,13 @@ fn register_schemas(presets: &[PresetSchema], http: Http<'_>) -> Result<(), Stri
             .iter()
             .map(|reference| reference.to_json())
             .collect();
-        let entity = json!({"schema": &*schema.text, "schemaType": schema.schema_type.name(), "references": references, "id": id, "version": 1});
+        let entity = json!({
+            "schema": &*schema.text,
+            "schemaType": schema.schema_type.name(),
+            "references": references,
+            "id": id,
+            "version": 1,
+        });
         let segment: String = subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
         change("POST", &format!("/subjects/{segment}/versions"), entity)?;
     }

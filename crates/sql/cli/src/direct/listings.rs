@@ -46,7 +46,10 @@ pub(super) fn sources<'a>(kind: SourceKind, all: impl Iterator<Item = &'a Source
     } else {
         "tables"
     };
-    json!({"@type": name, name: all.filter(|source| source.kind == kind).map(summary).collect::<Value>()})
+    json!({
+        "@type": name,
+        name: all.filter(|source| source.kind == kind).map(summary).collect::<Value>(),
+    })
 }
 
 pub(super) fn description(source: &Source) -> Value {
@@ -106,13 +109,24 @@ pub(super) fn function_description(name: &Identifier, statement: &str) -> SqlRes
         .at(name.place));
     };
 
-    let variants = found.into_iter().flat_map(|found| found.variants()).map(|variant| {
-        let arguments = variant
-            .parameters
-            .iter()
-            .map(|one| json!({"name": one.name, "type": one.type_name, "description": "", "isVariadic": one.is_variadic}));
-        json!({"arguments": arguments.collect::<Value>(), "returnType": variant.return_type, "description": ""})
-    });
+    let variants = found
+        .into_iter()
+        .flat_map(|found| found.variants())
+        .map(|variant| {
+            let arguments = variant.parameters.iter().map(|one| {
+                json!({
+                    "name": one.name,
+                    "type": one.type_name,
+                    "description": "",
+                    "isVariadic": one.is_variadic,
+                })
+            });
+            json!({
+                "arguments": arguments.collect::<Value>(),
+                "returnType": variant.return_type,
+                "description": "",
+            })
+        });
 
     let kind = found.map_or_else(
         || "AD HOC".to_owned(),
@@ -121,7 +135,15 @@ pub(super) fn function_description(name: &Identifier, statement: &str) -> SqlRes
 
     // The keys are those of a server's response, which this can replace.
     Ok(json!({
-        "@type": "describe_function", "name": name.name.to_uppercase(), "description": description, "author": "", "version": "",
-        "path": "internal", "functions": variants.collect::<Value>(), "type": kind, "statementText": statement, "warnings": [],
+        "@type": "describe_function",
+        "name": name.name.to_uppercase(),
+        "description": description,
+        "author": "",
+        "version": "",
+        "path": "internal",
+        "functions": variants.collect::<Value>(),
+        "type": kind,
+        "statementText": statement,
+        "warnings": [],
     }))
 }

@@ -266,9 +266,14 @@ impl DirectBackend {
                         .cluster()
                         .topic(name, AutoCreate::Never)
                         .await?;
-                    listed.push(
-                        json!({"name": name, "replicaInfo": topic.partitions.iter().map(|one| one.replicas.len()).collect::<Value>()}),
-                    );
+                    listed.push(json!({
+                        "name": name,
+                        "replicaInfo": topic
+                            .partitions
+                            .iter()
+                            .map(|one| one.replicas.len())
+                            .collect::<Value>(),
+                    }));
                 }
 
                 json!({"@type": "kafka_topics", "topics": listed})

@@ -224,7 +224,10 @@ impl Analysis {
 }
 
 pub(crate) fn is_call_of(expression: &Expr, kind: FunctionKind) -> bool {
-    matches!(&expression.kind, ExprKind::Call { name, .. } if function(name).is_some_and(|function| function.kind == kind))
+    match &expression.kind {
+        ExprKind::Call { name, .. } => function(name).is_some_and(|function| function.kind == kind),
+        _ => false,
+    }
 }
 
 fn resolve_select_items(query: &Query, scope: &Scope) -> SqlResult<Vec<SelectEntry>> {

@@ -202,9 +202,17 @@ impl PullQuery {
 
         // Byte order matches SQL order only for ASCII strings in the KAFKA format. SQL compares
         // BYTES as signed, a store as unsigned.
-        let is_plain = |bound: &Bound<Value>| !matches!(bound, Bound::Included(value) if !value.as_str().is_some_and(str::is_ascii));
-        if matches!(&access, Access::Range(from, to) if store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to))
-        {
+        let is_plain = |bound: &Bound<Value>| match bound {
+            Bound::Included(value) => value.as_str().is_some_and(str::is_ascii),
+            _ => true,
+        };
+        let is_misordered = match &access {
+            Access::Range(from, to) => {
+                store.layout.key_format.format != Format::Kafka || !is_plain(from) || !is_plain(to)
+            }
+            _ => false,
+        };
+        if is_misordered {
             access = Access::Scan;
         }
 

@@ -279,7 +279,10 @@ fn is_random(expression: &Expr) -> bool {
             .iter()
             .any(|own| own.eq_ignore_ascii_case(name))
     };
-    matches!(&expression.kind, ExprKind::Call { name, arguments } if arguments.is_empty() && is_named(name))
+    match &expression.kind {
+        ExprKind::Call { name, arguments } => arguments.is_empty() && is_named(name),
+        _ => false,
+    }
 }
 
 fn have_same_keys(from: &QueryTopic, to: &QueryTopic) -> bool {

@@ -23,7 +23,13 @@ impl Binder<'_> {
         let is_floored = self.level.floored_divisor == Some(right.place);
         let sides = [self.expression(left)?, self.expression(right)?];
         let quotient = written_arithmetic(Divide, sides[0].clone(), sides[1].clone())?;
-        let is_rounding = |side: &syntax::Expr| matches!(&side.kind, ExprKind::Call(call) if matches!(&*call.name.name, "ROUND" | "FLOOR" | "CEIL" | "CEILING" | "TRUNC" | "SIGN"));
+        let is_rounding = |side: &syntax::Expr| match &side.kind {
+            ExprKind::Call(call) => matches!(
+                &*call.name.name,
+                "ROUND" | "FLOOR" | "CEIL" | "CEILING" | "TRUNC" | "SIGN"
+            ),
+            _ => false,
+        };
         let problem = match (
             quotient.origin == Origin::Inferred,
             quotient.ty.is_integer(),

@@ -303,7 +303,12 @@ fn is_ksql_join(join: &Join) -> bool {
             }
         )
     };
-    matches!((&join.condition, &join.right), (JoinCondition::On(on), syntax::Relation::Named { name, .. }) if is_equality(on) && !names(&join.left, name))
+    match (&join.condition, &join.right) {
+        (JoinCondition::On(on), syntax::Relation::Named { name, .. }) => {
+            is_equality(on) && !names(&join.left, name)
+        }
+        _ => false,
+    }
 }
 
 fn has_source(source: &Source, name: &str) -> bool {

@@ -177,7 +177,11 @@ impl Binder<'_> {
                 return binder.expression(key);
             }
 
-            let is_column = matches!(&key.kind, ExprKind::Path(path) if resolve_unqualified(&binder.level.columns, &path[0]).is_ok_and(|column| column.is_some()));
+            let is_column = match &key.kind {
+                ExprKind::Path(path) => resolve_unqualified(&binder.level.columns, &path[0])
+                    .is_ok_and(|column| column.is_some()),
+                _ => false,
+            };
             let value = if is_column {
                 binder.expression(key)?
             } else {

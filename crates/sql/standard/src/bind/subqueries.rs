@@ -31,7 +31,10 @@ impl Binder<'_> {
 
     /// Returns whether the expression has a subquery correlated on any of `columns`.
     pub(super) fn has_subquery_on(&self, value: &Expr, columns: &Columns) -> bool {
-        value.walk().any(|node| matches!(node.kind, Kind::Subquery(index) if !self.subqueries[index].plan.outer().is_disjoint(columns)))
+        value.walk().any(|node| match node.kind {
+            Kind::Subquery(index) => !self.subqueries[index].plan.outer().is_disjoint(columns),
+            _ => false,
+        })
     }
 
     fn inner(&mut self, query: &Query, width: Option<usize>) -> SqlResult<Relation> {

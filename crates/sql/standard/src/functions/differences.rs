@@ -31,8 +31,11 @@ pub(crate) fn checked_call(
             .collect();
     }
 
-    if matches!((name, &arguments[..]), ("FROM_UNIXTIME" | "EPOCH_MS", [count]) if count.ty.is_number())
-    {
+    let converts_epoch = match (name, &arguments[..]) {
+        ("FROM_UNIXTIME" | "EPOCH_MS", [count]) => count.ty.is_number(),
+        _ => false,
+    };
+    if converts_epoch {
         // Any count of seconds until 2054 falls in that month. Zero is the same in both units.
         let check = context.warnings.when(
             format!(

@@ -205,8 +205,11 @@ fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
     let is_pattern = |start: &Expr| {
         start.ty.is_text() && (counts_back || parse_if_numeric(start.clone()).ty.is_text())
     };
-    if matches!(&call.arguments[..], [_, start] if start.as_constant().is_some() && is_pattern(start))
-    {
+    let has_pattern = match &call.arguments[..] {
+        [_, start] => start.as_constant().is_some() && is_pattern(start),
+        _ => false,
+    };
+    if has_pattern {
         return patterns::substring(call);
     }
 

@@ -260,7 +260,14 @@ fn at_time_zone(mut call: Call) -> SqlResult<Expr> {
     }
 
     // Schemas use TIMESTAMP for both kinds, and `AT TIME ZONE 'UTC'` says that a column is in UTC.
-    let declares_utc = matches!(&call.arguments[..], [zone, time] if constant_text(zone).is_some_and(|zone| zone.eq_ignore_ascii_case("UTC")) && time.ty == Type::Timestamp && time.as_constant().is_none());
+    let declares_utc = match &call.arguments[..] {
+        [zone, time] => {
+            constant_text(zone).is_some_and(|zone| zone.eq_ignore_ascii_case("UTC"))
+                && time.ty == Type::Timestamp
+                && time.as_constant().is_none()
+        }
+        _ => false,
+    };
     let call = call.takes(&[Text, Timestamp])?;
     let is_local = call.arguments[1].origin == Origin::LocalTime;
     let unknown = |name: &str| {
