@@ -221,7 +221,10 @@ macro_rules! big_endian {
             }
 
             fn decode(bytes: &[u8]) -> Result<$number, BoxError> {
-                let wrong = |_| format!("an {} has {} bytes, not {}", stringify!($number), size_of::<$number>(), bytes.len());
+                let wrong = |_| {
+                    let (name, size) = (stringify!($number), size_of::<$number>());
+                    format!("an {name} has {size} bytes, not {}", bytes.len())
+                };
                 Ok(<$number>::from_be_bytes(bytes.try_into().map_err(wrong)?))
             }
         }

@@ -133,26 +133,38 @@ impl<K: Data, V: Data> StoreReader<K, V> {
             .collect();
 
         let reader = self.clone();
-        Ok(Box::new(scans.into_iter().flat_map(move |((partition, part), ScanRange { span, reverse })| {
-            let (reader, mut rows) = (reader.clone(), scan(part, reader.store, span, reverse).peekable());
-            let mut previous = None;
-            let next = move || {
-                Some(rows.next()?.and_then(|(key, stored)| {
-                    if !versioned {
-                        return reader.decode(partition, &key, &stored);
-                    }
-                    let key = TimedKey::parse(&key)?.key;
-                    let prefix = row_prefix(&key);
-                    let replaced = match reverse {
-                        false => matches!(rows.peek(), Some(Ok((next, _))) if next.starts_with(&prefix)),
-                        true => previous.replace(prefix) == previous,
-                    };
-                    if replaced || stored.is_empty() { Ok(None) } else { reader.decode(partition, &key, &stored) }
-                }))
-            };
+        Ok(Box::new(scans.into_iter().flat_map(
+            move |((partition, part), ScanRange { span, reverse })| {
+                let (reader, mut rows) = (
+                    reader.clone(),
+                    scan(part, reader.store, span, reverse).peekable(),
+                );
+                let mut previous = None;
+                let next = move || {
+                    Some(rows.next()?.and_then(|(key, stored)| {
+                        if !versioned {
+                            return reader.decode(partition, &key, &stored);
+                        }
+                        let key = TimedKey::parse(&key)?.key;
+                        let prefix = row_prefix(&key);
+                        let replaced = match reverse {
+                            false => matches!(
+                                rows.peek(),
+                                Some(Ok((next, _))) if next.starts_with(&prefix)
+                            ),
+                            true => previous.replace(prefix) == previous,
+                        };
+                        if replaced || stored.is_empty() {
+                            Ok(None)
+                        } else {
+                            reader.decode(partition, &key, &stored)
+                        }
+                    }))
+                };
 
-            std::iter::from_fn(next).filter_map(Result::transpose)
-        })))
+                std::iter::from_fn(next).filter_map(Result::transpose)
+            },
+        )))
     }
 
     /// The windows or sessions of one key that start in the range, oldest first.

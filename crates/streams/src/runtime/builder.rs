@@ -201,7 +201,9 @@ impl Streams {
 
         tokio::select! {
             outcome = running.stop() => outcome,
-            () = signalled() => Err(StreamsError::Unavailable("stopped without waiting for the last commit".to_owned())),
+            () = signalled() => Err(StreamsError::Unavailable(
+                "stopped without waiting for the last commit".to_owned(),
+            )),
         }
     }
 

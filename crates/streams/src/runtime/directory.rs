@@ -130,10 +130,17 @@ impl Directory {
             if since.is_some_and(|since| since.elapsed() >= delay) {
                 match fs::remove_file(&path) {
                     Ok(()) => {
-                        tracing::info!(file = %path.display(), "deleted the state of a task that runs elsewhere")
+                        tracing::info!(
+                            file = %path.display(),
+                            "deleted the state of a task that runs elsewhere"
+                        )
                     }
                     Err(error) => {
-                        tracing::warn!(file = %path.display(), %error, "failed to delete unused task state")
+                        tracing::warn!(
+                            file = %path.display(),
+                            %error,
+                            "failed to delete unused task state"
+                        )
                     }
                 }
             }

@@ -26,7 +26,7 @@ use ottla_client::protocol::messages::streams_group_heartbeat_request::{
     Endpoint, KeyValue, TaskIds,
 };
 use ottla_client::protocol::messages::{
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, streams_group_heartbeat_response,
 };
 use ottla_client::{ApiError, ClientError, ErrorCode};
 use ottla_wire::common::random::Random;
@@ -365,7 +365,7 @@ impl HeartbeatProtocol for Membership {
 
         // The response is stale if the member has dropped its tasks meanwhile.
         if !state.must_rejoin {
-            let tasks = |ids: &[ottla_client::protocol::messages::streams_group_heartbeat_response::TaskIds]| {
+            let tasks = |ids: &[streams_group_heartbeat_response::TaskIds]| {
                 task_set(ids.iter().map(|ids| (&ids.subtopology_id, &ids.partitions)))
             };
             let given = response

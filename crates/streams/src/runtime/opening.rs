@@ -764,8 +764,13 @@ impl TaskOpener {
             !subtopology.global && app.description().stores[*store].changelog == Changelog::None
         };
         if checkpoint_problem.is_some() || subtopology.stores.iter().any(is_unlogged) {
-            checkpoint_problem
-                .inspect(|what| tracing::warn!(application = app.id, task = %id, "discarding the local state, which does not fit {what}"));
+            if let Some(what) = &checkpoint_problem {
+                tracing::warn!(
+                    application = app.id,
+                    task = %id,
+                    "discarding the local state, which does not fit {what}"
+                );
+            }
             state.clear()?;
             checkpoints.clear();
         }

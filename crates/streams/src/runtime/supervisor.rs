@@ -61,7 +61,9 @@ async fn run_workers(app: &Arc<Application>, workers: usize) {
         let mut members = pin!(run_members(app, 0..workers, false));
         tokio::select! {
             () = &mut members => return,
-            changed = patterns::await_change(app) => changed.unwrap_or_else(|error| app.fail(error)),
+            changed = patterns::await_change(app) => {
+                changed.unwrap_or_else(|error| app.fail(error))
+            }
         }
         app.patterns.is_changing.store(true, Ordering::SeqCst);
         app.wake_members();
