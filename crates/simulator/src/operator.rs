@@ -413,9 +413,12 @@ impl World<'_> {
                     }
                 })
                 .collect();
-            Some(
-                json!({ "topic": topic, "partition": partition, "replicas": now.replicas, "log_dirs": log_dirs }),
-            )
+            Some(json!({
+                "topic": topic,
+                "partition": partition,
+                "replicas": now.replicas,
+                "log_dirs": log_dirs,
+            }))
         };
 
         let plans: Vec<Value> = partitions.iter().filter_map(plan).collect();

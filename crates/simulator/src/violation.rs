@@ -21,7 +21,11 @@ macro_rules! require {
     ($holds:expr, $invariant:literal, $($detail:tt)+) => {{
         let holds: bool = $holds;
         if !holds {
-            return Err($crate::violation::Violation { invariant: $invariant, detail: format!($($detail)+) }.into());
+            return Err($crate::violation::Violation {
+                invariant: $invariant,
+                detail: format!($($detail)+),
+            }
+            .into());
         }
     }};
 }

@@ -107,7 +107,10 @@ impl InvariantChecker {
         if let Some(ledger) = self.ledgers.get_mut(&key)
             && let Some((_, _, detail)) = ledger.find_mismatch(&replica, offset, offset + 1)
             // A startup that completes a rebuild relies on remote storage for the records.
-            && !(replica.is_empty() && ledger.first_missing_remote_offset(offset..offset + 1).is_none())
+            && !(replica.is_empty()
+                && ledger
+                    .first_missing_remote_offset(offset..offset + 1)
+                    .is_none())
         {
             ledger.suspect_violation(
                 "a_start_keeps_committed_records",

@@ -505,7 +505,12 @@ impl InvariantChecker {
         key: PartitionKey,
         omission: FetchOmission,
     ) -> Result<()> {
-        let is_remote = matches!(omission, FetchOmission::Starved { offset, .. } | FetchOmission::OutOfRange(offset) if self.is_remote(node, key, offset));
+        let is_remote = match omission {
+            FetchOmission::Starved { offset, .. } | FetchOmission::OutOfRange(offset) => {
+                self.is_remote(node, key, offset)
+            }
+            _ => false,
+        };
         let Some(ledger) = self.ledgers.get_mut(&key) else {
             return Ok(());
         };

@@ -381,7 +381,10 @@ impl Kernel {
                         .read(address)
                         .is_ok_and(|word| u32::from_le_bytes(word) != value)
                 };
-                process.wake(usize::MAX, |wait| matches!(wait, WaitCondition::Futex { address, value } if has_changed(address, value)));
+                process.wake(usize::MAX, |wait| match wait {
+                    WaitCondition::Futex { address, value } => has_changed(address, value),
+                    _ => false,
+                });
             }
         }
 

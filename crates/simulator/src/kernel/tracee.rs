@@ -250,8 +250,10 @@ impl Tracee {
     pub(super) fn kill(self, others: impl Iterator<Item = Tracee>) {
         let _ = signal::kill(self.0, Signal::SIGKILL);
         for thread in others.filter(|other| *other != self).chain([self]) {
-            while matches!(thread.status(), Ok(status) if !matches!(status, WaitStatus::Exited(..) | WaitStatus::Signaled(..)))
-            {
+            while let Ok(status) = thread.status() {
+                if matches!(status, WaitStatus::Exited(..) | WaitStatus::Signaled(..)) {
+                    break;
+                }
             }
         }
     }

@@ -357,7 +357,10 @@ impl<'a> ClusterHealth<'a> {
     /// Returns whether a leader must lose its partition. A partly isolated one may keep it.
     fn must_lose_leadership(&self, machine: &Machine, name: &str) -> bool {
         let health = |place: usize| self.world.kernel.disks[machine.disks[place]].health;
-        let has_failed = || matches!(*self.disks_with(machine, name), [place] if !matches!(health(place), Health::Good | Health::Full(_)));
+        let has_failed = || match *self.disks_with(machine, name) {
+            [place] => !matches!(health(place), Health::Good | Health::Full(_)),
+            _ => false,
+        };
         self.is_unreachable(machine, &self.world.plan.controllers)
             || (self.is_healthy(machine) && has_failed())
     }

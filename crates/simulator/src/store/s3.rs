@@ -186,7 +186,8 @@ impl Bucket {
             {
                 let size = content.len();
                 objects += &format!(
-                    "<Contents><Key>{name}</Key><Size>{size}</Size><LastModified>{modified:.3}</LastModified></Contents>"
+                    "<Contents><Key>{name}</Key><Size>{size}</Size>\
+                     <LastModified>{modified:.3}</LastModified></Contents>"
                 );
             } else {
                 folders += &format!("<CommonPrefixes><Prefix>{name}</Prefix></CommonPrefixes>");

@@ -101,8 +101,11 @@ impl Syscall<'_> {
                 source.clone(),
                 u64::from_le_bytes(self.tracee.read(event + 4)?),
             ));
-            if matches!(source, Descriptor::Socket(socket) if self.network.sockets[socket].readiness() != 0)
-            {
+            let is_ready = match source {
+                Descriptor::Socket(socket) => self.network.sockets[socket].readiness() != 0,
+                _ => false,
+            };
+            if is_ready {
                 self.process.signal_edge(&source);
             }
         }
