@@ -494,9 +494,12 @@ impl Load<'_> {
 
         let bytes = requests * wire_bytes;
         let records = requests * records * u64::try_from(partitions)?;
-        Ok(
-            json!({"bytes": bytes, "records": records, "requests": requests, "seconds": start.elapsed().as_secs_f64()}),
-        )
+        Ok(json!({
+            "bytes": bytes,
+            "records": records,
+            "requests": requests,
+            "seconds": start.elapsed().as_secs_f64(),
+        }))
     }
 
     fn fetch(&self) -> anyhow::Result<Value> {
@@ -844,10 +847,19 @@ impl Load<'_> {
 
         let at = |share| percentile_ms(&latencies, share);
         Ok(json!({
-            "records": latencies.len(), "rate": rate, "received rate": received_rate, "held back": held_back,
-            "first third p50 ms": first_third, "last third p50 ms": last_third,
-            "late p50 ms": percentile_ms(&lateness, 0.5), "late p99 ms": percentile_ms(&lateness, 0.99),
-            "p50 ms": at(0.5), "p90 ms": at(0.9), "p99 ms": at(0.99), "p99.9 ms": at(0.999), "max ms": at(1.0),
+            "records": latencies.len(),
+            "rate": rate,
+            "received rate": received_rate,
+            "held back": held_back,
+            "first third p50 ms": first_third,
+            "last third p50 ms": last_third,
+            "late p50 ms": percentile_ms(&lateness, 0.5),
+            "late p99 ms": percentile_ms(&lateness, 0.99),
+            "p50 ms": at(0.5),
+            "p90 ms": at(0.9),
+            "p99 ms": at(0.99),
+            "p99.9 ms": at(0.999),
+            "max ms": at(1.0),
         }))
     }
 
